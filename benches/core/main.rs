@@ -238,10 +238,10 @@ fn decide(tracker: &BrokerTracker, policy: &Policy) -> Option<Inaction> {
     assert_eq!(proposals.len(), 1, "there must be one finding");
     let proposal = proposals.remove(0);
     assert!(
-        proposal.remedy.inaction().is_some()
-            || proposal.remedy.ruling() == Some(&GuardRuling::Allowed)
+        proposal.planned.inaction().is_some()
+            || proposal.planned.ruling() == Some(&GuardRuling::Allowed)
     );
-    proposal.remedy.inaction()
+    proposal.planned.inaction()
 }
 
 /// Returns the CPU time that this thread has used.

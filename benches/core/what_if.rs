@@ -44,10 +44,8 @@ fn large_topology() -> Topology {
             BrokerId(1 + rack + 3 * ((number / 3 + place * (number / 199)) % brokers_in_rack))
         };
         partition.replicas = (0..3).map(in_rack).collect();
-        (partition.leader, partition.isr) = (
-            partition.replicas.first().copied(),
-            partition.replicas.iter().copied().collect(),
-        );
+        partition.leader = partition.replicas.first().copied();
+        partition.isr = partition.replicas.iter().copied().collect();
     }
 
     topology
@@ -168,7 +166,7 @@ pub(super) fn write() -> anyhow::Result<()> {
                 assert!(
                     view.brokers
                         .iter()
-                        .all(|broker| Some(0) < broker.now.bytes_in_per_s),
+                        .all(|broker| broker.now.bytes_in_per_s.is_some_and(|bytes| bytes > 0)),
                     "a broker is idle"
                 );
             }

@@ -48,6 +48,7 @@ use tanist_model::record::{Body, DecidedAction, Record};
 use tanist_model::time::Timestamp;
 use trends::Trends;
 
+/// Collects this node's observations, and answers questions about the cluster from them.
 #[derive(Debug, Default)]
 pub struct Monitor {
     readings: Readings,
@@ -66,6 +67,7 @@ pub struct Monitor {
 }
 
 impl Monitor {
+    /// Updates the readings, and everything that is derived from them, with one observation.
     pub fn note(&mut self, observation: &Observation) {
         self.readings.note(observation);
         self.started_at.get_or_insert(observation.at);
@@ -109,6 +111,7 @@ impl Monitor {
         }
     }
 
+    /// Returns what the probes have read from Kafka.
     pub fn readings(&self) -> &Readings {
         &self.readings
     }
@@ -119,6 +122,7 @@ impl Monitor {
 pub struct SharedMonitor(Arc<Mutex<Monitor>>);
 
 impl SharedMonitor {
+    /// Runs `ask` while holding the lock, even if an earlier holder has panicked.
     pub fn with<T>(&self, ask: impl FnOnce(&mut Monitor) -> T) -> T {
         ask(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }

@@ -17,6 +17,7 @@ const NUMBER_MAX: u64 = 1 << 52;
 /// Limit for the number of entries in one message. raft-rs itself limits messages by size.
 const ENTRIES_MAX: usize = 65_536;
 
+/// Why a message from another node is not passed on to raft-rs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Rejected {
     #[error("nodes do not send messages of this kind")]

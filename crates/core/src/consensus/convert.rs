@@ -209,6 +209,7 @@ fn members_from_wire(members: &wire::Members) -> Members {
     }
 }
 
+/// Converts a Raft snapshot into its protobuf message.
 pub fn snapshot_to_wire(snapshot: SnapshotData) -> wire::Snapshot {
     wire::Snapshot {
         index: snapshot.index.0,
@@ -218,6 +219,7 @@ pub fn snapshot_to_wire(snapshot: SnapshotData) -> wire::Snapshot {
     }
 }
 
+/// Converts a protobuf message into a Raft snapshot. Missing members become an empty set.
 pub fn snapshot_from_wire(snapshot: wire::Snapshot) -> SnapshotData {
     SnapshotData {
         index: RaftIndex(snapshot.index),

@@ -9,6 +9,7 @@ use super::wire::{EntryKind, RaftPeerMessage};
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 use tanist_model::trio;
 
+/// Something that a peer reacts to: time, a message, a request or the result of a disk write.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
     /// One tick of the peer's logical clock.
@@ -42,6 +43,7 @@ pub enum Input {
     TransferLeadership { to: NodeId },
 }
 
+/// Bytes that this node wants to append to the replicated log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftProposal {
     /// Identifies the proposal in outputs. Unique on this node until the proposal is committed or
@@ -111,6 +113,7 @@ pub enum Output {
     Faulted(PeerFault),
 }
 
+/// One write to the Raft store. The peer waits until the caller reports its result.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Persist {
     pub token: PersistToken,
@@ -126,6 +129,7 @@ pub struct Persist {
     pub must_sync: bool,
 }
 
+/// A snapshot to store. Its origin decides what happens to the stored log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SnapshotWrite {
     /// Created by this node. The log stays as it is.
@@ -145,6 +149,7 @@ pub struct HardState {
     pub commit: RaftIndex,
 }
 
+/// The index and the term that together identify an entry of the Raft log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LogPosition {
     /// 0 is the position before the first entry.
@@ -152,6 +157,7 @@ pub struct LogPosition {
     pub term: Term,
 }
 
+/// One entry of the Raft log. `kind` says how to read its bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEntry {
     pub index: RaftIndex,

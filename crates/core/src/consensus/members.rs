@@ -39,6 +39,7 @@ pub struct Members {
 }
 
 impl Members {
+    /// Returns a configuration with these voters, no learners and no change in progress.
     pub fn voters(voters: impl IntoIterator<Item = NodeId>) -> Self {
         Self {
             voters: voters.into_iter().collect(),
@@ -46,6 +47,7 @@ impl Members {
         }
     }
 
+    /// Returns all voters and learners, including those of a change in progress.
     pub fn all(&self) -> BTreeSet<NodeId> {
         let groups = [
             &self.voters,
@@ -88,6 +90,7 @@ impl Members {
     }
 }
 
+/// One step in replacing or removing a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberChange {
     /// Add a new node as a learner.

@@ -19,6 +19,7 @@ use super::start::{PeerOptions, RecoveredState, StartError};
 use super::wire::{MessageKind, RaftPeerMessage};
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 
+/// This node's part in Raft. It does no I/O: the caller sends its messages and stores its writes.
 pub struct Peer {
     pub(super) options: PeerOptions,
     pub(super) raw: RawNode<MemLog>,
@@ -51,6 +52,7 @@ pub(super) struct LogGrowth {
     pub(super) snapshot_requested: bool,
 }
 
+/// A peer's role and its positions in the log at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerStatus {
     pub id: NodeId,
@@ -159,6 +161,7 @@ impl Peer {
         self.run()
     }
 
+    /// Returns the current role and log positions. Only a leader knows those of other members.
     pub fn status(&self) -> PeerStatus {
         let raft = &self.raw.raft;
         let leads = raft.state == StateRole::Leader;

@@ -10,6 +10,7 @@ use super::members::Members;
 use super::wire::EntryKind;
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 
+/// The identity, timeouts and limits with which a peer starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerOptions {
     pub id: NodeId,
@@ -234,6 +235,7 @@ impl RecoveredState {
         Self::default()
     }
 
+    /// Returns the index of the last entry, or of the last compacted one if the log is empty.
     pub fn last_index(&self) -> RaftIndex {
         self.entries
             .last()

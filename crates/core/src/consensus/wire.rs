@@ -9,4 +9,5 @@ mod generated {
 
 pub use generated::*;
 
+/// A Raft message in the form in which it travels between nodes.
 pub type RaftPeerMessage = RaftMessage;

@@ -19,39 +19,41 @@ pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
             .values()
             .flat_map(|received| received.report.brokers.keys().copied()),
     );
-    let view = |id: BrokerId| {
-        let registration = snapshot.topology.brokers.get(&id);
-        let load = snapshot.loads.get(&id).copied().unwrap_or_default();
-        let observations = snapshot.reports.iter().filter_map(|(node, received)| {
-            let observation = received.report.brokers.get(&id)?;
-            let view = ObservationView {
-                reachability: observation.reachability,
-                unchanged_for: observation.unchanged_for.saturating_add(received.age),
-                metadata_lag: observation.metadata_lag.state,
-            };
-            Some((*node, view))
-        });
 
-        let view = BrokerView {
-            id,
-            rack: registration.and_then(|registration| registration.rack.clone()),
-            state: registration
-                .map_or(BrokerState::Unregistered, |registration| registration.state),
-            partitions_led: load.partitions_led,
-            replicas: load.replicas,
-            trouble: None,
-            observations: observations.collect(),
-            failed_log_dirs: None,
-            detection: None,
+    ids.into_iter()
+        .map(|id| observed_broker(id, snapshot))
+        .collect()
+}
+
+fn observed_broker(id: BrokerId, snapshot: &Snapshot) -> BrokerView {
+    let registration = snapshot.topology.brokers.get(&id);
+    let load = snapshot.loads.get(&id).copied().unwrap_or_default();
+    let observations = snapshot.reports.iter().filter_map(|(node, received)| {
+        let observation = received.report.brokers.get(&id)?;
+        let view = ObservationView {
+            reachability: observation.reachability,
+            unchanged_for: observation.unchanged_for.saturating_add(received.age),
+            metadata_lag: observation.metadata_lag.state,
         };
+        Some((*node, view))
+    });
 
-        BrokerView {
-            trouble: trouble(&view, snapshot),
-            ..view
-        }
+    let view = BrokerView {
+        id,
+        rack: registration.and_then(|registration| registration.rack.clone()),
+        state: registration.map_or(BrokerState::Unregistered, |registration| registration.state),
+        partitions_led: load.partitions_led,
+        replicas: load.replicas,
+        trouble: None,
+        observations: observations.collect(),
+        failed_log_dirs: None,
+        detection: None,
     };
 
-    ids.into_iter().map(view).collect()
+    BrokerView {
+        trouble: trouble(&view, snapshot),
+        ..view
+    }
 }
 
 fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {

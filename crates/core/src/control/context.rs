@@ -89,11 +89,12 @@ impl StepContext<'_> {
     /// Returns this node and the nodes whose reports are recent.
     pub(super) fn reachable_nodes(&self) -> impl Iterator<Item = NodeId> {
         let max_age = self.options.policy.limits.report_age_max;
-        let reports = self.observations.reports.iter();
-        let recent = reports
+        self.observations
+            .reports
+            .iter()
             .filter(move |(_, (at, _))| self.now.at.since(*at) <= max_age)
-            .map(|(node, _)| *node);
-        recent.chain([self.options.me])
+            .map(|(node, _)| *node)
+            .chain([self.options.me])
     }
 
     /// Returns the newest topology that this node has read.
@@ -110,20 +111,9 @@ impl StepContext<'_> {
     pub(super) fn assemble(&mut self) -> Snapshot {
         self.observations
             .update_own_report(self.now.at, self.state.head, self.policy_digest);
-        let is_paused_by_file = self.observations.paused_by_file(self.state).is_some();
-        let isolation = self.options.isolate_after.map(|after| {
-            let readings = self.observations.tracker.readings();
-            // A broker that is also a controller has the same ID in both roles.
-            let brokers = readings
-                .topology()
-                .into_iter()
-                .flat_map(|topology| topology.brokers.keys().copied());
-            let dispensable = brokers
-                .filter(|broker| readings.keeps_majority_without(ControllerId(broker.0)))
-                .collect();
-            IsolationLimits { after, dispensable }
-        });
 
+        let is_paused_by_file = self.observations.paused_by_file(self.state).is_some();
+        let isolation = self.isolation_limits();
         let constraints = ActiveConstraints {
             isolation,
             ..self
@@ -149,6 +139,22 @@ impl StepContext<'_> {
 
         assemble(&inputs, &self.options.policy)
     }
+
+    /// Returns when and which brokers may be isolated, if this node has an `isolate.command`.
+    fn isolation_limits(&self) -> Option<IsolationLimits> {
+        let after = self.options.isolate_after?;
+
+        // A broker that is also a controller has the same ID in both roles.
+        let readings = self.observations.tracker.readings();
+        let dispensable = readings
+            .topology()
+            .into_iter()
+            .flat_map(|topology| topology.brokers.keys().copied())
+            .filter(|broker| readings.keeps_majority_without(ControllerId(broker.0)))
+            .collect();
+
+        Some(IsolationLimits { after, dispensable })
+    }
 }
 
 /// Returns why Tanist sends nothing to Kafka for any change.
@@ -156,6 +162,7 @@ pub(super) fn cannot_act(context: &StepContext<'_>) -> Option<ChangeWait> {
     if context.options.policy.mode == Mode::Observe {
         return Some(ChangeWait::ObserveOnly);
     }
+
     let is_paused = context.state.operator_pause.is_some()
         || context.observations.paused_by_file(context.state).is_some();
     is_paused.then_some(ChangeWait::TanistPaused)
@@ -168,6 +175,7 @@ impl StepContext<'_> {
         let readings = self.observations.tracker.readings();
         let readings = readings_after(&state.queued_plans(), readings.clone());
         let work = state.planned_work(self.log_time, self.topology());
+
         plan_change(
             request,
             &readings,

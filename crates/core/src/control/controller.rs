@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::alerts::notifications::NotificationSender;
 use super::context::{ControllerOptions, Now, StepContext};
-use super::event::{Changed, Effect, Event, NodeRole, OperationId, PeerMessage};
+use super::event::{Changed, CommittedRecord, Effect, Event, NodeRole, OperationId, PeerMessage};
 use super::leader::{Backlog, Leader};
 use super::observations::Observations;
 use super::planning::{Planned, RequestSender};
@@ -63,6 +63,7 @@ impl Controller {
         let listener = options.listener.clone();
         let colocated_brokers = options.colocated_brokers.clone();
         let tracker = BrokerTracker::new(options.me, &options.policy, listener, colocated_brokers);
+
         let mut controller = Self {
             policy_digest: options.policy.digest(),
             file_policy: options.policy.clone(),
@@ -101,7 +102,7 @@ impl Controller {
         let change = self.observe(now, event);
 
         // Report: the other nodes learn at once what this node sees, and otherwise every 250 ms.
-        if change == Changed::OwnView || is_tick && self.observations.report_is_due(now.at) {
+        if change == Changed::OwnView || (is_tick && self.observations.report_is_due(now.at)) {
             self.report(now);
         }
 
@@ -137,6 +138,7 @@ impl Controller {
                 }
                 _ => self.role,
             };
+
             let mut notifications = std::mem::take(&mut self.notifications);
             notifications.update(&mut self.parts(now).0, role);
             self.notifications = notifications;
@@ -189,11 +191,13 @@ impl Controller {
         if let NodeRole::Leader(term) = self.role {
             self.role = NodeRole::Leaderless(term);
         }
+
         self.state = state;
         self.use_changed_settings();
         std::mem::take(&mut self.effects)
     }
 
+    /// Returns the ID of this node in the trio.
     pub fn me(&self) -> NodeId {
         self.options.me
     }
@@ -203,6 +207,7 @@ impl Controller {
         self.options.policy.mode
     }
 
+    /// Returns this node's Raft role and term, as far as the controller has learned of them.
     pub fn role(&self) -> NodeRole {
         self.role
     }
@@ -222,9 +227,11 @@ impl Controller {
     /// Returns what a phase may use, and the leader's part if this node leads.
     fn parts(&mut self, now: Now) -> (StepContext<'_>, Option<&mut Leader>) {
         let leader = self.leader.as_mut();
-        let log_time = leader.as_ref().map_or(self.state.last_record_at, |leader| {
-            leader.records.log_time(now.at)
-        });
+        let log_time = match &leader {
+            Some(leader) => leader.records.log_time(now.at),
+            None => self.state.last_record_at,
+        };
+
         let context = StepContext {
             now,
             log_time,
@@ -308,11 +315,10 @@ impl Controller {
 
     fn tick(&mut self, now: Now) -> Changed {
         let update = self.observations.tracker.tick(now.at);
-        self.effects.extend(
-            self.observations
-                .metadata_log_line(now.at)
-                .map(Effect::Warn),
-        );
+        if let Some(line) = self.observations.metadata_log_line(now.at) {
+            self.effects.push(Effect::Warn(line));
+        }
+
         let change = self.apply_tracker_update(update);
         change.max(self.lead(now, Leader::tick))
     }
@@ -320,7 +326,8 @@ impl Controller {
     fn receive_observation(&mut self, now: Now, observation: &Observation) -> Changed {
         let update = self.observations.tracker.note(observation);
         let change = self.apply_tracker_update(update);
-        change.max(self.lead(now, |leader, _| match &observation.fact {
+
+        let leader_change = self.lead(now, |leader, _| match &observation.fact {
             Fact::Quorum(_) => Changed::RunningPlan,
             Fact::LateAnswer(request) => {
                 leader.open_requests.note_answer(request.clone());
@@ -329,7 +336,9 @@ impl Controller {
             // The other nodes' votes may have waited for this topology.
             Fact::Topology(_) if leader.awaits_topology() => Changed::Decision,
             _ => Changed::Nothing,
-        }))
+        });
+
+        change.max(leader_change)
     }
 
     /// Sends the probes that this node's tracker requests.
@@ -337,15 +346,11 @@ impl Controller {
         // Only the leader needs log ends. The brokers are busy with the failover, so the other
         // nodes do not ask.
         let leads = self.leader.is_some();
-        let is_needed =
-            |probe: &ProbeRequest| leads || !matches!(probe, ProbeRequest::Offsets { .. });
-        self.effects.extend(
-            update
-                .probes
-                .into_iter()
-                .filter(is_needed)
-                .map(Effect::Probe),
-        );
+        for probe in update.probes {
+            if leads || !matches!(probe, ProbeRequest::Offsets { .. }) {
+                self.effects.push(Effect::Probe(probe));
+            }
+        }
 
         if update.changed {
             Changed::OwnView
@@ -360,12 +365,9 @@ impl Controller {
         let report = self
             .observations
             .next_report(now.at, self.state.head, self.policy_digest);
-        for peer in self
-            .options
-            .voters
-            .iter()
-            .filter(|peer| **peer != self.options.me)
-        {
+
+        let me = self.options.me;
+        for peer in self.options.voters.iter().filter(|peer| **peer != me) {
             self.effects.push(Effect::Send {
                 to: *peer,
                 message: PeerMessage::Report(Box::new(report.clone())),
@@ -376,31 +378,12 @@ impl Controller {
     fn apply_committed(&mut self, now: Now, index: RaftIndex, entry: &[u8]) -> Changed {
         let records = self.leader.as_mut().map(|leader| &mut leader.records);
         let decoded = self.decoded.take().map(|record| *record);
-        match self.state.apply_predecoded(index, entry, |bytes| {
+        let applied = self.state.apply_predecoded(index, entry, |bytes| {
             decoded.or_else(|| records?.take_decoded_intent(bytes))
-        }) {
-            Ok(Some(committed)) => {
-                let head = committed.head;
-                let record = committed.record.clone();
-                self.last_record_seen_at = now.at;
-                if record.body
-                    == (Body::AuditLogRebuilt {
-                        node: self.options.me,
-                    })
-                {
-                    self.observations.history_rebuilt = false;
-                }
+        });
 
-                self.effects.push(Effect::StoreRecord(Box::new(committed)));
-                if matches!(record.body, Body::Change(_)) {
-                    self.use_changed_settings();
-                }
-
-                self.log_alert(&record);
-                self.lead(now, |leader, context| {
-                    leader.record_committed(context, head, &record)
-                })
-            }
+        match applied {
+            Ok(Some(committed)) => self.record_committed(now, committed),
             Ok(None) => Changed::Nothing,
             // A repeated chunk, or the rest of a record whose leader was replaced. No node gets a
             // record from it.
@@ -425,13 +408,37 @@ impl Controller {
         }
     }
 
+    /// Stores a record that was just applied to the state, and passes it to the leader.
+    fn record_committed(&mut self, now: Now, committed: CommittedRecord) -> Changed {
+        let head = committed.head;
+        let record = committed.record.clone();
+
+        self.last_record_seen_at = now.at;
+        if matches!(record.body, Body::AuditLogRebuilt { node } if node == self.options.me) {
+            self.observations.history_rebuilt = false;
+        }
+
+        self.effects.push(Effect::StoreRecord(Box::new(committed)));
+        if matches!(record.body, Body::Change(_)) {
+            self.use_changed_settings();
+        }
+
+        self.log_alert(&record);
+        self.lead(now, |leader, context| {
+            leader.record_committed(context, head, &record)
+        })
+    }
+
     /// Logs an alert on every node, because the node that wrote it may be down.
     ///
     /// Before a node knows the leader, it only replays records from its own disk, which it has
     /// logged before.
     fn log_alert(&mut self, record: &Record) {
+        if matches!(self.role, NodeRole::Leaderless(_)) {
+            return;
+        }
+
         let line = match &record.body {
-            _ if matches!(self.role, NodeRole::Leaderless(_)) => return,
             Body::Alert { alert } => alert_log_line(alert),
             Body::AlertEnded { key } => format!("alert {key} has ended"),
             _ => return,
@@ -467,12 +474,11 @@ impl Controller {
     /// plan. The intent stays in the replicated state, so the next leader reads back what was done
     /// and decides again (invariant 10).
     fn stop_leading(&mut self) {
-        for sender in self
-            .leader
-            .take()
-            .into_iter()
-            .flat_map(Leader::into_senders)
-        {
+        let Some(leader) = self.leader.take() else {
+            return;
+        };
+
+        for sender in leader.into_senders() {
             self.effects
                 .extend(Effect::answer(sender, OperatorResponse::OutcomeUnknown));
         }
@@ -488,6 +494,7 @@ impl Controller {
         let role = self.role;
         let since_record = now.at.since(self.last_record_seen_at);
         let (mut context, leader) = self.parts(now);
+
         let answer = match &request.body {
             RequestBody::Status => {
                 let mut view = status(&mut context, role);
@@ -546,6 +553,7 @@ impl Controller {
     ) -> Changed {
         let role = self.role;
         let (mut context, leader) = self.parts(now);
+
         let answer = match (planned, leader) {
             (Planned::Answer(answer), _) => answer,
             (Planned::Advice(advice), _) => answer_with_advice(advice),

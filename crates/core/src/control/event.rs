@@ -86,17 +86,11 @@ pub enum Event {
 }
 
 impl From<FinishedJob> for Event {
-    fn from(
-        FinishedJob {
-            sender,
-            request,
-            planned,
-        }: FinishedJob,
-    ) -> Self {
+    fn from(job: FinishedJob) -> Self {
         Self::Planned {
-            sender,
-            request: Box::new(request),
-            planned: Box::new(planned),
+            sender: job.sender,
+            request: Box::new(job.request),
+            planned: Box::new(job.planned),
         }
     }
 }
@@ -183,13 +177,12 @@ pub struct StepResult {
 
 impl StepResult {
     /// Converts the result of the actuator.
-    pub fn new(
-        step: &Step,
-        Applied {
+    pub fn new(step: &Step, applied: Applied) -> Self {
+        let Applied {
             result,
             open_request,
-        }: Applied,
-    ) -> Self {
+        } = applied;
+
         let status = match &result {
             Ok(status) => status.clone(),
             Err(ApplyError::Stale(_)) => StepStatus::Refused(StepRefusal::Stale),

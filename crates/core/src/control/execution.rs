@@ -14,11 +14,10 @@ use super::state::returns_leadership;
 use crate::decide::guard::recheck;
 use crate::decide::timing::TRIAL_TIMEOUT;
 use tanist_model::broker_record::Phase;
-use tanist_model::operator::incident::silence_before;
-
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, IncidentId, Term};
 use tanist_model::observation::ProbeRequest;
+use tanist_model::operator::incident::silence_before;
 use tanist_model::plan::{Action, HEAD_START, Origin, Plan, PlanDigest, Step, StepCondition};
 use tanist_model::record::{
     Body, Decision, FailoverStage, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal,
@@ -131,6 +130,7 @@ impl PlanExecution {
             .as_ref()
             .map_or(Duration::ZERO, |finding| finding.unreachable_for);
         let suspected_at = now.minus(commit_time).minus(unreachable_for);
+
         let mut execution = Self {
             incident,
             digest,
@@ -166,7 +166,7 @@ impl PlanExecution {
                 operation: None,
                 since,
                 due_at,
-            } if due_at <= now => {
+            } if now >= due_at => {
                 self.read_back(context, since);
                 None
             }
@@ -175,23 +175,17 @@ impl PlanExecution {
             // plan. The next plan takes them up, unless the failure is gray: without its busy
             // partitions, it shows no signs.
             ExecutionPhase::HeadStart(_)
-                if self.delays_a_failover
-                    && self
-                        .plan
-                        .failed_brokers()
-                        .all(|(_, kind)| kind.is_failure()) =>
+                if self.delays_a_failover && self.answers_only_failures() =>
             {
-                self.stop(
-                    context,
-                    self.next_step()?.number,
-                    StepStatus::NotSent(NotSentReason::PreconditionFailed),
-                )
+                let number = self.next_step()?.number;
+                let status = StepStatus::NotSent(NotSentReason::PreconditionFailed);
+                self.stop(context, number, status)
             }
             // The time limit of the intent has passed by now, so the next step needs one of its own
             // (decision 2). The steps before are not read back, because the brokers are busy. Kafka
             // has answered them, and the next step changes other partitions. The read-back at the
             // end covers them all.
-            ExecutionPhase::HeadStart(until) if until <= now => Some(self.extend()),
+            ExecutionPhase::HeadStart(until) if now >= until => Some(self.extend()),
             // The command can take many seconds, and no other plan runs meanwhile (invariant 9). It
             // does not change Kafka's metadata, so it can go on beside the failover of another
             // broker.
@@ -207,6 +201,13 @@ impl PlanExecution {
             | ExecutionPhase::AwaitingExtension
             | ExecutionPhase::RecordingOutcome => None,
         }
+    }
+
+    /// Returns whether each broker that the plan replaces is unreachable, and was not shut down.
+    fn answers_only_failures(&self) -> bool {
+        self.plan
+            .failed_brokers()
+            .all(|(_, kind)| kind.is_failure())
     }
 
     /// Lets the next steps be sent, because the record that extends the intent is committed.
@@ -299,10 +300,12 @@ impl PlanExecution {
             && !self.delays_a_failover
             && !self.has_lost_a_leader(context);
 
-        let timeout = match self.plan.origin {
-            _ if is_late => LATE_METADATA_TIMEOUT,
-            Origin::Change { .. } if !is_confirmed => UNANSWERED_CHANGE_TIMEOUT,
-            _ => VERIFY_TIMEOUT,
+        let timeout = if is_late {
+            LATE_METADATA_TIMEOUT
+        } else if !is_confirmed && matches!(self.plan.origin, Origin::Change { .. }) {
+            UNANSWERED_CHANGE_TIMEOUT
+        } else {
+            VERIFY_TIMEOUT
         };
         if !is_verified && now.since(since) < timeout {
             self.phase = ExecutionPhase::Verifying {
@@ -364,7 +367,7 @@ impl PlanExecution {
 
     fn send_step(&mut self, context: &mut StepContext<'_>, step: &Step) -> Option<Body> {
         let now = context.now.at;
-        if self.valid_until <= now {
+        if now >= self.valid_until {
             return self.intent_expired(context, step.number);
         }
 
@@ -374,21 +377,16 @@ impl PlanExecution {
         // `topology_age_max`, and may show a replica that has left the ISR. That is acceptable
         // because the actuator reads the partitions again before it moves their leaders (invariant
         // 7).
-        let objections = recheck(
-            step,
-            &self.plan,
-            &context.assemble(),
-            &context.options.policy,
-        );
-
-        let not_sent = if objections.contains(&Objection::Paused) {
-            Some(NotSentReason::Paused)
-        } else if objections.contains(&Objection::ControllerUnreachable) {
-            Some(NotSentReason::Unreachable)
-        } else {
-            (!objections.is_empty()).then_some(NotSentReason::PreconditionFailed)
-        };
-        if let Some(reason) = not_sent {
+        let snapshot = context.assemble();
+        let objections = recheck(step, &self.plan, &snapshot, &context.options.policy);
+        if !objections.is_empty() {
+            let reason = if objections.contains(&Objection::Paused) {
+                NotSentReason::Paused
+            } else if objections.contains(&Objection::ControllerUnreachable) {
+                NotSentReason::Unreachable
+            } else {
+                NotSentReason::PreconditionFailed
+            };
             return self.stop(context, step.number, StepStatus::NotSent(reason));
         }
 
@@ -412,15 +410,15 @@ impl PlanExecution {
             return Some(self.finish(None));
         }
 
-        let since = context.now.at;
-        let due_at = since.plus(self.read_back_delay());
+        let now = context.now.at;
+        let due_at = now.plus(self.read_back_delay());
         self.phase = ExecutionPhase::Verifying {
             operation: None,
-            since,
+            since: now,
             due_at,
         };
-        if due_at <= since {
-            self.read_back(context, since);
+        if now >= due_at {
+            self.read_back(context, now);
         }
 
         None
@@ -451,11 +449,12 @@ impl PlanExecution {
     ) -> Option<Body> {
         self.mark_verified();
         self.retract_refused(missing);
+
         if let Some(Phase::OnTrial(_) | Phase::TrialFailed(_)) = self.recovery_phase(context) {
-            let has_moved = |outcome: &StepOutcome| matches!(&outcome.status, StepStatus::Done { applied, .. } if !applied.is_empty());
-            if !self.step_outcomes.iter().any(has_moved) {
+            if !self.step_outcomes.iter().any(has_moved_partitions) {
                 return Some(self.give_way());
             }
+
             // The trial begins when this node's metadata shows the new leader.
             context.effects.push(Effect::Probe(ProbeRequest::Topology {
                 excluded: BTreeSet::new(),
@@ -469,11 +468,9 @@ impl PlanExecution {
     }
 
     fn continue_or_finish(&mut self) -> Body {
-        let has_succeeded = |outcome: &StepOutcome| {
-            matches!(outcome.status, StepStatus::Done { .. } | StepStatus::DryRun)
-        };
         let can_continue =
             self.next_step().is_some() && self.step_outcomes.iter().all(has_succeeded);
+
         if !can_continue {
             self.finish(None)
         } else if self.delays_a_failover && returns_leadership(&self.plan.origin) {
@@ -488,11 +485,9 @@ impl PlanExecution {
         if !returns_leadership(&self.plan.origin) {
             return None;
         }
-        context
-            .state
-            .brokers
-            .get(&context.state.broker_of(self.incident)?)?
-            .phase()
+
+        let broker = context.state.broker_of(self.incident)?;
+        context.state.brokers.get(&broker)?.phase()
     }
 
     /// Continues only if the broker has passed its trial. If the plan has to end before, the trial
@@ -505,14 +500,16 @@ impl PlanExecution {
         match self.recovery_phase(context) {
             Some(Phase::OnTrial(_)) => {
                 let is_overdue = context.now.at.since(since) >= TRIAL_TIMEOUT + VERIFY_TIMEOUT;
-                (self.delays_a_failover || is_overdue).then(|| self.give_way())
+                if self.delays_a_failover || is_overdue {
+                    Some(self.give_way())
+                } else {
+                    None
+                }
             }
             Some(Phase::TrialFailed(trial)) => {
-                self.retract(
-                    self.plan.steps.first()?.number,
-                    &[trial.partition].into_iter().collect(),
-                    StepRefusal::NotCopied,
-                );
+                let first_step = self.plan.steps.first()?.number;
+                let partitions: PartitionSet = [trial.partition].into_iter().collect();
+                self.retract(first_step, &partitions, StepRefusal::NotCopied);
                 Some(self.finish(None))
             }
             _ => Some(self.continue_or_finish()),
@@ -544,9 +541,8 @@ impl PlanExecution {
         began_wall_ms: u64,
         outcome: &Outcome,
     ) -> Option<Duration> {
-        let verified_ago = now
-            .at
-            .since(self.suspected_at.plus(outcome.verified_after()?));
+        let verified_at = self.suspected_at.plus(outcome.verified_after()?);
+        let verified_ago = now.at.since(verified_at);
         let failed_ago =
             Duration::from_millis(now.wall_ms.checked_sub(began_wall_ms)?) + self.silence;
         failed_ago.checked_sub(verified_ago)
@@ -555,10 +551,15 @@ impl PlanExecution {
     /// Returns whether a new leader of this plan has stopped since. The brokers will then never
     /// show the result.
     fn has_lost_a_leader(&self, context: &StepContext<'_>) -> bool {
-        let mut moves = self.plan.steps.iter().flat_map(|step| step.action.moves());
-        context
-            .topology()
-            .is_some_and(|topology| moves.any(|moved| !topology.is_active(moved.new_leader)))
+        let Some(topology) = context.topology() else {
+            return false;
+        };
+
+        self.plan
+            .steps
+            .iter()
+            .flat_map(|step| step.action.moves())
+            .any(|moved| !topology.is_active(moved.new_leader))
     }
 
     /// Asks for the record that lets the next steps be sent. Its commit proves that this node still
@@ -570,13 +571,10 @@ impl PlanExecution {
     /// shortest election timeout (decision 2).
     fn extend(&mut self) -> Body {
         self.phase = ExecutionPhase::AwaitingExtension;
-        let plan = self.digest;
-        let steps = self.step_outcomes.clone();
-        let valid_for = self.valid_for;
         Body::IntentExtended {
-            plan,
-            steps,
-            valid_for,
+            plan: self.digest,
+            steps: self.step_outcomes.clone(),
+            valid_for: self.valid_for,
         }
     }
 
@@ -598,6 +596,7 @@ impl PlanExecution {
     ) -> Option<Body> {
         self.finish_step(number, status);
         self.skip_remaining_steps();
+
         let needs_read_back = self
             .step_outcomes
             .iter()
@@ -657,30 +656,15 @@ impl PlanExecution {
     /// Returns how long the first read-back waits: only after a failed broker was removed from the
     /// ISRs, until the partitions have new leaders.
     fn read_back_delay(&self) -> Duration {
-        if !self
-            .plan
-            .steps
+        let steps = &self.plan.steps;
+        let removes_from_isr = steps
             .iter()
-            .any(|step| matches!(step.action, Action::RemoveFromIsr { .. }))
-        {
+            .any(|step| matches!(step.action, Action::RemoveFromIsr { .. }));
+        if !removes_from_isr {
             return Duration::ZERO;
         }
 
-        let partitions = |step: &Step| {
-            step.action
-                .moves()
-                .iter()
-                .map(|moved| moved.partitions.len())
-                .sum::<usize>()
-        };
-        let most = self
-            .plan
-            .steps
-            .iter()
-            .map(partitions)
-            .max()
-            .unwrap_or_default();
-
+        let most = steps.iter().map(partition_count).max().unwrap_or_default();
         READ_BACK_DELAY_PER_PARTITION
             .saturating_mul(u32::try_from(most).unwrap_or(u32::MAX))
             .clamp(READ_BACK_DELAY_MIN, READ_BACK_DELAY_MAX)
@@ -688,25 +672,23 @@ impl PlanExecution {
 
     /// Returns the results that are not verified yet, of steps that may have changed Kafka.
     fn unverified(&self) -> impl Iterator<Item = &StepOutcome> {
-        let outcomes = self.step_outcomes.iter().skip(self.steps_verified);
-        outcomes.filter(|outcome| may_have_changed_kafka(&outcome.status))
+        self.step_outcomes
+            .iter()
+            .skip(self.steps_verified)
+            .filter(|outcome| may_have_changed_kafka(&outcome.status))
     }
 
     /// Returns which effects of the unverified steps are missing in Kafka. Returns nothing if no
     /// broker answered.
     fn missing_effects(&self, topologies: &[Topology]) -> Option<MissingEffects> {
-        let step_of = |outcome: &StepOutcome| {
-            self.plan
-                .steps
-                .iter()
-                .find(|step| step.number == outcome.step)
-        };
-        let mut sent: Vec<_> = self
-            .unverified()
-            .filter_map(|outcome| Some((step_of(outcome)?, &outcome.status)))
-            .collect();
-
+        let mut sent = Vec::new();
+        for outcome in self.unverified() {
+            if let Some(step) = find_step(&self.plan, outcome.step) {
+                sent.push((step, &outcome.status));
+            }
+        }
         sent.sort_by_key(|(step, _)| step.number);
+
         topologies
             .iter()
             .map(|topology| missing_effects(&sent, topology))
@@ -722,14 +704,14 @@ impl PlanExecution {
     /// Corrects the result of a step that Kafka answered with success, but whose effects are
     /// missing.
     fn retract(&mut self, step: u16, missing: &PartitionSet, why: StepRefusal) {
-        for outcome in self
-            .step_outcomes
-            .iter_mut()
-            .filter(|outcome| outcome.step == step)
-        {
+        for outcome in &mut self.step_outcomes {
+            if outcome.step != step {
+                continue;
+            }
             let StepStatus::Done { applied, refused } = &mut outcome.status else {
                 continue;
             };
+
             if missing.is_empty() {
                 outcome.status = StepStatus::NotConfirmed;
             } else {
@@ -742,22 +724,22 @@ impl PlanExecution {
     /// Notes that all sent steps had their effects, also the unanswered ones.
     fn mark_verified(&mut self) {
         self.steps_verified = self.step_outcomes.len();
-        for outcome in self
-            .step_outcomes
-            .iter_mut()
-            .filter(|outcome| outcome.status == StepStatus::Unanswered)
-        {
-            let step = self
-                .plan
-                .steps
-                .iter()
-                .find(|step| step.number == outcome.step);
+
+        for outcome in &mut self.step_outcomes {
+            if outcome.status != StepStatus::Unanswered {
+                continue;
+            }
+
+            let step = find_step(&self.plan, outcome.step);
             if step.is_some_and(|step| matches!(step.action, Action::Change(_))) {
                 continue; // Metadata does not show everything that a change does.
             }
 
-            let moves = step.into_iter().flat_map(|step| step.action.moves());
-            let applied = moves.flat_map(|moved| moved.partitions.iter()).collect();
+            let applied = step
+                .into_iter()
+                .flat_map(|step| step.action.moves())
+                .flat_map(|moved| moved.partitions.iter())
+                .collect();
             outcome.status = StepStatus::Done {
                 applied,
                 refused: Vec::new(),
@@ -768,4 +750,25 @@ impl PlanExecution {
 
 fn may_have_changed_kafka(status: &StepStatus) -> bool {
     matches!(status, StepStatus::Done { .. } | StepStatus::Unanswered)
+}
+
+fn has_succeeded(outcome: &StepOutcome) -> bool {
+    matches!(outcome.status, StepStatus::Done { .. } | StepStatus::DryRun)
+}
+
+fn has_moved_partitions(outcome: &StepOutcome) -> bool {
+    matches!(&outcome.status, StepStatus::Done { applied, .. } if !applied.is_empty())
+}
+
+fn find_step(plan: &Plan, number: u16) -> Option<&Step> {
+    plan.steps.iter().find(|step| step.number == number)
+}
+
+/// Returns how many partitions the moves of a step name.
+fn partition_count(step: &Step) -> usize {
+    step.action
+        .moves()
+        .iter()
+        .map(|moved| moved.partitions.len())
+        .sum()
 }

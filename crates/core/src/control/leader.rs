@@ -29,13 +29,13 @@ use super::records::{IncidentRef, RecordWriter};
 use super::requests::changes::answer_repeated;
 use super::requests::operators::{Answered, RequestContext, needs_committed_records};
 use super::requests::restart::watch_restart;
-use super::state::Intent;
+use super::state::{Intent, State};
 use crate::decide::evaluate::evaluate;
 use crate::decide::timing::ROUND_INTERVAL;
 use crate::decide::together::awaits_neighbour;
 use tanist_model::chain::ChainHead;
 use tanist_model::change::{ChangeId, ChangeStatus};
-use tanist_model::ids::{BrokerId, IncidentId, NodeId, Term};
+use tanist_model::ids::{BrokerId, IncidentId, Term};
 use tanist_model::notification::Notification;
 use tanist_model::observation::ProbeRequest;
 use tanist_model::operator::OperatorRequest;
@@ -45,7 +45,7 @@ use tanist_model::record::{
 };
 use tanist_model::review::Review;
 use tanist_model::snapshot::Snapshot;
-use tanist_model::time::Timestamp;
+use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::Topology;
 
 /// How long the leader does not decide after it made a plan, for each partition of the cluster.
@@ -195,7 +195,8 @@ impl Leader {
                 "a batch of records was not committed in time: proposing from fresh facts";
             context.effects.push(Effect::Warn(warning.to_owned()));
         }
-        if self.decision_due_at <= now {
+
+        if now >= self.decision_due_at {
             Changed::Decision
         } else {
             Changed::RunningPlan
@@ -290,10 +291,8 @@ impl Leader {
             // replaced it. Only the first intent may run (invariant 9). Another plan is closed like
             // that of an earlier leader, and the same plan ends with the first.
             DecidedAction::Act { .. } if self.execution.is_some() => {
-                if self
-                    .execution
-                    .as_ref()
-                    .is_some_and(|running| running.digest != digest)
+                if let Some(running) = &self.execution
+                    && running.digest != digest
                 {
                     self.reconcile(context, digest);
                 }
@@ -365,64 +364,33 @@ impl Leader {
 
     /// Writes the record that the running plan needs before it can continue or end.
     fn write_for_plan(&mut self, context: &mut StepContext<'_>, body: Option<Body>) {
-        let (Some(execution), Some(body)) = (&self.execution, body) else {
+        let Some(execution) = &self.execution else {
+            return;
+        };
+        let Some(body) = body else {
             return;
         };
 
         let id = execution.incident;
-        let incident = IncidentRef::Open(execution.incident);
-        if let Body::Outcome(outcome) = &body {
-            let plan = outcome.plan;
-            let status = outcome.status;
-            if status != OutcomeStatus::Done {
-                context.effects.push(Effect::Warn(format!(
-                    "plan {} of {id} ended {status:?}",
-                    plan.short()
-                )));
-            }
-            let memory = self.incidents.entry(id).or_default();
-            memory.back_off_after(context.now.at, &execution.plan.origin, outcome);
+        let Body::Outcome(outcome) = body else {
+            return self.records.write(IncidentRef::Open(id), body);
+        };
+
+        let status = outcome.status;
+        if status != OutcomeStatus::Done {
+            let warning = format!("plan {} of {id} ended {status:?}", outcome.plan.short());
+            context.effects.push(Effect::Warn(warning));
         }
 
-        match body {
-            Body::Outcome(outcome) => self.write_outcome(context, id, outcome),
-            body => self.records.write(incident, body),
-        }
+        let memory = self.incidents.entry(id).or_default();
+        memory.back_off_after(context.now.at, &execution.plan.origin, &outcome);
+        self.write_outcome(context, id, outcome);
     }
 
     /// Writes the outcome of a plan, and a note into the incident of each other broker that it has
     /// replaced.
     fn write_outcome(&mut self, context: &StepContext<'_>, incident: IncidentId, outcome: Outcome) {
-        let mut notes = Vec::new();
-        if let Some(Intent { plan, .. }) = context.state.intents.get(&outcome.plan) {
-            let execution = self
-                .execution
-                .as_ref()
-                .filter(|running| running.digest == outcome.plan);
-            for (id, other) in plan
-                .also_failed
-                .keys()
-                .filter_map(|broker| context.state.incident_of(*broker))
-            {
-                let broker = other.finding.broker;
-                if outcome
-                    .applied_moves(plan)
-                    .any(|moved| moved.old_replicas.contains(&broker))
-                {
-                    let after = execution.and_then(|running| {
-                        running.failover_time(context.now, other.began_wall_ms, &outcome)
-                    });
-                    notes.push((
-                        id,
-                        JointFailover {
-                            incident,
-                            new_leaders: outcome.successors_of(broker, plan),
-                            after,
-                        },
-                    ));
-                }
-            }
-        }
+        let notes = self.joint_failovers(context, incident, &outcome);
 
         self.records
             .write(IncidentRef::Open(incident), Body::Outcome(outcome));
@@ -430,6 +398,47 @@ impl Leader {
             self.records
                 .write(IncidentRef::Open(id), Body::FailedOverTogether(note));
         }
+    }
+
+    /// Returns the incidents of the other brokers that a plan has replaced, each with its note.
+    fn joint_failovers(
+        &self,
+        context: &StepContext<'_>,
+        incident: IncidentId,
+        outcome: &Outcome,
+    ) -> Vec<(IncidentId, JointFailover)> {
+        let Some(Intent { plan, .. }) = context.state.intents.get(&outcome.plan) else {
+            return Vec::new();
+        };
+        let execution = self
+            .execution
+            .as_ref()
+            .filter(|running| running.digest == outcome.plan);
+
+        let mut notes = Vec::new();
+        for &broker in plan.also_failed.keys() {
+            let Some((id, other)) = context.state.incident_of(broker) else {
+                continue;
+            };
+            let is_replaced = outcome
+                .applied_moves(plan)
+                .any(|moved| moved.old_replicas.contains(&broker));
+            if !is_replaced {
+                continue;
+            }
+
+            let after = execution.and_then(|running| {
+                running.failover_time(context.now, other.began_wall_ms, outcome)
+            });
+            let note = JointFailover {
+                incident,
+                new_leaders: outcome.successors_of(broker, plan),
+                after,
+            };
+            notes.push((id, note));
+        }
+
+        notes
     }
 
     /// Reads back from Kafka what became of an earlier leader's plan. None of its steps is sent
@@ -462,32 +471,28 @@ impl Leader {
         // the read-back until two brokers answer (decision 5), if there are two. But no metadata
         // shows a request that a broker still holds. So the outcome lists a fast failover as an
         // open request, and `open_requests.rs` watches its partitions.
-        if result.is_complete()
-            && let Some(topology) =
-                Topology::merge_answers(result.topologies.iter().cloned().map(Arc::new))
-        {
-            let mut outcome = reconciled_outcome(&intent.plan, digest, &topology);
-            // A broker that was down already cannot have got the request, and may never return.
-            let state = context.state;
-            let failed_at = state
-                .broker_of(intent.incident)
-                .map(|broker| state.failed_at(broker))
-                .unwrap_or_default();
-            let was_down = |broker: &BrokerId| {
-                !topology.is_active(*broker)
-                    && state
-                        .outage(*broker)
-                        .is_some_and(|own| own.failed_at < failed_at)
-            };
-
-            outcome
-                .open_requests
-                .iter_mut()
-                .for_each(|request| request.held_by.retain(|broker| !was_down(broker)));
-            self.write_outcome(context, intent.incident, outcome);
-        } else {
-            self.reconcile(context, digest);
+        if !result.is_complete() {
+            return self.reconcile(context, digest);
         }
+        let answers = result.topologies.iter().cloned().map(Arc::new);
+        let Some(topology) = Topology::merge_answers(answers) else {
+            return self.reconcile(context, digest);
+        };
+        let mut outcome = reconciled_outcome(&intent.plan, digest, &topology);
+
+        // A broker that was down already cannot have got the request, and may never return.
+        let state = context.state;
+        let failed_at = state
+            .broker_of(intent.incident)
+            .map(|broker| state.failed_at(broker))
+            .unwrap_or_default();
+        for request in &mut outcome.open_requests {
+            request
+                .held_by
+                .retain(|broker| !was_down_before(*broker, failed_at, state, &topology));
+        }
+
+        self.write_outcome(context, intent.incident, outcome);
     }
 
     pub(super) fn awaits_topology(&self) -> bool {
@@ -508,6 +513,7 @@ impl Leader {
         let Some(request) = request.filter(|request| request.review.is_none()) else {
             return Changed::Nothing;
         };
+
         request.review = Some(review.clone());
         self.records
             .write(IncidentRef::Open(incident), Body::Review(Box::new(review)));
@@ -566,7 +572,8 @@ impl Leader {
         if !self.records.has_committed_all() {
             return false;
         }
-        let may_decide = self.decide_not_before <= now;
+
+        let may_decide = now >= self.decide_not_before;
         self.decision_due_at = if may_decide {
             now.plus(ROUND_INTERVAL)
         } else {
@@ -587,23 +594,24 @@ impl Leader {
             return; // The next plan needs the new setting.
         }
 
-        let evaluations = evaluate(snapshot, &context.options.policy);
-        if evaluations
+        let findings = evaluate(snapshot, &context.options.policy);
+        if findings
             .iter()
-            .any(|evaluation| evaluation.remedy.plan().is_some())
+            .any(|evaluated| evaluated.planned.plan().is_some())
         {
             self.pause_after_planning(context.now.at, snapshot.topology.partitions.len());
         }
 
-        let found: Vec<BrokerId> = evaluations
+        let found: Vec<BrokerId> = findings
             .iter()
-            .map(|evaluation| evaluation.finding.broker)
+            .map(|evaluated| evaluated.finding.broker)
             .collect();
         if let Some(execution) = &mut self.execution {
-            let waiting = evaluations
+            let waiting = findings
                 .iter()
-                .filter(|evaluation| waits_for_running_plan(evaluation, context.state));
-            execution.note_waiting_failovers(waiting.map(|evaluation| evaluation.finding.broker));
+                .filter(|evaluated| waits_for_running_plan(evaluated, context.state))
+                .map(|evaluated| evaluated.finding.broker);
+            execution.note_waiting_failovers(waiting);
         }
 
         let mut round = DecisionContext {
@@ -618,11 +626,11 @@ impl Leader {
         // This order chooses the next plan, because only the first intent of a round is recorded
         // (`records.rs`): failovers, cancels of removals, failed trials, failbacks, and then
         // requested changes. All of them wait for the same metadata.
-        for evaluation in &evaluations {
-            let awaits_neighbour = evaluation.remedy.plan().is_some()
-                && awaits_neighbour(&evaluation.finding, snapshot, &round.step.options.policy);
-            if !awaits_neighbour && !awaits_log_ends(evaluation, snapshot) {
-                round.handle_finding(evaluation);
+        for evaluated in &findings {
+            let awaits_neighbour = evaluated.planned.plan().is_some()
+                && awaits_neighbour(&evaluated.finding, snapshot, &round.step.options.policy);
+            if !awaits_neighbour && !awaits_log_ends(evaluated, snapshot) {
+                round.handle_finding(evaluated);
             }
         }
 
@@ -632,12 +640,14 @@ impl Leader {
         run_changes(&mut round);
         promote_due_brokers(&mut round);
         watch_restart(&mut round);
-        let request = self.lost_replicas.request(&round, &found);
-        self.requests.extend(request.map(|request| WaitingRequest {
-            sender: RequestSender::Tanist,
-            request,
-            plan: None,
-        }));
+
+        if let Some(request) = self.lost_replicas.request(&round, &found) {
+            self.requests.push(WaitingRequest {
+                sender: RequestSender::Tanist,
+                request,
+                plan: None,
+            });
+        }
 
         self.forget_ended(context, &found);
         self.write_alerts(context, snapshot);
@@ -652,41 +662,35 @@ impl Leader {
         let state = context.state;
         let situation = Situation::new(context, snapshot, None);
         let active = self.alerts.check(context.now, situation, &state.alerts);
-        let incident =
-            |alert: &Notification| alert.incident.map_or(IncidentRef::None, IncidentRef::Open);
-        for alert in active
-            .values()
-            .filter(|alert| state.alerts.get(&alert.key) != Some(*alert))
-        {
-            self.records.write(
-                incident(alert),
-                Body::Alert {
+
+        for alert in active.values() {
+            if state.alerts.get(&alert.key) != Some(alert) {
+                let body = Body::Alert {
                     alert: alert.clone(),
-                },
-            );
+                };
+                self.records.write(incident_of_alert(alert), body);
+            }
         }
 
-        for (key, alert) in state
-            .alerts
-            .iter()
-            .filter(|(key, _)| !active.contains_key(*key))
-        {
-            self.records
-                .write(incident(alert), Body::AlertEnded { key: key.clone() });
+        for (key, alert) in &state.alerts {
+            if !active.contains_key(key) {
+                let body = Body::AlertEnded { key: key.clone() };
+                self.records.write(incident_of_alert(alert), body);
+            }
         }
     }
 
     /// Forgets closed incidents and findings that have passed.
     fn forget_ended(&mut self, context: &StepContext<'_>, found: &[BrokerId]) {
-        let open = &context.state.incidents;
         self.transient_findings
             .retain(|broker, _| found.contains(broker));
-        let runs = |id: &IncidentId| {
-            let change = context.state.changes.get(&ChangeId(*id));
-            change.is_some_and(|change| change.is_active() || !change.rates_left_on.is_empty())
-        };
-        self.incidents
-            .retain(|id, memory| open.contains_key(id) || runs(id) || memory.awaits_review());
+
+        let state = context.state;
+        self.incidents.retain(|id, memory| {
+            state.incidents.contains_key(id)
+                || is_running_change(*id, state)
+                || memory.awaits_review()
+        });
     }
 
     /// Records what has changed apart from findings: the cluster ID, pause files, rebuilt audit
@@ -709,20 +713,20 @@ impl Leader {
                 .write(IncidentRef::None, Body::PauseFileChanged { node, file });
         }
 
-        let is_recorded = |node: &NodeId| {
-            // The node repeats its report until it has this record.
-            let recorded_at = state.rebuilt_audit_logs.get(node);
-            recorded_at.is_some_and(|at| snapshot.taken_at.since(*at) < REPORT_REPEATED_MAX)
-        };
         for (node, (_, report)) in &observations.reports {
-            if report.history_rebuilt && !is_recorded(node) {
+            // The node repeats its report until it has this record.
+            let is_recorded = state
+                .rebuilt_audit_logs
+                .get(node)
+                .is_some_and(|at| snapshot.taken_at.since(*at) < REPORT_REPEATED_MAX);
+            if report.history_rebuilt && !is_recorded {
                 self.records
                     .write(IncidentRef::None, Body::AuditLogRebuilt { node: *node });
             }
         }
 
         for (plan, pending) in &state.pending_approvals {
-            if pending.expires_at <= snapshot.taken_at {
+            if snapshot.taken_at >= pending.expires_at {
                 let body = Body::Withdrawn {
                     plan: *plan,
                     why: Withdrawal::Expired,
@@ -740,4 +744,24 @@ impl Leader {
             self.decide_not_before = now.plus(pause);
         }
     }
+}
+
+/// Returns whether a broker is not active, and its outage began before this time.
+fn was_down_before(broker: BrokerId, time: LogTime, state: &State, topology: &Topology) -> bool {
+    !topology.is_active(broker)
+        && state
+            .outage(broker)
+            .is_some_and(|outage| outage.failed_at < time)
+}
+
+/// Returns whether this is the ID of a change that is active, or has left throttle rates behind.
+fn is_running_change(id: IncidentId, state: &State) -> bool {
+    state
+        .changes
+        .get(&ChangeId(id))
+        .is_some_and(|change| change.is_active() || !change.rates_left_on.is_empty())
+}
+
+fn incident_of_alert(alert: &Notification) -> IncidentRef {
+    alert.incident.map_or(IncidentRef::None, IncidentRef::Open)
 }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::context::StepContext;
-use super::event::PeerReport;
 use super::records::{IncidentRef, RecordWriter};
 use crate::decide::transfer_target::{transfer_target, unfit_to_lead};
 use tanist_model::ids::NodeId;
@@ -45,9 +44,11 @@ impl LeadershipTransfer {
         let me = context.options.me;
         let now = context.now.at;
         let limits = &context.options.policy.limits;
+
         let fitness = leader_fitness(context);
         let why = fitness.get(&me).and_then(|own| unfit_to_lead(own, limits));
-        let Some((why, to)) = why.zip(transfer_target(me, &fitness, limits)) else {
+        let target = transfer_target(me, &fitness, limits);
+        let (Some(why), Some(to)) = (why, target) else {
             self.unfit_since = None;
             return false;
         };
@@ -81,30 +82,28 @@ fn leader_fitness(context: &StepContext<'_>) -> BTreeMap<NodeId, LeaderFitness> 
     let me = context.options.me;
     let now = context.now.at;
     let max_age = context.options.policy.limits.report_age_max;
-    let fitness = |(node, (at, peer)): (&NodeId, &(Timestamp, PeerReport))| {
+
+    let mut by_node = BTreeMap::new();
+    for (node, (received_at, peer)) in &context.observations.reports {
         let age = if *node == me {
             Duration::ZERO
         } else {
-            now.since(*at)
+            now.since(*received_at)
         };
+        if age > max_age {
+            continue;
+        }
+
         let controller_ok_ago = peer
             .controller_ok_ago
             .map(|ago| truncate_to_ms(ago.saturating_add(age)));
-        let local_health = peer.report.local_health;
-        let changes_denied = peer.changes_denied;
         let fitness = LeaderFitness {
-            local_health,
+            local_health: peer.report.local_health,
             controller_ok_ago,
-            changes_denied,
+            changes_denied: peer.changes_denied,
         };
+        by_node.insert(*node, fitness);
+    }
 
-        (age <= max_age).then_some((*node, fitness))
-    };
-
-    context
-        .observations
-        .reports
-        .iter()
-        .filter_map(fitness)
-        .collect()
+    by_node
 }

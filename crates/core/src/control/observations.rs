@@ -69,7 +69,7 @@ impl Observations {
     }
 
     pub(super) fn report_is_due(&self, now: Timestamp) -> bool {
-        self.report_due_at <= now
+        now >= self.report_due_at
     }
 
     /// Returns this node's report for the other nodes, and drops the reports of nodes that are
@@ -83,6 +83,7 @@ impl Observations {
         self.report_due_at = now.plus(ROUND_INTERVAL);
         self.reports
             .retain(|_, (at, _)| now.since(*at) < REPORT_KEPT_FOR);
+
         let report = self.own_report(now, head, policy);
         self.reports.insert(self.me, (now, report.clone()));
         report
@@ -123,6 +124,7 @@ impl Observations {
             StepStatus::Done { .. } => self.denied_at = None,
             _ => {}
         }
+
         if self.changes_denied(now) == before {
             Changed::RunningPlan
         } else {
@@ -156,10 +158,12 @@ impl Observations {
         if from == self.me || !self.voters.contains(&from) {
             return Changed::Nothing;
         }
+
         let changes_decision = self.reports.get(&from).is_none_or(|(_, old)| {
             old.pause_file != report.pause_file || can_change_decision(&old.report, &report.report)
         });
         self.reports.insert(from, (now, report));
+
         if changes_decision {
             Changed::Decision
         } else {
@@ -189,13 +193,12 @@ impl Observations {
 
     /// Returns the pause files that differ from the recorded ones.
     pub(super) fn changed_pause_files(&self, state: &State) -> Vec<(NodeId, PauseFile)> {
-        let recorded = |node: &NodeId| state.pause_files.get(node).copied().unwrap_or_default();
-        let reported = self
-            .voters
+        self.voters
             .iter()
-            .filter_map(|node| Some((*node, self.reported_pause_file(*node)?)));
-        reported
-            .filter(|(node, file)| recorded(node) != *file)
+            .filter_map(|node| Some((*node, self.reported_pause_file(*node)?)))
+            .filter(|(node, file)| {
+                *file != state.pause_files.get(node).copied().unwrap_or_default()
+            })
             .collect()
     }
 
@@ -214,8 +217,8 @@ impl Observations {
         if topology
             .is_some_and(|topology| now.since(topology.confirmed_at) < MISSING_METADATA_AFTER)
         {
-            return std::mem::take(&mut self.missing_metadata_logged)
-                .then(|| "the cluster's metadata is available again".to_owned());
+            let was_missing = std::mem::take(&mut self.missing_metadata_logged);
+            return was_missing.then(|| "the cluster's metadata is available again".to_owned());
         }
 
         let (since, error) = readings.probe_errors.get(&ProbeKind::Metadata)?;
@@ -230,25 +233,20 @@ impl Observations {
 
 /// Returns whether two reports of a node differ in a field that can change a decision.
 fn can_change_decision(old: &Report, new: &Report) -> bool {
-    let key = |report: &Report| {
-        let brokers = report.brokers.iter().map(|(id, broker)| {
-            let lag = &broker.metadata_lag;
-            let since_unreachable = (lag.records_since_unreachable, lag.lagged_since_unreachable);
-            (
-                *id,
-                broker.reachability,
-                lag.state,
-                since_unreachable,
-                broker.client_traffic,
-            )
-        });
+    if old.reaches_controller != new.reaches_controller
+        || old.local_health != new.local_health
+        || !old.brokers.keys().eq(new.brokers.keys())
+    {
+        return true;
+    }
 
-        (
-            report.reaches_controller,
-            report.local_health,
-            brokers.collect::<Vec<_>>(),
-        )
-    };
-
-    key(old) != key(new)
+    std::iter::zip(old.brokers.values(), new.brokers.values()).any(|(old, new)| {
+        let old_lag = &old.metadata_lag;
+        let new_lag = &new.metadata_lag;
+        old.reachability != new.reachability
+            || old.client_traffic != new.client_traffic
+            || old_lag.state != new_lag.state
+            || old_lag.records_since_unreachable != new_lag.records_since_unreachable
+            || old_lag.lagged_since_unreachable != new_lag.lagged_since_unreachable
+    })
 }

@@ -87,6 +87,7 @@ impl PlanningJob {
         let past = &self.past;
         let work = &self.work;
         let policy = &self.policy;
+
         let planned = match self.subject {
             PlanningSubject::Change(request) => {
                 Planned::Change(plan_change(&request, &readings, past, work, policy).map(Arc::new))

@@ -119,7 +119,8 @@ impl RecordWriter {
     /// clock, which can jump (invariant 12). A plan that is approved late still has to pass the
     /// guard (invariant 3).
     pub(super) fn log_time(&self, now: Timestamp) -> LogTime {
-        self.started_at.0.plus(now.since(self.started_at.1))
+        let (log_time_at_start, started_at) = self.started_at;
+        log_time_at_start.plus(now.since(started_at))
     }
 
     /// Returns whether no record is queued or being committed, so that the state is up to date.
@@ -221,9 +222,15 @@ impl RecordWriter {
     /// Writes the policy before the first record that depends on it, so that each decision can be
     /// replayed.
     fn write_new_policy(&mut self, context: &StepContext<'_>) {
-        let is_written = |queued: &QueuedRecord| matches!(queued.body, Body::PolicyChanged { .. });
-        if context.state.policy != Some(context.policy_digest) && !self.queue.iter().any(is_written)
-        {
+        if context.state.policy == Some(context.policy_digest) {
+            return;
+        }
+
+        let is_queued = self
+            .queue
+            .iter()
+            .any(|queued| matches!(queued.body, Body::PolicyChanged { .. }));
+        if !is_queued {
             let body = Body::PolicyChanged {
                 settings: context.options.policy.settings(),
             };
@@ -263,7 +270,7 @@ impl RecordWriter {
         let mut plan_in_flight = !context.state.intents.is_empty();
         for queued in std::mem::take(&mut self.queue) {
             let is_intent = is_intent(&queued.body);
-            if is_intent && std::mem::replace(&mut plan_in_flight, true) {
+            if is_intent && plan_in_flight {
                 // Only one plan runs at a time (invariant 9). The guard knows only committed
                 // intents, so it can allow two plans in one round, although each was checked
                 // without the effects of the other. The second intent is dropped. After the outcome
@@ -271,14 +278,10 @@ impl RecordWriter {
                 self.answer_unknown(context, |sender| Some(sender) == queued.sender);
                 continue;
             }
+            plan_in_flight |= is_intent;
 
-            let index = context
-                .state
-                .head
-                .index
-                .0
-                .saturating_add(count)
-                .saturating_add(1);
+            let last_index = context.state.head.index.0;
+            let index = last_index.saturating_add(count).saturating_add(1);
             if matches!(
                 queued.body,
                 Body::IncidentOpened(_) | Body::Change(ChangeRecord::Requested { .. })
@@ -302,7 +305,7 @@ impl RecordWriter {
             };
 
             let bytes = to_canonical_bytes(&record).map_err(|error| error.to_string());
-            if let (Ok(bytes), true) = (&bytes, is_intent) {
+            if is_intent && let Ok(bytes) = &bytes {
                 self.intent = Some(PredecodedIntent {
                     bytes: bytes.clone(),
                     record: None,
@@ -353,15 +356,14 @@ impl RecordWriter {
         index: RecordIndex,
         record: &Record,
     ) {
-        let is_due = |operator: &mut WaitingOperator| {
-            operator
-                .last_record
-                .as_ref()
-                .is_some_and(|(expected, _)| *expected == index)
-        };
         let (done, replaced): (Vec<_>, Vec<_>) = self
             .waiting_operators
-            .extract_if(.., is_due)
+            .extract_if(.., |operator| {
+                operator
+                    .last_record
+                    .as_ref()
+                    .is_some_and(|(expected, _)| *expected == index)
+            })
             .partition(|operator| {
                 operator
                     .last_record
@@ -436,10 +438,8 @@ impl RecordWriter {
 
     /// Decodes the proposed intent, if there is one. Errors are reported when it is committed.
     pub(super) fn decode_intent(&mut self) {
-        if let Some(intent) = self
-            .intent
-            .as_mut()
-            .filter(|intent| intent.record.is_none())
+        if let Some(intent) = &mut self.intent
+            && intent.record.is_none()
         {
             intent.record = from_canonical_bytes(&intent.bytes).ok();
         }

@@ -160,17 +160,22 @@ impl State {
             return Ok(None);
         }
 
-        let complete = self.partial_record.push_entry(entry);
-        let Some(bytes) =
-            complete.map_err(|error| UnappliedEntry::UnexpectedChunk(index, error))?
-        else {
+        let complete = self
+            .partial_record
+            .push_entry(entry)
+            .map_err(|error| UnappliedEntry::UnexpectedChunk(index, error))?;
+        let Some(bytes) = complete else {
             return Ok(None);
         };
 
-        let record = decoded(&bytes).map_or_else(|| from_canonical_bytes::<Record>(&bytes), Ok);
-        let version = record
-            .as_ref()
-            .map_or_else(|_| version_of(&bytes), |record| record.version);
+        let record = match decoded(&bytes) {
+            Some(record) => Ok(record),
+            None => from_canonical_bytes::<Record>(&bytes),
+        };
+        let version = match &record {
+            Ok(record) => record.version,
+            Err(_) => version_of(&bytes),
+        };
         if version > RECORD_VERSION {
             return Err(UnappliedEntry::UnsupportedVersion(index, version));
         }
@@ -186,6 +191,10 @@ impl State {
         self.last_record_at = self.last_record_at.max(record.at);
         self.drop_expired();
         self.apply_record(&record);
+        if let Some((by, request)) = operator_request(&record.body) {
+            self.remember_request(by, request);
+        }
+
         Ok(Some(CommittedRecord {
             raft_index: index,
             head: self.head,
@@ -202,8 +211,12 @@ impl State {
         &self,
         entry: &[u8],
     ) -> Option<impl FnOnce() -> Option<Record> + Send + use<>> {
-        let (mut chunks, last) = Assembler::is_last_chunk(entry)
-            .then(|| (self.partial_record.clone(), entry.to_vec()))?;
+        if !Assembler::is_last_chunk(entry) {
+            return None;
+        }
+
+        let mut chunks = self.partial_record.clone();
+        let last = entry.to_vec();
         // Errors are reported when the entry is applied.
         Some(move || from_canonical_bytes(&chunks.push_entry(&last).ok()??).ok())
     }
@@ -256,7 +269,6 @@ impl State {
     ) -> ActiveConstraints {
         ActiveConstraints {
             paused: self.operator_pause.is_some() || is_paused_by_file,
-
             maintenance: self.active_maintenance(now),
             demoted: self.demotions.keys().copied().collect(),
             in_flight: self.intents.values().map(|intent| intent.incident).next(),
@@ -319,12 +331,11 @@ impl State {
 
     /// Returns the incident of a plan, and those of the other brokers that it replaces.
     fn incidents_of(&self, intent: &Intent) -> Vec<IncidentId> {
-        let others = intent
+        intent
             .plan
             .also_failed
             .keys()
-            .filter_map(|broker| self.outage(*broker));
-        others
+            .filter_map(|broker| self.outage(*broker))
             .map(|outage| outage.incident)
             .chain([intent.incident])
             .collect()
@@ -372,58 +383,36 @@ impl State {
                     self.end_request(broker, request);
                 }
             }
-            Body::Approved { plan, by, request } => {
+            Body::Approved { plan, by, .. } => {
                 if let Some(pending) = self.pending_approvals.get_mut(plan) {
                     pending.approvals.insert(by.clone());
                 }
-                self.remember_request(by, *request);
             }
-            Body::Rejected {
-                plan, by, request, ..
-            } => {
-                self.reject_plan(record, *plan, by);
-                self.remember_request(by, *request);
-            }
+            Body::Rejected { plan, by, .. } => self.reject_plan(record, *plan, by),
             Body::Withdrawn { plan, why } => self.withdraw_plan(plan, why),
-            Body::Paused {
-                by,
-                reason,
-                request,
-            } => {
-                let since = record.at;
-                let wall_ms = record.wall_ms;
+            Body::Paused { by, reason, .. } => {
                 self.operator_pause = Some(OperatorPause {
                     by: by.clone(),
                     reason: reason.clone(),
-                    since,
-                    wall_ms,
+                    since: record.at,
+                    wall_ms: record.wall_ms,
                 });
-                self.remember_request(by, *request);
             }
-            Body::Resumed { by, request } => {
-                self.operator_pause = None;
-                self.remember_request(by, *request);
-            }
+            Body::Resumed { .. } => self.operator_pause = None,
             Body::MaintenanceBegan {
                 brokers,
                 lasts,
                 by,
                 reason,
-                request,
+                ..
             } => {
                 let maintenance = new_maintenance(by, reason, *lasts, record.at, record.wall_ms);
                 self.maintenance
                     .extend(brokers.iter().map(|broker| (*broker, maintenance.clone())));
-                self.remember_request(by, *request);
             }
-            Body::MaintenanceEnded {
-                brokers,
-                by,
-                request,
-            } => {
+            Body::MaintenanceEnded { brokers, .. } => {
                 self.maintenance
                     .retain(|broker, _| !brokers.contains(broker));
-                self.remember_request(by, *request);
             }
             Body::PauseFileChanged { node, file } if file.pauses() => {
                 self.pause_files.insert(*node, *file);
@@ -448,12 +437,7 @@ impl State {
             }
             Body::InactionRepeated { why, .. } => self.hold_change(record.incident, Some(why)),
             Body::Change(change) => self.apply_change(record, change),
-            Body::Restart { event, by, request } => {
-                self.apply_restart(record, event, by);
-                if let (Actor::Person(by), Some(request)) = (by, request) {
-                    self.remember_request(by, *request);
-                }
-            }
+            Body::Restart { event, by, .. } => self.apply_restart(record, event, by),
             Body::LeaderElected
             | Body::LeadershipTransferred { .. }
             | Body::IntentExtended { .. } => {}
@@ -470,7 +454,9 @@ impl State {
 
     fn apply_review(&mut self, incident: Option<IncidentId>, review: &Review) {
         let change = incident.and_then(|id| self.changes.get_mut(&ChangeId(id)));
-        if let Some(change) = change.filter(|change| change.steps_done == 0) {
+        if let Some(change) = change
+            && change.steps_done == 0
+        {
             change.review = Some(Box::new(review.clone()));
         }
 
@@ -495,8 +481,7 @@ impl State {
     fn open_incident(&mut self, record: &Record, finding: &Finding) {
         // The index of this record is the incident ID.
         let id = IncidentId(self.head.index.0);
-        let previous = self.incidents.values().next_back();
-        let previous = previous.filter(|previous| {
+        let previous = self.incidents.values().next_back().filter(|previous| {
             let answers_again = previous.finding.kind.is_failure()
                 && finding.kind.is_failure()
                 && finding.unreachable_brokers <= 1;
@@ -507,10 +492,12 @@ impl State {
 
         // Failures that begin together share an alert, even if the broker still has one from an
         // earlier failure.
-        let alert = previous
-            .map(|previous| previous.alert)
-            .or(last.as_ref().map(|last| last.alert))
-            .unwrap_or(id);
+        let alert = match (previous, &last) {
+            (Some(previous), _) => previous.alert,
+            (None, Some(last)) => last.alert,
+            (None, None) => id,
+        };
+
         let earlier_failures = last.map(|last| last.failures).unwrap_or_default();
         self.incidents
             .insert(id, Incident::new(record, finding, alert, earlier_failures));
@@ -533,37 +520,33 @@ impl State {
                 .retain(|withdrawn| Some(withdrawn.digest) != decision.plan_digest);
         }
 
-        match (
-            &decision.verdict,
-            decision.plan.as_ref().zip(decision.plan_digest),
-            record.incident,
-        ) {
-            (
-                DecidedAction::Act {
-                    cool_down_until, ..
-                },
-                Some((plan, digest)),
-                Some(incident),
-            ) => {
-                let term = record.term;
-                let node = record.written_by;
+        // Tanist never decides to act or to ask for approval without a plan and an incident.
+        let plan = decision.plan.as_ref().zip(decision.plan_digest);
+        match &decision.verdict {
+            DecidedAction::Act {
+                cool_down_until, ..
+            } => {
+                let Some(((plan, digest), incident)) = plan.zip(record.incident) else {
+                    return;
+                };
+
                 let intent = Intent {
                     incident,
                     plan: plan.clone(),
-                    term,
-                    node,
+                    term: record.term,
+                    node: record.written_by,
                     record: self.head.index,
                 };
                 self.apply_intent(intent, digest, &decision.snapshot, *cool_down_until);
             }
-            (
-                DecidedAction::AwaitApproval {
-                    expires_at,
-                    approvals_needed,
-                },
-                Some((plan, digest)),
-                Some(incident),
-            ) => {
+            DecidedAction::AwaitApproval {
+                expires_at,
+                approvals_needed,
+            } => {
+                let Some(((plan, digest), incident)) = plan.zip(record.incident) else {
+                    return;
+                };
+
                 let pending = PendingApproval {
                     incident,
                     plan: plan.clone(),
@@ -575,15 +558,13 @@ impl State {
                 self.pending_approvals.insert(digest, pending);
                 self.update_incident(Some(incident), |incident| incident.inaction = None);
             }
-            (DecidedAction::WouldAct, _, incident) => self.update_incident(incident, |incident| {
+            DecidedAction::WouldAct => self.update_incident(record.incident, |incident| {
                 incident.would_act = decision.plan_digest;
                 incident.inaction = None;
             }),
-            (DecidedAction::DoNothing(why), _, incident) => {
-                self.update_incident(incident, |incident| incident.inaction = Some(why.clone()))
-            }
-            // Tanist never writes these decisions without a plan and an incident.
-            (DecidedAction::Act { .. } | DecidedAction::AwaitApproval { .. }, _, _) => {}
+            DecidedAction::DoNothing(why) => self.update_incident(record.incident, |incident| {
+                incident.inaction = Some(why.clone());
+            }),
         }
     }
 
@@ -714,6 +695,25 @@ impl State {
         while self.recent_requests.len() > REQUESTS_MAX {
             self.recent_requests.pop_front();
         }
+    }
+}
+
+/// Returns the request that a record carries out, and who made it. `apply_change` itself
+/// remembers the requests about changes.
+fn operator_request(body: &Body) -> Option<(&Person, RequestId)> {
+    match body {
+        Body::Approved { by, request, .. }
+        | Body::Rejected { by, request, .. }
+        | Body::Paused { by, request, .. }
+        | Body::Resumed { by, request }
+        | Body::MaintenanceBegan { by, request, .. }
+        | Body::MaintenanceEnded { by, request, .. }
+        | Body::Restart {
+            by: Actor::Person(by),
+            request: Some(request),
+            ..
+        } => Some((by, *request)),
+        _ => None,
     }
 }
 

@@ -23,27 +23,31 @@ use tanist_model::topology::{PartitionSet, Topology};
 /// machine.
 const PORTS_OPEN_WITHIN: Duration = Duration::from_secs(10);
 
+/// What the node that takes a snapshot knows at that moment.
 #[derive(Debug, Clone, Copy)]
 pub struct SnapshotInputs<'a> {
     pub now: Timestamp,
     pub log_time: LogTime,
     pub taken_by: NodeId,
     pub voters: &'a BTreeSet<NodeId>,
+    /// The latest report of each node, with the time of its arrival.
     pub reports: &'a BTreeMap<NodeId, (Timestamp, &'a Report)>,
     pub readings: &'a Readings,
     pub constraints: &'a ActiveConstraints,
 }
 
+/// Takes the snapshot on which decisions are based.
+///
+/// Leaves out the reports of nodes that are not voters, and log end offsets that are too old.
+/// Absent or stale data is no error: [`Snapshot::missing`] lists it.
 pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
     let reports: BTreeMap<NodeId, ReceivedReport> = inputs
         .reports
         .iter()
         .filter(|(node, _)| inputs.voters.contains(node))
         .map(|(node, (arrived, report))| {
-            (
-                *node,
-                received_report(*node, inputs.now.since(*arrived), report),
-            )
+            let age = inputs.now.since(*arrived);
+            (*node, received_report(*node, age, report))
         })
         .collect();
 
@@ -52,6 +56,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
     let controller = readings
         .controller
         .filter(|(_, at)| inputs.now.since(*at) <= METADATA_LAG_AGE_MAX);
+
     let mut snapshot = Snapshot {
         taken_at: inputs.log_time,
         taken_by: inputs.taken_by,
@@ -96,12 +101,10 @@ fn drop_accepted_stops(snapshot: &mut Snapshot) {
         };
 
         let accepted_for = snapshot.taken_at.since(accepted_at);
-
-        for seen in snapshot
-            .reports
-            .values_mut()
-            .filter_map(|received| received.report.brokers.get_mut(broker))
-        {
+        for received in snapshot.reports.values_mut() {
+            let Some(seen) = received.report.brokers.get_mut(broker) else {
+                continue;
+            };
             let accepted = seen.gray_failure.take_if(|gray| {
                 gray.kind == FindingKind::ClientWritesStopped && gray.lasts >= accepted_for
             });
@@ -133,10 +136,10 @@ fn round_to_ms(observation: &mut BrokerObservation) {
 
 fn stalled_followers(readings: &Readings) -> BTreeMap<BrokerId, PartitionSet> {
     let mut stalled: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
-    for waiting in readings
-        .partitions_that_wait()
-        .filter(|waiting| waiting.are_behind)
-    {
+    for waiting in readings.partitions_that_wait() {
+        if !waiting.are_behind {
+            continue;
+        }
         for follower in waiting.followers {
             stalled.entry(follower).or_default().push(waiting.id);
         }
@@ -168,19 +171,19 @@ fn known_directories(readings: &Readings) -> BTreeMap<BrokerId, Arc<PartitionSet
         .topology
         .iter()
         .flat_map(|topology| topology.topology.brokers.keys());
-    let known = |broker: &BrokerId| match readings.log_dirs.get(broker) {
-        Some(dirs) => Some((*broker, Arc::clone(dirs.certain_replicas()?))),
-        None => Some((*broker, Arc::default())),
-    };
-    registered.filter_map(known).collect()
+    registered
+        .filter_map(|broker| match readings.log_dirs.get(broker) {
+            Some(dirs) => Some((*broker, Arc::clone(dirs.certain_replicas()?))),
+            None => Some((*broker, Arc::default())),
+        })
+        .collect()
 }
 
 fn untested_releases(readings: &Readings) -> BTreeSet<KafkaRelease> {
-    let brokers = readings
+    readings
         .topology
         .iter()
-        .flat_map(|topology| topology.topology.brokers.keys());
-    brokers
+        .flat_map(|topology| topology.topology.brokers.keys())
         .filter_map(|broker| readings.releases.get(broker).copied())
         .filter(|release| !release.is_tested())
         .collect()
@@ -236,34 +239,24 @@ fn missing(
         }
     }
 
-    if snapshot
-        .topology
-        .topics
-        .values()
-        .any(|topic| topic.min_isr.is_none())
-    {
+    let topics = &snapshot.topology.topics;
+    if topics.values().any(|topic| topic.min_isr.is_none()) {
         missing.insert(MissingData::MinIsr);
     }
 
+    let probe_errors = &inputs.readings.probe_errors;
     if snapshot.controller.is_none() {
         missing.insert(MissingData::Controller);
         // DescribeQuorum names the active controller. If no answer does, this node cannot read the
         // metadata lag either.
-        if !inputs
-            .readings
-            .probe_errors
-            .contains_key(&ProbeKind::Quorum)
-        {
+        if !probe_errors.contains_key(&ProbeKind::Quorum) {
             missing.insert(MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer));
         }
     }
 
-    missing.extend(
-        inputs
-            .readings
-            .probe_errors
-            .iter()
-            .map(|(probe, (_, error))| MissingData::Probe(*probe, *error)),
-    );
+    for (probe, (_, error)) in probe_errors {
+        missing.insert(MissingData::Probe(*probe, *error));
+    }
+
     missing
 }

@@ -32,6 +32,7 @@ pub struct BalanceInput {
     pub partitions: Vec<PlacedPartition>,
 }
 
+/// Where a broker is, and what the optimiser may give to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerCapacity {
     /// Brokers without a rack count as one rack.
@@ -44,6 +45,7 @@ pub struct BrokerCapacity {
     pub may_lead: bool,
 }
 
+/// A partition with its present brokers, its size and its traffic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlacedPartition {
     pub id: PartitionId,
@@ -59,6 +61,7 @@ pub struct PlacedPartition {
     pub movable: bool,
 }
 
+/// What the moves must not exceed. By default, they copy any amount and fill disks up to 80 %.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BalanceLimits {
     /// How many bytes all moves together may copy.
@@ -103,6 +106,7 @@ pub struct ReplicaMove {
     pub repairs: Option<BrokenRule>,
 }
 
+/// A fault of the placement that [`balance_replicas`] repairs before it spreads the load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BrokenRule {
     /// Several replicas are in one rack although another rack has none.
@@ -119,6 +123,7 @@ pub struct GoalProgress {
     pub after_percent: u64,
 }
 
+/// A partition whose leader alone has more load than a broker should have, so no move can help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OversizedPartition {
     pub partition: PartitionId,
@@ -177,6 +182,7 @@ pub fn balance_replicas(cluster: &BalanceInput, limits: &BalanceLimits) -> Balan
 }
 
 impl Balance {
+    /// Returns how much Kafka copies for all moves together. New partitions count as 0.
     pub fn copied_bytes(&self) -> u64 {
         self.moves
             .iter()

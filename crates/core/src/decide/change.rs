@@ -90,6 +90,7 @@ pub fn plan_change(
         past,
         policy,
     };
+
     match request {
         ChangeRequest::Replicas {
             topic,
@@ -136,14 +137,12 @@ struct Planner<'a> {
 impl Planner<'_> {
     /// Returns a plan for steps that copy nothing.
     fn plan(&self, risk: Risk, steps: Vec<ChangeStep>, warnings: Vec<ChangeWarning>) -> ChangePlan {
-        let request = self.request.clone();
-        let preview = ChangePreview::default();
         ChangePlan {
-            request,
+            request: self.request.clone(),
             risk,
             steps,
             finally: None,
-            preview,
+            preview: ChangePreview::default(),
             warnings,
         }
     }

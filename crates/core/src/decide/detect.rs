@@ -22,6 +22,7 @@ use tanist_model::observation::{MetadataLagState, ProbeError, Reachability};
 use tanist_model::snapshot::{BrokerLoad, Snapshot};
 use tanist_model::topology::{BrokerState, Partition, Topology};
 
+/// What a snapshot says about one broker. The rules read nothing else.
 struct BrokerEvidence {
     votes: VoteCount,
     catch_up: CatchUpResult,
@@ -153,6 +154,7 @@ fn is_shut_down(evidence: &BrokerEvidence) -> bool {
         0 => evidence.broker_state != BrokerState::Active,
         _ => left_all_isrs && !evidence.was_catching_up,
     };
+
     evidence.confirmed_refused()
         && has_left
         && evidence.is_topology_recent
@@ -278,6 +280,18 @@ impl BrokerEvidence {
     }
 }
 
+/// Returns a finding for each broker that has a problem, in the order of broker IDs.
+///
+/// It examines the brokers in the metadata, and those with an open outage. The evidence is the
+/// nodes' votes, the broker's progress in the metadata log, and its leaderships and ISRs. A node
+/// has no vote if its report is older than `report_age_max`, or if it is in poor health.
+///
+/// A finding is not always a failure: it can also say that a broker has shut down or is starting,
+/// or that the nodes disagree. A broker with an open outage keeps a finding until a majority sees
+/// it as healthy, so use [`is_failing`] to learn whether it fails now.
+///
+/// A broker without a finding is not always healthy: during the first second of a failure, the
+/// evidence may match no rule yet. Use [`is_reachable`] to learn whether it works.
 pub fn detect(snapshot: &Snapshot, policy: &Policy) -> Vec<Finding> {
     let unreachable_brokers = votes::unreachable_brokers(snapshot, policy);
     known_brokers(snapshot)
@@ -286,13 +300,11 @@ pub fn detect(snapshot: &Snapshot, policy: &Policy) -> Vec<Finding> {
         .collect()
 }
 
+/// Returns the finding that [`detect`] makes for one broker. `None` if the broker has no problem,
+/// or if the evidence matches no rule yet.
 pub fn detect_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Finding> {
-    classify(
-        broker,
-        votes::unreachable_brokers(snapshot, policy),
-        snapshot,
-        policy,
-    )
+    let unreachable_brokers = votes::unreachable_brokers(snapshot, policy);
+    classify(broker, unreachable_brokers, snapshot, policy)
 }
 
 /// Returns `true` if a majority sees the broker as unreachable and no node contradicts.
@@ -385,11 +397,12 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
         return false;
     };
 
-    let failed_at = outage.failed_at;
+    let failed_ago = snapshot.taken_at.since(outage.failed_at);
     let evidence = broker_evidence(broker, snapshot, policy);
+
     // Before the first plan, the incident just gets another name.
     if let Some((kind, lasts)) = evidence.gray_failure {
-        let is_new = lasts.saturating_add(WORKED_AGAIN_MIN) < snapshot.taken_at.since(failed_at);
+        let is_new = lasts.saturating_add(WORKED_AGAIN_MIN) < failed_ago;
         return outage.has_had_plan() && is_new && evidence.shows(kind);
     }
 
@@ -403,13 +416,12 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
         return false;
     }
 
-    let answers = votes::broker_observations(broker, snapshot, policy);
-    let last_answer = answers
+    let last_answer = votes::broker_observations(broker, snapshot, policy)
         .filter_map(|observation| observation.last_success_sent_ago)
         .min();
-    let has_answered = last_answer.is_some_and(|ago| {
-        ago.saturating_add(WORKED_AGAIN_MIN) < snapshot.taken_at.since(failed_at)
-    });
+    let has_answered =
+        last_answer.is_some_and(|ago| ago.saturating_add(WORKED_AGAIN_MIN) < failed_ago);
+
     let runs_without_clients = evidence.has_started() && is_client_listener_unreachable(&evidence);
     let has_changed = match outage.cause {
         FindingKind::BrokerCrashed
@@ -441,23 +453,25 @@ pub fn current_kind(
         return suspicion.map_or(recorded, |suspicion| suspicion.kind());
     };
 
-    let is_seen = |seen| {
-        finding
-            .votes
-            .values()
-            .any(|vote| vote.reachability == Some(seen))
-    };
     match finding.kind {
         FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning => finding.kind,
         kind if kind.is_gray() => kind,
         // A process that has ended refuses connections. This one runs again, and may only be slow.
         FindingKind::BrokerCrashed
-            if is_seen(Reachability::TimedOut) && !is_seen(Reachability::Refused) =>
+            if any_node_sees(&finding, Reachability::TimedOut)
+                && !any_node_sees(&finding, Reachability::Refused) =>
         {
             FindingKind::BrokerUnresponsive
         }
         _ => recorded,
     }
+}
+
+fn any_node_sees(finding: &Finding, reachability: Reachability) -> bool {
+    finding
+        .votes
+        .values()
+        .any(|vote| vote.reachability == Some(reachability))
 }
 
 /// Returns `true` if a majority has seen several long pauses of the broker in the last minutes.
@@ -478,34 +492,39 @@ pub fn new_connection_error(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<ProbeError> {
-    let concerns_clients = |error: &ProbeError| {
-        matches!(
-            error,
-            ProbeError::ConnectionLimit
-                | ProbeError::NoAnswer
-                | ProbeError::LoginFailed(LoginFailure::CertificateExpired)
-        )
-    };
     votes::new_connection_error(broker, snapshot, policy).filter(concerns_clients)
+}
+
+fn concerns_clients(error: &ProbeError) -> bool {
+    matches!(
+        error,
+        ProbeError::ConnectionLimit
+            | ProbeError::NoAnswer
+            | ProbeError::LoginFailed(LoginFailure::CertificateExpired)
+    )
 }
 
 /// Returns the brokers about which the nodes disagree. All nodes should probe them again at once.
 pub fn conflicting_brokers(snapshot: &Snapshot, policy: &Policy) -> Vec<BrokerId> {
-    let split = |broker: &BrokerId| {
-        let votes = votes::count_votes(*broker, snapshot, policy);
-        votes.unreachable > 0 && votes.contradicting > 0
-    };
-    known_brokers(snapshot).into_iter().filter(split).collect()
+    known_brokers(snapshot)
+        .into_iter()
+        .filter(|broker| {
+            let votes = votes::count_votes(*broker, snapshot, policy);
+            votes.unreachable > 0 && votes.contradicting > 0
+        })
+        .collect()
 }
 
 /// Returns the brokers that refuse connections, but have no finding yet because the metadata is
 /// older than the failure.
 pub fn awaiting_topology(snapshot: &Snapshot, policy: &Policy) -> BTreeSet<BrokerId> {
-    let awaits = |broker: &BrokerId| {
-        let evidence = broker_evidence(*broker, snapshot, policy);
-        evidence.confirmed_refused() && !evidence.is_topology_recent
-    };
-    known_brokers(snapshot).into_iter().filter(awaits).collect()
+    known_brokers(snapshot)
+        .into_iter()
+        .filter(|broker| {
+            let evidence = broker_evidence(*broker, snapshot, policy);
+            evidence.confirmed_refused() && !evidence.is_topology_recent
+        })
+        .collect()
 }
 
 fn known_brokers(snapshot: &Snapshot) -> BTreeSet<BrokerId> {
@@ -537,15 +556,19 @@ fn classify(
         snapshot.outage(broker)
     };
     let kind = finding_kind(outage, &evidence)?;
-    let unreachable = votes::broker_observations(broker, snapshot, policy)
-        .find(|observation| observation.reachability.is_unreachable());
+
+    let listener = if kind == FindingKind::ClientListenerUnreachable {
+        votes::broker_observations(broker, snapshot, policy)
+            .find(|observation| observation.reachability.is_unreachable())
+            .map(|observation| observation.listener.clone())
+    } else {
+        None
+    };
 
     Some(Finding {
         kind,
         broker,
-        listener: unreachable
-            .filter(|_| kind == FindingKind::ClientListenerUnreachable)
-            .map(|own| own.listener.clone()),
+        listener,
         votes: votes::votes_on(broker, evidence.votes.unreachable_for, snapshot, policy).collect(),
         catch_up: evidence.catch_up,
         client_traffic: votes::client_traffic(broker, snapshot, policy),
@@ -564,6 +587,7 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
     let is_topology_recent = snapshot.topology_age <= votes.unreachable_for
         || votes.unreachable_for >= INCONCLUSIVE_AFTER;
     let catch_up = votes::catch_up(broker, snapshot, policy);
+
     BrokerEvidence {
         is_topology_recent,
         is_caught_up: votes::caught_up_since_failure(&catch_up, broker, snapshot, policy),
@@ -587,38 +611,29 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
 /// more becomes known. After Tanist has taken a broker out of every ISR, this must not look like a
 /// controlled shutdown.
 fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Option<FindingKind> {
-    // Kafka fences a dead broker after a while, which removes it from all ISRs too.
-    let had_led = |outage: &BrokerOutage| {
-        outage.cause == FindingKind::LeaderUnreachable
-            && evidence.votes.unreachable_for >= KAFKA_FENCE_DELAY_MIN
-    };
-    let can_be_shut_down = outage.is_none_or(|outage| !outage.has_had_plan() && !had_led(outage));
-    let mut rules = FINDING_RULES
+    let can_be_shut_down = outage.is_none_or(|outage| may_be_shutdown(outage, evidence));
+    let found = FINDING_RULES
         .iter()
-        .filter(|rule| can_be_shut_down || rule.kind != FindingKind::BrokerShutDown);
-    let found = rules
+        .filter(|rule| can_be_shut_down || rule.kind != FindingKind::BrokerShutDown)
         .find(|rule| (rule.matches)(evidence))
         .map(|rule| rule.kind);
-
-    // A lagging broker that Kafka has fenced is not healthy until Kafka has unfenced it, even if it
-    // no longer lags.
-    let still_fenced = |outage: &BrokerOutage| {
-        outage.cause == FindingKind::MetadataLagging && evidence.broker_state == BrokerState::Fenced
+    let Some(outage) = outage else {
+        return found;
     };
 
     // Its logs stand still after the failover in any case, and a node that has restarted has never
     // seen them grow.
-    if found == Some(FindingKind::MetadataLagging)
-        && outage.is_some_and(|open| open.cause == FindingKind::DiskStalled)
-    {
+    if found == Some(FindingKind::MetadataLagging) && outage.cause == FindingKind::DiskStalled {
         return Some(FindingKind::DiskStalled);
     }
 
-    let Some(outage) =
-        outage.filter(|outage| !evidence.votes.is_reachable_for_majority() || still_fenced(outage))
-    else {
+    // A lagging broker that Kafka has fenced is not healthy until Kafka has unfenced it, even if it
+    // no longer lags.
+    let is_still_fenced = outage.cause == FindingKind::MetadataLagging
+        && evidence.broker_state == BrokerState::Fenced;
+    if evidence.votes.is_reachable_for_majority() && !is_still_fenced {
         return found;
-    };
+    }
 
     match (outage.cause, found) {
         (_, Some(FindingKind::BrokerRecovering)) => found,
@@ -652,6 +667,14 @@ fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Opt
         }
         (_, Some(_)) => found,
     }
+}
+
+/// Returns whether an open outage can still turn out to be a controlled shutdown.
+fn may_be_shutdown(outage: &BrokerOutage, evidence: &BrokerEvidence) -> bool {
+    // Kafka fences a dead broker after a while, which removes it from all ISRs too.
+    let had_led = outage.cause == FindingKind::LeaderUnreachable
+        && evidence.votes.unreachable_for >= KAFKA_FENCE_DELAY_MIN;
+    !outage.has_had_plan() && !had_led
 }
 
 /// Returns the time since the first node saw the broker as unreachable.

@@ -39,11 +39,6 @@ impl Retention {
     /// Reads the settings of a topic. A compacted topic keeps one record of each key, so its size
     /// hardly changes.
     pub fn of(settings: &BTreeMap<String, String>) -> Self {
-        let limit = |name: &str| {
-            settings
-                .get(name)
-                .and_then(|value| value.parse::<u64>().ok())
-        };
         if settings
             .get("cleanup.policy")
             .is_some_and(|policy| policy == "compact")
@@ -55,8 +50,8 @@ impl Retention {
         }
 
         Self {
-            time: limit(RETENTION_MS).map(Duration::from_millis),
-            partition_bytes: limit(RETENTION_BYTES),
+            time: limit(settings, RETENTION_MS).map(Duration::from_millis),
+            partition_bytes: limit(settings, RETENTION_BYTES),
         }
     }
 
@@ -67,6 +62,11 @@ impl Retention {
             .map(|time| bytes_per_s.saturating_mul(time.as_secs()));
         by_time.into_iter().chain(self.partition_bytes).min()
     }
+}
+
+/// Returns `None` if the setting is missing or sets no limit (-1).
+fn limit(settings: &BTreeMap<String, String>, name: &str) -> Option<u64> {
+    settings.get(name)?.parse().ok()
 }
 
 /// How many replicas a new topic has, and how long Kafka keeps its records (`log.retention.hours`).
@@ -82,13 +82,6 @@ pub fn disk_outlooks(
     traffic: Traffic,
     retention: impl Fn(&TopicId, Retention) -> Retention,
 ) -> Vec<DiskOutlook> {
-    let settings = |topic: &TopicId| {
-        readings
-            .topic_settings
-            .get(topic)
-            .map(Retention::of)
-            .unwrap_or_default()
-    };
     let volumes = readings
         .log_dirs
         .values()
@@ -98,8 +91,7 @@ pub fn disk_outlooks(
 
     let new_bytes_per_s = traffic
         .new_topic_bytes_per_s
-        .saturating_mul(NEW_TOPIC_REPLICAS);
-    let new_bytes_per_s = new_bytes_per_s
+        .saturating_mul(NEW_TOPIC_REPLICAS)
         .checked_div(u64::try_from(volumes).unwrap_or(u64::MAX))
         .unwrap_or_default();
     let new_topic = Growth {
@@ -112,13 +104,18 @@ pub fn disk_outlooks(
         let Some(disks) = dirs.disks() else { continue };
         let mut growths: Vec<Vec<Growth>> = vec![vec![new_topic]; disks.volumes().len()];
         for (id, bytes) in dirs.replica_sizes().iter() {
-            let now = settings(&id.topic);
+            let now = readings
+                .topic_settings
+                .get(&id.topic)
+                .map(Retention::of)
+                .unwrap_or_default();
             let bytes_per_s = readings
                 .daily_traffic
-                .arriving_bytes_per_s(id, *bytes, now.time);
-            let bytes_per_s = bytes_per_s.saturating_mul(traffic.times.into());
+                .arriving_bytes_per_s(id, *bytes, now.time)
+                .saturating_mul(traffic.times.into());
             let final_bytes = retention(&id.topic, now).final_bytes(bytes_per_s);
             let left = final_bytes.map(|then| then.saturating_sub(*bytes));
+
             if let Some(growths) = disks
                 .volume_of(dirs.dir_of(id))
                 .and_then(|volume| growths.get_mut(volume))
@@ -127,60 +124,51 @@ pub fn disk_outlooks(
             }
         }
 
-        let outlook = |(volume, growths): (&Volume, &Vec<Growth>)| {
-            let left = growths
-                .iter()
-                .filter(|growth| growth.bytes_per_s > 0)
-                .map(|growth| growth.left);
-            let left = left
-                .reduce(|sum, left| Some(sum?.saturating_add(left?)))
-                .unwrap_or(Some(0));
-            let then = |left| {
-                Volume {
-                    used: volume.used.saturating_add(left),
-                    ..*volume
-                }
-                .percent()
-            };
-
-            DiskOutlook {
+        for (volume, growths) in disks.volumes().iter().zip(&growths) {
+            outlooks.push(DiskOutlook {
                 broker: *broker,
                 volume: *volume,
-                percent_then: left.map(then),
+                percent_then: final_percent(*volume, growths),
                 full_after: full_after(volume.free(), growths),
-            }
-        };
-
-        outlooks.extend(disks.volumes().iter().zip(&growths).map(outlook));
+            });
+        }
     }
 
     outlooks
 }
 
+/// Returns the used share when nothing grows any more, or `None` if something grows forever.
+fn final_percent(mut volume: Volume, growths: &[Growth]) -> Option<u16> {
+    for growth in growths {
+        if growth.bytes_per_s > 0 {
+            volume.used = volume.used.saturating_add(growth.left?);
+        }
+    }
+    Some(volume.percent())
+}
+
 /// Returns when replicas have filled the free bytes of a disk.
-fn full_after(free: u64, growths: &[Growth]) -> Option<Duration> {
-    let grows = growths.iter().filter(|growth| growth.bytes_per_s > 0);
-    // Until the next replica stops growing, all others grow evenly.
-    let ends = |growth: &Growth| {
-        growth
+fn full_after(mut free: u64, growths: &[Growth]) -> Option<Duration> {
+    let mut ending: Vec<(u64, u64)> = Vec::new();
+    for growth in growths.iter().filter(|growth| growth.bytes_per_s > 0) {
+        let end = growth
             .left
-            .map_or(u64::MAX, |left| left / growth.bytes_per_s.max(1))
-    };
-    let mut ending: Vec<(u64, u64)> = grows
-        .map(|growth| (ends(growth), growth.bytes_per_s))
-        .collect();
+            .map_or(u64::MAX, |left| left / growth.bytes_per_s.max(1));
+        ending.push((end, growth.bytes_per_s));
+    }
     ending.sort_unstable();
+
+    // Until the next replica stops growing, all others grow evenly.
     let mut rate = ending
         .iter()
         .fold(0_u64, |sum, (_, rate)| sum.saturating_add(*rate));
-    let mut free = free;
     let mut now = 0;
-
     for (end, of_one) in ending {
         let needed = free.checked_div(rate)?;
         if end.saturating_sub(now) >= needed {
             return Some(Duration::from_secs(now.saturating_add(needed)));
         }
+
         free = free.saturating_sub(rate.saturating_mul(end.saturating_sub(now)));
         now = end;
         rate = rate.saturating_sub(of_one);

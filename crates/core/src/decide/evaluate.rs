@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::detect::{detect, is_failing};
@@ -26,20 +26,20 @@ use tanist_text::render::step_text;
 #[must_use]
 pub struct EvaluatedFinding {
     pub finding: Finding,
-    pub remedy: Remedy,
+    pub planned: PlanningResult,
     /// The brokers whose partitions the decision depends on.
     pub depends_on: BTreeSet<BrokerId>,
 }
 
 /// A plan, or the reason why there is none.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Remedy {
+pub enum PlanningResult {
     /// The guard may hold this plan back. It is kept then too, so that the record can show it.
     Plan(Box<GuardedPlan>),
     NoPlan(Inaction),
 }
 
-impl Remedy {
+impl PlanningResult {
     /// Returns the plan, also if the guard holds it back.
     pub fn plan(&self) -> Option<(&Plan, PlanDigest)> {
         match self {
@@ -76,8 +76,18 @@ pub struct GuardedPlan {
     pub ruling: GuardRuling,
 }
 
-/// Decides about all brokers. A plan for several brokers comes after the other findings that it
-/// answers, so that their incidents are open when it is recorded.
+/// Decides about all brokers: [`detect`] finds their problems, the planner answers each finding,
+/// and [`guard`] checks each plan.
+///
+/// Returns one entry for each finding, with its plan or the reason why there is none. The list is
+/// empty if there is no finding. A plan is returned even if the guard holds it back or asks for an
+/// approval, so check [`PlanningResult::ruling`] before running it.
+///
+/// Brokers that have failed together can share one plan. That plan comes after the other findings
+/// that it answers ([`Inaction::InPlanFor`]), so that their incidents are open when it is recorded.
+///
+/// This function sends and records nothing. The same snapshot and policy always give the same
+/// result, so a recorded decision can be replayed (invariant 1).
 pub fn evaluate(snapshot: &Snapshot, policy: &Policy) -> Vec<EvaluatedFinding> {
     let groups = group(detect(snapshot, policy), snapshot, policy);
     groups
@@ -98,7 +108,7 @@ pub fn evaluate_broker(
         .find(|group| group.iter().any(|finding| finding.broker == broker))?;
     evaluate_group(own, snapshot, policy)
         .into_iter()
-        .find(|evaluation| evaluation.finding.broker == broker)
+        .find(|evaluated| evaluated.finding.broker == broker)
 }
 
 fn evaluate_group(
@@ -108,23 +118,22 @@ fn evaluate_group(
 ) -> Vec<EvaluatedFinding> {
     let depends_on: BTreeSet<BrokerId> = group.iter().map(|finding| finding.broker).collect();
     let Some(joint) = evaluate_together(&group, snapshot, policy) else {
-        let single = group
+        return group
             .into_iter()
-            .map(|finding| evaluate_finding(finding, snapshot, policy));
-        return single
-            .map(|evaluation| EvaluatedFinding {
+            .map(|finding| EvaluatedFinding {
                 depends_on: depends_on.clone(),
-                ..evaluation
+                ..evaluate_finding(finding, snapshot, policy)
             })
             .collect();
     };
 
-    let remedy = Remedy::NoPlan(Inaction::InPlanFor(joint.finding.broker));
-    let others = group.into_iter().skip(1);
-    others
+    let planned = PlanningResult::NoPlan(Inaction::InPlanFor(joint.finding.broker));
+    group
+        .into_iter()
+        .skip(1)
         .map(|finding| EvaluatedFinding {
             finding,
-            remedy: remedy.clone(),
+            planned: planned.clone(),
             depends_on: depends_on.clone(),
         })
         .chain([joint])
@@ -138,18 +147,23 @@ pub(super) fn evaluate_together(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<EvaluatedFinding> {
-    let (finding, others) = group
-        .split_first()
-        .filter(|(_, others)| !others.is_empty())?;
-    let plan = plan_for_several(finding, others, snapshot, policy)?;
-    let remedy = apply_guard(plan, Some(finding), snapshot, policy);
+    let (finding, others) = group.split_first()?;
+    if others.is_empty() {
+        return None;
+    }
 
-    let is_held = matches!(remedy.ruling(), Some(GuardRuling::Held(objections)) if !objections.iter().all(Objection::is_temporary));
-    let depends_on = group.iter().map(|finding| finding.broker).collect();
-    (!is_held).then(|| EvaluatedFinding {
+    let plan = plan_for_several(finding, others, snapshot, policy)?;
+    let planned = apply_guard(plan, Some(finding), snapshot, policy);
+    if let Some(GuardRuling::Held(objections)) = planned.ruling()
+        && !objections.iter().all(Objection::is_temporary)
+    {
+        return None;
+    }
+
+    Some(EvaluatedFinding {
         finding: finding.clone(),
-        remedy,
-        depends_on,
+        planned,
+        depends_on: group.iter().map(|finding| finding.broker).collect(),
     })
 }
 
@@ -158,12 +172,14 @@ pub(super) fn evaluate_finding(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> EvaluatedFinding {
-    let depends_on = BTreeSet::from([finding.broker]);
-    let nothing = |finding, inaction| EvaluatedFinding {
+    EvaluatedFinding {
+        planned: remedy_for(&finding, snapshot, policy),
+        depends_on: BTreeSet::from([finding.broker]),
         finding,
-        remedy: Remedy::NoPlan(inaction),
-        depends_on: depends_on.clone(),
-    };
+    }
+}
+
+fn remedy_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> PlanningResult {
     let kind = finding.kind;
 
     // A broker that starts or has shut down needs no failover. If the nodes disagree or cannot
@@ -175,10 +191,10 @@ pub(super) fn evaluate_finding(
         | FindingKind::BrokerShutDown
         | FindingKind::ConflictingViews
         | FindingKind::Unknown => {
-            return nothing(finding, Inaction::NothingToDo(kind));
+            return PlanningResult::NoPlan(Inaction::NothingToDo(kind));
         }
         FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning => {
-            return nothing(finding, Inaction::WarningOnly(kind));
+            return PlanningResult::NoPlan(Inaction::WarningOnly(kind));
         }
         FindingKind::LeaderUnreachable
         | FindingKind::BrokerCrashed
@@ -194,23 +210,17 @@ pub(super) fn evaluate_finding(
     // broker that answers again. A plan would then take a recovering broker out of the ISRs. So
     // Tanist counts the votes of this snapshot, and acts only while a majority cannot reach the
     // broker and no node contradicts (decision 4), or while a majority sees its gray failure.
-    if !is_failing(&finding, snapshot, policy) {
-        let inaction = abstention_objection(&finding, snapshot, policy)
-            .map_or(Inaction::NothingToDo(kind), |held| {
-                Inaction::Held(vec![held])
-            });
-        return nothing(finding, inaction);
+    if !is_failing(finding, snapshot, policy) {
+        let inaction = match abstention_objection(finding, snapshot, policy) {
+            Some(objection) => Inaction::Held(vec![objection]),
+            None => Inaction::NothingToDo(kind),
+        };
+        return PlanningResult::NoPlan(inaction);
     }
 
-    let plan = match plan_for(&finding, snapshot, policy) {
-        Ok(plan) => plan,
-        Err(reason) => return nothing(finding, Inaction::NoPlan(reason)),
-    };
-    let remedy = apply_guard(plan, Some(&finding), snapshot, policy);
-    EvaluatedFinding {
-        finding,
-        remedy,
-        depends_on,
+    match plan_for(finding, snapshot, policy) {
+        Ok(plan) => apply_guard(plan, Some(finding), snapshot, policy),
+        Err(reason) => PlanningResult::NoPlan(Inaction::NoPlan(reason)),
     }
 }
 
@@ -224,10 +234,10 @@ pub(super) fn apply_guard(
     finding: Option<&Finding>,
     snapshot: &Snapshot,
     policy: &Policy,
-) -> Remedy {
+) -> PlanningResult {
     let ruling = guard(&plan, finding, snapshot, policy);
     let digest = plan_digest(&plan);
-    Remedy::Plan(Box::new(GuardedPlan {
+    PlanningResult::Plan(Box::new(GuardedPlan {
         plan,
         digest,
         ruling,
@@ -243,25 +253,27 @@ fn abstention_objection(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<Objection> {
-    let count = |ballot: Ballot| {
-        finding
-            .votes
-            .values()
-            .filter(|vote| vote.ballot == ballot)
-            .count()
-    };
-    let unreachable = count(Ballot::Unreachable);
-    let abstaining = count(Ballot::Abstained);
+    let unreachable = count_ballots(finding, Ballot::Unreachable);
+    let abstaining = count_ballots(finding, Ballot::Abstained);
+    let contradicting = count_ballots(finding, Ballot::Reachable);
     let needed = (finding.votes.len() / 2 + 1).max(2);
-    let is_possible =
-        abstaining > 0 && unreachable + abstaining >= needed && count(Ballot::Reachable) == 0;
-    let small = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
-    let no_majority = || Objection::NoMajority {
-        votes: small(unreachable),
-        needed: small(needed),
-    };
+    if abstaining == 0 || unreachable + abstaining < needed || contradicting > 0 {
+        return None;
+    }
 
-    is_possible.then(|| too_many_unreachable(snapshot, policy).unwrap_or_else(no_majority))
+    let no_majority = Objection::NoMajority {
+        votes: u8::try_from(unreachable).unwrap_or(u8::MAX),
+        needed: u8::try_from(needed).unwrap_or(u8::MAX),
+    };
+    Some(too_many_unreachable(snapshot, policy).unwrap_or(no_majority))
+}
+
+fn count_ballots(finding: &Finding, ballot: Ballot) -> usize {
+    finding
+        .votes
+        .values()
+        .filter(|vote| vote.ballot == ballot)
+        .count()
 }
 
 /// Removes the partitions that the decision does not depend on. The load of each broker still
@@ -271,27 +283,28 @@ fn abstention_objection(
 /// (decision 1). The decision itself was made on the whole snapshot, so a missing partition cannot
 /// harm the cluster. But a replay could then differ from the record (invariant 1). If the planner
 /// or the guard begins to read other partitions, add them to `partitions_of`.
-pub fn prune(snapshot: &Snapshot, evaluation: &EvaluatedFinding) -> Snapshot {
+pub fn prune(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Snapshot {
     // If there is no plan, and no partition is the reason for that, the decision depends on no
     // partition.
-    let needed = match &evaluation.remedy {
-        Remedy::NoPlan(Inaction::NothingToDo(_) | Inaction::WarningOnly(_)) => BTreeSet::new(),
-        Remedy::NoPlan(_) | Remedy::Plan(_) => {
-            partitions_of(&evaluation.depends_on, &snapshot.topology)
+    let needed = match &evaluated.planned {
+        PlanningResult::NoPlan(Inaction::NothingToDo(_) | Inaction::WarningOnly(_)) => {
+            BTreeSet::new()
+        }
+        PlanningResult::NoPlan(_) | PlanningResult::Plan(_) => {
+            partitions_of(&evaluated.depends_on, &snapshot.topology)
         }
     };
     retain_partitions(snapshot, needed)
 }
 
+/// Like [`prune`], but for a plan without a finding, such as a failback. Keeps the partitions in
+/// the plan's `undo`, and those of the broker that it isolates.
 pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
-    let of_isolated = plan
-        .isolated_broker()
-        .into_iter()
-        .flat_map(|broker| partitions_of(&[broker].into(), &snapshot.topology));
-    retain_partitions(
-        snapshot,
-        plan.partitions_in_undo().chain(of_isolated).collect(),
-    )
+    let mut needed: BTreeSet<PartitionId> = plan.partitions_in_undo().collect();
+    if let Some(broker) = plan.isolated_broker() {
+        needed.extend(partitions_of(&[broker].into(), &snapshot.topology));
+    }
+    retain_partitions(snapshot, needed)
 }
 
 /// Returns the partitions that these brokers lead or could lead, and a partition with the highest
@@ -316,20 +329,6 @@ fn partitions_of(brokers: &BTreeSet<BrokerId>, topology: &Topology) -> BTreeSet<
 fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> Snapshot {
     let whole = &snapshot.topology;
     let topics: BTreeSet<_> = partitions.iter().map(|id| id.topic).collect();
-    let partition = |id: &PartitionId| Some((*id, whole.partitions.get(id)?.clone()));
-    let known_directories = |(broker, known): (&BrokerId, &Arc<PartitionSet>)| {
-        (
-            *broker,
-            Arc::new(
-                partitions
-                    .iter()
-                    .copied()
-                    .filter(|id| known.contains(id))
-                    .collect(),
-            ),
-        )
-    };
-
     let topology = Topology {
         cluster: whole.cluster.clone(),
         brokers: whole.brokers.clone(),
@@ -337,8 +336,21 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
             .iter()
             .filter_map(|id| whole.topics.get(id).map(|topic| (*id, topic.clone())))
             .collect(),
-        partitions: partitions.iter().filter_map(partition).collect(),
+        partitions: partitions
+            .iter()
+            .filter_map(|id| Some((*id, whole.partitions.get(id)?.clone())))
+            .collect(),
     };
+
+    let mut known_directories = BTreeMap::new();
+    for (broker, known) in &snapshot.known_directories {
+        let kept: PartitionSet = partitions
+            .iter()
+            .copied()
+            .filter(|id| known.contains(id))
+            .collect();
+        known_directories.insert(*broker, Arc::new(kept));
+    }
 
     Snapshot {
         topology: Arc::new(topology),
@@ -361,11 +373,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         just_unfenced: snapshot.just_unfenced.clone(),
         exhausted_throttles: snapshot.exhausted_throttles.clone(),
         stalled_followers: snapshot.stalled_followers.clone(),
-        known_directories: snapshot
-            .known_directories
-            .iter()
-            .map(known_directories)
-            .collect(),
+        known_directories,
         untested_releases: snapshot.untested_releases.clone(),
         constraints: snapshot.constraints.clone(),
         missing: snapshot.missing.clone(),
@@ -373,7 +381,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
 }
 
 /// Sums up a decision for people.
-pub(super) fn conclusion(
+pub(super) fn summarize(
     finding: Option<&Finding>,
     plan: Option<(&Plan, PlanDigest)>,
     reaction: ActionSummary,

@@ -3,11 +3,12 @@
 //! ```text
 //! broker b1 rack a            # or: fenced, unregistered, unknown
 //! p0..p5 led b1 of 1,2,3 isr 1,2,3      # also: min 2, elr 2, e 7, internal, reassigning
-//! n1 sees b1 refused 60ms               # or: timed-out, late, recovering, reachable, denied, login-refused; also: sent 300ms
+//! n1 sees b1 refused 60ms               # or: timed-out, late, recovering, reachable, denied,
+//!                                       # login-refused; also: sent 300ms
 //! n2 metadata b1 lagging 2 records 1    # or: caught-up, missing, unknown
 //! ends p0 1=100 2=90                    # log end offset of each replica
 //! grows p0 100 50000                    # records and bytes per second, on every replica
-//! load b2 5000000                       # incoming bytes per second of the partitions that it leads
+//! load b2 5000000                       # incoming bytes per second of the partitions it leads
 //! ```
 
 mod show;

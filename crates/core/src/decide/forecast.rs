@@ -45,7 +45,8 @@ impl FreshFailures {
         present: Outlook,
         fails: impl Fn(BrokerId) -> bool + Copy,
     ) -> Consequence {
-        let Some(leader) = row.1.leader else {
+        let (_, partition, _) = row;
+        let Some(leader) = partition.leader else {
             return Consequence::Same(Availability::NoLeader);
         };
 
@@ -115,14 +116,16 @@ impl FreshFailures {
             );
             in_isr.sort_unstable();
             in_isr.dedup();
-            let present = self.outlook(topology, row);
 
+            let present = self.outlook(topology, row);
             for group in &in_isr {
                 let Some(forecast) = forecasts.get_mut(*group) else {
                     continue;
                 };
-                let fails = |broker: BrokerId| group_of.get(&broker) == Some(group);
-                forecast.add(*id, self.consequence(topology, row, present, fails));
+                let consequence = self.consequence(topology, row, present, |broker| {
+                    group_of.get(&broker) == Some(group)
+                });
+                forecast.add(*id, consequence);
             }
         }
 
@@ -141,8 +144,9 @@ pub fn single_brokers(topology: &Topology) -> BTreeMap<BrokerId, BrokerId> {
 
 /// Returns the rack of each broker that has one, for [`forecast_each`].
 pub fn racks(topology: &Topology) -> BTreeMap<BrokerId, Rack> {
-    let brokers = topology.brokers.iter();
-    brokers
+    topology
+        .brokers
+        .iter()
         .filter_map(|(broker, registration)| Some((*broker, registration.rack.clone()?)))
         .collect()
 }
@@ -180,12 +184,13 @@ pub fn brokers_of(
 
 /// Counts sorted partitions by the names of their topics.
 pub fn topic_counts(topology: &Topology, partitions: &[PartitionId]) -> TopicCounts {
-    let of_topics = partitions.chunk_by(|one, next| one.topic == next.topic);
-    let count = |of_topic: &[PartitionId]| {
-        let topic = topology.topics.get(&of_topic.first()?.topic)?;
-        Some((topic.name.clone(), super::count(of_topic.len())))
-    };
-    of_topics.filter_map(count).collect()
+    partitions
+        .chunk_by(|one, next| one.topic == next.topic)
+        .filter_map(|of_topic| {
+            let topic = topology.topics.get(&of_topic.first()?.topic)?;
+            Some((topic.name.clone(), super::count(of_topic.len())))
+        })
+        .collect()
 }
 
 impl Forecast {

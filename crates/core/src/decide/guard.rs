@@ -34,6 +34,23 @@ pub const DATA_LOSS_APPROVERS: u8 = 2;
 type Objections = BTreeSet<Objection>;
 
 /// Checks a whole plan before it is committed.
+///
+/// `finding` is the finding that the plan answers, and `None` for other plans, such as a failback.
+/// The guard does not trust it, and counts the votes in `snapshot` again. It checks that:
+///
+/// - Tanist can act: it is not paused, reaches the controller, has fresh metadata and runs no
+///   other plan,
+/// - the reason for a failover or failback still holds, and not too many brokers are unreachable,
+/// - no unanswered request could conflict with the plan,
+/// - each step matches the metadata, elects only replicas that may lead, and stays within the
+///   limits for its size and for the replicas and records at risk.
+///
+/// Returns [`GuardRuling::Held`] with all objections, sorted and without duplicates. If there are
+/// none, the mode and the plan's risk, origin and evidence decide between [`GuardRuling::Allowed`]
+/// and [`GuardRuling::NeedsApproval`]. In mode `observe`, the ruling says what mode `auto` would
+/// do, so `Allowed` alone does not mean that the plan runs.
+///
+/// The ruling is valid only for this snapshot. Call [`recheck`] before sending each step.
 pub fn guard(
     plan: &Plan,
     finding: Option<&Finding>,
@@ -42,6 +59,7 @@ pub fn guard(
 ) -> GuardRuling {
     let context = GuardContext { snapshot, policy };
     let mut objections = Objections::new();
+
     check_readiness(&context, &mut objections);
     check_metadata_source(&context, &mut objections);
     if let Some(incident) = snapshot.constraints.in_flight {
@@ -76,6 +94,7 @@ pub fn guard(
 pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Vec<Objection> {
     let context = GuardContext { snapshot, policy };
     let mut objections = Objections::new();
+
     check_readiness(&context, &mut objections);
     if let Origin::Finding { .. } = plan.origin {
         check_blast_radius(&context, &mut objections);
@@ -109,45 +128,50 @@ fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> GuardRuling {
         .iter()
         .map(|step| step.action.risk())
         .fold(plan.risk, Risk::max);
-    let needs = |approvals_needed| GuardRuling::NeedsApproval {
-        risk,
-        approvals_needed,
-        expires_in: policy.act.approval_expires,
-    };
 
-    match (policy.mode, risk) {
-        // People approve a change as a whole, before its first step.
-        _ if matches!(plan.origin, Origin::Change { .. }) => GuardRuling::Allowed,
-        // It only takes back an approved failback that has stopped writes.
-        _ if matches!(
-            &plan.origin,
-            Origin::Undo {
-                by: Actor::Tanist,
-                ..
-            }
-        ) =>
-        {
-            GuardRuling::Allowed
-        }
-        (Mode::Observe | Mode::Approve | Mode::Auto, Risk::DataLoss) => needs(DATA_LOSS_APPROVERS),
-        _ if policy.approval.second_person && matches!(plan.origin, Origin::Isolation { .. }) => {
-            needs(1)
-        }
-        (Mode::Observe | Mode::Auto, _)
-            if plan
-                .isolated_broker()
-                .is_some_and(|broker| is_safe_to_isolate(broker, context)) =>
-        {
-            GuardRuling::Allowed
-        }
-        (Mode::Approve, _) | (_, Risk::Costly) => needs(1),
-        _ if is_doubtful(plan, context) => needs(1),
-        _ if policy.approval.second_person && matches!(plan.origin, Origin::Undo { .. }) => {
-            needs(1)
-        }
-        // In mode `observe`, show what `auto` would do.
-        (Mode::Observe | Mode::Auto, Risk::None | Risk::Reversible) => GuardRuling::Allowed,
+    match approvals_needed(plan, risk, context) {
+        0 => GuardRuling::Allowed,
+        approvals_needed => GuardRuling::NeedsApproval {
+            risk,
+            approvals_needed,
+            expires_in: policy.act.approval_expires,
+        },
     }
+}
+
+/// Returns how many people must approve a plan to which the guard has no objection.
+fn approvals_needed(plan: &Plan, risk: Risk, context: &GuardContext<'_>) -> u8 {
+    match plan.origin {
+        // People approve a change as a whole, before its first step.
+        Origin::Change { .. } => return 0,
+        // It only takes back an approved failback that has stopped writes.
+        Origin::Undo {
+            by: Actor::Tanist, ..
+        } => return 0,
+        _ => {}
+    }
+    if risk == Risk::DataLoss {
+        return DATA_LOSS_APPROVERS;
+    }
+
+    let policy = context.policy;
+    // In mode `observe`, show what `auto` would do.
+    let acts_alone = matches!(policy.mode, Mode::Observe | Mode::Auto);
+    let second_person = policy.approval.second_person;
+    if !acts_alone || (second_person && matches!(plan.origin, Origin::Isolation { .. })) {
+        return 1;
+    }
+
+    if let Some(broker) = plan.isolated_broker()
+        && is_safe_to_isolate(broker, context)
+    {
+        return 0;
+    }
+
+    let needs_person = !matches!(risk, Risk::None | Risk::Reversible)
+        || is_doubtful(plan, context)
+        || (second_person && matches!(plan.origin, Origin::Undo { .. }));
+    u8::from(needs_person)
 }
 
 /// Returns whether the end of a broker's process can do no further harm, so that no person has to
@@ -172,27 +196,35 @@ fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
         return false;
     };
 
-    let is_down = |other: &BrokerId| {
-        let has_replicas = loads.get(other).is_some_and(|load| load.replicas > 0);
-        has_replicas
-            && (!topology.is_active(*other)
-                || context.reachable_votes(*other) < context.votes_needed())
-    };
-
-    // Without ELR, Kafka keeps the last member in the ISR of a partition that has no leader.
-    let is_last_copy = |partition: &Partition| {
-        partition.elr.contains(&broker) || partition.isr.iter().eq([&broker])
-    };
-    let mut others = topology.brokers.keys().filter(|other| **other != broker);
-    loads
+    let is_replaced = loads
         .get(&broker)
-        .is_none_or(|load| load.partitions_led == 0 && load.shared_isrs == 0)
+        .is_none_or(|load| load.partitions_led == 0 && load.shared_isrs == 0);
+    let mut partitions = topology.partitions.values();
+    let mut others = topology.brokers.keys().filter(|other| **other != broker);
+
+    is_replaced
         && context.has_stalled_for(broker, limits.after)
-        && !topology.partitions.values().any(is_last_copy)
-        && !others.any(|other| {
-            is_down(other) || context.is_lagging(*other) || context.gray_votes(*other, |_| true) > 0
-        })
+        && !partitions.any(|partition| may_be_last_copy(broker, partition))
+        && !others.any(|other| shows_any_failure(*other, context))
         && limits.dispensable.contains(&broker)
+}
+
+fn may_be_last_copy(broker: BrokerId, partition: &Partition) -> bool {
+    // Without ELR, Kafka keeps the last member in the ISR of a partition that has no leader.
+    partition.elr.contains(&broker) || partition.isr.iter().eq([&broker])
+}
+
+fn shows_any_failure(broker: BrokerId, context: &GuardContext<'_>) -> bool {
+    let snapshot = context.snapshot;
+    let has_replicas = snapshot
+        .loads
+        .get(&broker)
+        .is_some_and(|load| load.replicas > 0);
+    let is_down = has_replicas
+        && (!snapshot.topology.is_active(broker)
+            || context.reachable_votes(broker) < context.votes_needed());
+
+    is_down || context.is_lagging(broker) || context.gray_votes(broker, |_| true) > 0
 }
 
 /// Returns whether a person must decide about a plan, also in mode `auto`.
@@ -245,17 +277,16 @@ fn has_other_failure(kind: FindingKind, broker: BrokerId, context: &GuardContext
     let unreachable = unreachable_brokers(context);
     let mut same_failure = BTreeSet::from([broker]);
 
-    for (other, load) in context
-        .snapshot
-        .loads
-        .iter()
-        .filter(|(other, _)| **other != broker)
-    {
+    for (other, load) in &context.snapshot.loads {
+        if *other == broker {
+            continue;
+        }
         let holds_back_writes =
-            load.partitions_led > 0 || load.shared_isrs > 0 && context.is_lagging(*other);
+            load.partitions_led > 0 || (load.shared_isrs > 0 && context.is_lagging(*other));
         if !holds_back_writes {
             continue;
         }
+
         if context.gray_votes(*other, |seen| seen.kind == kind) >= context.votes_needed() {
             same_failure.insert(*other);
         } else if unreachable.contains(other)
@@ -326,14 +357,18 @@ fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
 /// one broker is reachable, waiting for a second would hold every plan.
 fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections) {
     let sources = &context.snapshot.topology_sources;
-    let (Some(source), 1) = (sources.first().copied(), sources.len()) else {
+    let Some(&source) = sources.first() else {
         return;
     };
-    let brokers = context.snapshot.topology.brokers.keys();
-    if brokers
-        .filter(|broker| context.votes_needed() <= context.reachable_votes(**broker))
-        .any(|broker| *broker != source)
-    {
+    if sources.len() > 1 {
+        return;
+    }
+
+    let mut brokers = context.snapshot.topology.brokers.keys().copied();
+    let could_ask_another = brokers.any(|broker| {
+        broker != source && context.reachable_votes(broker) >= context.votes_needed()
+    });
+    if could_ask_another {
         objections.insert(Objection::SingleMetadataSource(source));
     }
 }
@@ -345,52 +380,45 @@ fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections
 /// So such plans wait until no broker can hold the request, for 30 minutes at most (decision 5).
 /// Elections and cancels that answer a failure do not wait.
 fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
+    for record in context.snapshot.constraints.brokers.values() {
+        for request in &record.open_requests {
+            if conflicts_with(plan, &request.partitions, context) {
+                let OpenRequest {
+                    partitions,
+                    held_by,
+                } = request.clone();
+                objections.insert(Objection::OpenRequest {
+                    partitions,
+                    held_by,
+                });
+            }
+        }
+    }
+}
+
+/// Returns whether a plan must wait for an open request that names the partitions in `open`.
+fn conflicts_with(plan: &Plan, open: &PartitionSet, context: &GuardContext<'_>) -> bool {
     let can_wait = match &plan.origin {
         Origin::Finding { .. } | Origin::Isolation { .. } => false,
         Origin::Undo { by, .. } => *by != Actor::Tanist,
         Origin::Failback { .. } | Origin::Change { .. } => true,
     };
-    let conflicts = |step: &Step, open: &PartitionSet| match &step.action {
-        Action::Unregister { broker } => {
-            let partitions = &context.snapshot.topology.partitions;
-            open.iter().any(|id| {
-                partitions
-                    .get(&id)
-                    .is_some_and(|partition| partition.replicas.contains(broker))
-            })
-        }
+
+    plan.steps.iter().any(|step| match &step.action {
+        Action::Unregister { broker } => open
+            .iter()
+            .filter_map(|id| context.snapshot.topology.partitions.get(&id))
+            .any(|partition| partition.replicas.contains(broker)),
         Action::Change(ChangeStep::Reassign { partitions }) => partitions
             .iter()
             .any(|change| open.contains(&change.partition)),
-        action => {
-            can_wait
-                && action
-                    .moves()
-                    .iter()
-                    .any(|moved| moved.partitions.iter().any(|id| open.contains(&id)))
-        }
-    };
-
-    let requests = context
-        .snapshot
-        .constraints
-        .brokers
-        .values()
-        .flat_map(|record| &record.open_requests);
-    for request in requests.filter(|request| {
-        plan.steps
+        action if can_wait => action
+            .moves()
             .iter()
-            .any(|step| conflicts(step, &request.partitions))
-    }) {
-        let OpenRequest {
-            partitions,
-            held_by,
-        } = request.clone();
-        objections.insert(Objection::OpenRequest {
-            partitions,
-            held_by,
-        });
-    }
+            .flat_map(|moved| moved.partitions.iter())
+            .any(|id| open.contains(&id)),
+        _ => false,
+    })
 }
 
 fn check_origin(
@@ -401,7 +429,7 @@ fn check_origin(
 ) {
     match &plan.origin {
         Origin::Finding { kind, broker } => {
-            if finding.is_none_or(|finding| (finding.kind, finding.broker) != (*kind, *broker)) {
+            if finding.is_none_or(|finding| finding.kind != *kind || finding.broker != *broker) {
                 objections.insert(Objection::ClusterStateChanged);
             }
             check_blast_radius(context, objections);
@@ -428,14 +456,13 @@ fn check_failure(
 ) {
     check_maintenance(broker, context, objections);
     if kind.is_gray() {
-        return check_precondition(
-            &Precondition::StillFailing(broker, kind),
-            context,
-            objections,
-        );
+        let still_failing = Precondition::StillFailing(broker, kind);
+        check_precondition(&still_failing, context, objections);
+        return;
     }
 
     check_precondition(&Precondition::StillUnreachable(broker), context, objections);
+
     // If the broker's partitions still gain records, some clients reach it, and a failover would
     // interrupt them. Seeing that takes two readings of the log ends. Tanist skips the check if the
     // broker is probably dead: it lags in the metadata log, or it refuses connections and the cause
@@ -500,20 +527,23 @@ fn check_client_traffic(
 ) {
     // The nodes watch only the topics of users.
     let topics = &context.snapshot.topology.topics;
-    let moves = plan.steps.iter().flat_map(|step| step.action.moves());
-    let mut taken = moves
+    let takes_user_partitions = plan
+        .steps
+        .iter()
+        .flat_map(|step| step.action.moves())
         .filter(|moved| moved.leader == Some(broker))
-        .flat_map(|moved| moved.partitions.iter());
-    let takes_user_partitions =
-        taken.any(|id| topics.get(&id.topic).is_none_or(|topic| !topic.internal));
+        .flat_map(|moved| moved.partitions.iter())
+        .any(|id| topics.get(&id.topic).is_none_or(|topic| !topic.internal));
 
-    objections.extend(match context.client_traffic(broker) {
+    match context.client_traffic(broker) {
         ClientTraffic::Active(active_partitions) => {
-            Some(Objection::ClientTraffic { active_partitions })
+            objections.insert(Objection::ClientTraffic { active_partitions });
         }
-        ClientTraffic::Unknown if takes_user_partitions => Some(Objection::ClientTrafficUnknown),
-        ClientTraffic::Unknown | ClientTraffic::None => None,
-    });
+        ClientTraffic::Unknown if takes_user_partitions => {
+            objections.insert(Objection::ClientTrafficUnknown);
+        }
+        ClientTraffic::Unknown | ClientTraffic::None => {}
+    }
 }
 
 /// Checks a precondition about a broker. `moves` checks those about partitions.

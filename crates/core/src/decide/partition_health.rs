@@ -81,7 +81,9 @@ impl ReplicationCulprits {
         }
 
         for (leader, follower) in pairs {
-            match of_leaders.get(leader).cmp(&of_followers.get(follower)) {
+            let leader_partners = of_leaders.get(leader).copied().unwrap_or(0);
+            let follower_partners = of_followers.get(follower).copied().unwrap_or(0);
+            match leader_partners.cmp(&follower_partners) {
                 Ordering::Less => culprits.followers.insert(*follower),
                 Ordering::Equal => false,
                 Ordering::Greater => culprits.leaders.insert(*leader),
@@ -99,8 +101,8 @@ impl FreshFailures {
             .into_iter()
             .filter_map(|broker| Some((broker.id, broker.trouble?)))
             .collect();
-        let waiting = readings.partitions_that_wait();
-        let not_copying = waiting
+        let not_copying = readings
+            .partitions_that_wait()
             .map(|waiting| (waiting.id, waiting.followers.into_iter().collect()))
             .collect();
         let mut failures = Self {
@@ -143,37 +145,45 @@ impl FreshFailures {
 
     /// Returns all unhealthy partitions. A single replica is healthy as long as it works.
     pub fn unhealthy_partitions(&self, topology: &Topology) -> Vec<UnhealthyPartition> {
-        let judge = |row @ (id, partition, _): PartitionWithTopic<'_>| {
-            let availability = self.outlook(topology, row).now;
-            let has_one_replica = partition.replicas.len() == 1;
-            if availability == Availability::Full
-                || availability == Availability::AtMinIsr && has_one_replica
-            {
-                return None;
-            }
-
-            let missing: Vec<BrokerId> = partition
-                .replicas
-                .iter()
-                .copied()
-                .filter(|broker| !self.is_in_sync(id, partition, *broker))
-                .collect();
-            let blame = self.blame(topology, partition, &missing);
-            Some(UnhealthyPartition {
-                id: *id,
-                availability,
-                missing,
-                copies: partition.complete_copies().clone(),
-                blame,
-            })
-        };
-
         topology
             .partitions_with_topics()
-            .filter_map(judge)
+            .filter_map(|row| self.unhealthy_partition(topology, row))
             .collect()
     }
 
+    /// Returns `None` if the partition is healthy.
+    fn unhealthy_partition(
+        &self,
+        topology: &Topology,
+        row: PartitionWithTopic<'_>,
+    ) -> Option<UnhealthyPartition> {
+        let (id, partition, _) = row;
+        let availability = self.outlook(topology, row).now;
+        let has_one_replica = partition.replicas.len() == 1;
+        if availability == Availability::Full
+            || (availability == Availability::AtMinIsr && has_one_replica)
+        {
+            return None;
+        }
+
+        let missing: Vec<BrokerId> = partition
+            .replicas
+            .iter()
+            .copied()
+            .filter(|broker| !self.is_in_sync(id, partition, *broker))
+            .collect();
+        let blame = self.blame(topology, partition, &missing);
+        Some(UnhealthyPartition {
+            id: *id,
+            availability,
+            missing,
+            copies: partition.complete_copies().clone(),
+            blame,
+        })
+    }
+
+    /// Returns how well a partition serves clients now, and how well it will when Kafka has noticed
+    /// these failures and has elected another leader where it can.
     pub fn outlook(&self, topology: &Topology, row: PartitionWithTopic<'_>) -> Outlook {
         let settled = self.settled(topology, row, |_| false);
         let now = match row.1.leader.map(|leader| self.troubles.get(&leader)) {
@@ -205,48 +215,48 @@ impl FreshFailures {
         };
 
         let works = |broker: &&BrokerId| !fails(**broker) && !self.is_down(**broker);
-        let left = || partition.isr.iter().filter(works);
-        let eligible = || {
-            partition
-                .elr
-                .iter()
-                .filter(works)
-                .filter(|broker| topology.is_active(**broker))
-        };
-
-        let copying = || left().filter(|broker| !self.is_stuck(id, **broker)).count();
-        let is_culprit = |broker: &BrokerId| self.culprits.leaders.contains(broker);
-        let copies =
-            |broker: &BrokerId| *broker != leader && self.is_in_sync(id, partition, *broker);
-        let in_sync = if works(&&leader) {
-            copying()
-        } else if partition
+        let left = partition.isr.iter().filter(works);
+        let copying = left.clone().filter(|broker| !self.is_stuck(id, **broker));
+        let eligible = partition
+            .elr
+            .iter()
+            .filter(works)
+            .filter(|broker| topology.is_active(**broker));
+        let mut successors = partition
             .replicas
             .iter()
             .filter(works)
-            .find(|next| partition.isr.contains(next))
-            .is_some_and(is_culprit)
+            .filter(|broker| partition.isr.contains(broker));
+        let mut followers = partition.isr.iter().filter(|broker| **broker != leader);
+
+        let in_sync = if works(&&leader) {
+            copying.count()
+        } else if let Some(successor) = successors.next()
+            && self.culprits.leaders.contains(successor)
         {
             1
-        } else if is_culprit(&leader) {
-            left().chain(eligible()).collect::<BTreeSet<_>>().len()
-        } else if partition.isr.iter().any(copies) {
-            copying()
+        } else if self.culprits.leaders.contains(&leader) {
+            left.chain(eligible.clone()).collect::<BTreeSet<_>>().len()
+        } else if followers.any(|follower| self.is_in_sync(id, partition, *follower)) {
+            copying.count()
         } else {
             // No follower copies, so the leader is the reason. They can copy again when another
             // broker leads.
-            left().count()
+            left.count()
         };
 
         // If the ISR is empty, Kafka elects an eligible replica, which is then the only one in the
         // ISR.
         let in_sync = if in_sync == 0 {
-            eligible().take(1).count()
+            eligible.take(1).count()
         } else {
             in_sync
         };
+        if in_sync == 0 {
+            return Availability::NoLeader;
+        }
+
         match in_sync.cmp(&partition.min_isr(topic).unwrap_or(1)) {
-            _ if in_sync == 0 => Availability::NoLeader,
             Ordering::Less => Availability::RefusesWrites,
             Ordering::Equal => Availability::AtMinIsr,
             Ordering::Greater => Availability::Full,
@@ -265,17 +275,20 @@ impl FreshFailures {
             return false;
         }
 
-        // A crashed follower leaves the ISR within seconds. If the ISR has it later, it is back
-        // before the nodes notice it.
-        let is_gone = |follower: &BrokerId| {
-            fails(*follower) || self.troubles.get(follower) == Some(&BrokerTrouble::Down)
-        };
-        let blocks =
-            |follower: &BrokerId| !is_gone(follower) && !self.is_in_sync(id, partition, *follower);
-        partition
+        let has_working_leader = partition
             .leader
-            .is_some_and(|leader| !fails(leader) && !self.is_down(leader))
-            && partition.isr.iter().any(blocks)
+            .is_some_and(|leader| !fails(leader) && !self.is_down(leader));
+        if !has_working_leader {
+            return false;
+        }
+
+        partition.isr.iter().any(|follower| {
+            // A crashed follower leaves the ISR within seconds. If the ISR has it later, it is back
+            // before the nodes notice it.
+            let is_gone =
+                fails(*follower) || self.troubles.get(follower) == Some(&BrokerTrouble::Down);
+            !is_gone && !self.is_in_sync(id, partition, *follower)
+        })
     }
 
     fn blame(&self, topology: &Topology, partition: &Partition, missing: &[BrokerId]) -> Blame {
@@ -299,7 +312,13 @@ impl FreshFailures {
             // Brokers that return could not copy from this leader either.
             Some(leader) if self.culprits.leaders.contains(&leader) => blame.leader = Some(leader),
             Some(_) => {
-                (blame.down, blame.followers) = missing.iter().copied().partition(is_down);
+                for broker in missing {
+                    if is_down(broker) {
+                        blame.down.insert(*broker);
+                    } else {
+                        blame.followers.insert(*broker);
+                    }
+                }
                 if !blame.followers.is_disjoint(&self.culprits.followers) {
                     blame
                         .followers
@@ -323,11 +342,12 @@ pub fn partitions_with_lost_replicas(topology: &Topology) -> BTreeMap<PartitionI
         .into_iter()
         .collect();
     if !lost.is_empty() {
-        let reassigning = topology
+        let reassigning: BTreeSet<TopicId> = topology
             .partitions
             .iter()
-            .filter(|(_, partition)| partition.reassigning);
-        let reassigning: BTreeSet<TopicId> = reassigning.map(|(id, _)| id.topic).collect();
+            .filter(|(_, partition)| partition.reassigning)
+            .map(|(id, _)| id.topic)
+            .collect();
         lost.retain(|id, _| !reassigning.contains(&id.topic));
     }
     lost
@@ -340,10 +360,11 @@ pub fn lost_replicas_by_broker<'a>(
     before: impl IntoIterator<Item = (&'a PartitionId, &'a [BrokerId])>,
 ) -> BTreeMap<BrokerId, PartitionSet> {
     let mut lost: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
-    for (id, before) in before
-        .into_iter()
-        .filter(|(id, before)| has_only_some_of(before, id, topology))
-    {
+    for (id, before) in before {
+        if !has_only_some_of(before, id, topology) {
+            continue;
+        }
+
         let now = topology
             .partitions
             .get(id)
@@ -388,28 +409,32 @@ fn partitions_with_fewer_replicas(topology: &Topology) -> Vec<(PartitionId, usiz
         return Vec::new();
     }
 
-    let usual = |counts: &BTreeMap<usize, u32>| {
-        counts
-            .iter()
-            .max_by_key(|(_, partitions)| **partitions)
-            .map(|(count, _)| *count)
-    };
-    let fewer = |(id, partition): (&PartitionId, &Partition)| {
-        let usual = counts.get(&id.topic).and_then(usual)?;
-        (partition.replicas.len() < usual).then_some((*id, usual))
-    };
+    let mut fewer = Vec::new();
+    for (id, partition) in &topology.partitions {
+        if let Some(usual) = counts.get(&id.topic).and_then(usual_replica_count)
+            && partition.replicas.len() < usual
+        {
+            fewer.push((*id, usual));
+        }
+    }
+    fewer
+}
 
-    topology.partitions.iter().filter_map(fewer).collect()
+/// Returns the number of replicas that most partitions have, and the higher one in a tie.
+fn usual_replica_count(partitions_by_count: &BTreeMap<usize, u32>) -> Option<usize> {
+    partitions_by_count
+        .iter()
+        .max_by_key(|(_, partitions)| **partitions)
+        .map(|(count, _)| *count)
 }
 
 /// Returns whether all replicas on a broker are in sync.
 pub fn is_in_sync(broker: BrokerId, topology: &Topology) -> bool {
-    let lacks = |partition: &Partition| {
+    !topology.partitions.values().any(|partition| {
         partition.replicas.contains(&broker)
             && !partition.isr.contains(&broker)
             && !partition.reassigning
-    };
-    !topology.partitions.values().any(lacks)
+    })
 }
 
 #[cfg(test)]

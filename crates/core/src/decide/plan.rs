@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use self::choose::{LeaderChoices, Target, choose_leaders, kafka_accepts, led_by, records_at_risk};
 pub use self::isolate::plan_isolation;
-use self::remove::Removals;
+use self::remove::{Removal, Removals};
 use self::restore::{RestoreCondition, restore};
 pub use self::restore::{healthy_for, is_all_restored, is_stable, write_rate};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
@@ -27,7 +27,7 @@ use tanist_model::plan::{
     Action, Origin, OriginalAssignment, Plan, PlanDigest, Precondition, Risk, Step, StepCondition,
 };
 use tanist_model::record::NoPlan;
-use tanist_model::snapshot::{MissingData, Snapshot};
+use tanist_model::snapshot::{BrokerLoad, MissingData, Snapshot};
 use tanist_model::topology::{BrokerState, Partition, PartitionSet};
 
 /// Returns the plan for a finding, or the reason why there is none.
@@ -73,22 +73,22 @@ pub(super) fn plan_for_several(
         snapshot,
         policy,
     };
-    let plan = match remedy(finding.kind)? {
-        Remedy::RemoveFromIsr => draft.remove_from_isr(),
-        Remedy::Elect => draft.elect(),
+    let plan = match failover_kind(finding.kind)? {
+        FailoverKind::RemoveFromIsr => draft.remove_from_isr(),
+        FailoverKind::Elect => draft.elect(),
     };
     plan.ok().filter(|plan| plan.risk <= Risk::Reversible)
 }
 
 /// What a failover does with a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Remedy {
+pub(super) enum FailoverKind {
     RemoveFromIsr,
     /// Other brokers lead, and it stays in the ISRs.
     Elect,
 }
 
-pub(super) fn remedy(kind: FindingKind) -> Option<Remedy> {
+pub(super) fn failover_kind(kind: FindingKind) -> Option<FailoverKind> {
     match kind {
         // The broker may still be alive. Tanist does not wait to find out, because writes with
         // `acks=all` wait as long as a dead broker is in the ISR. A live broker that is taken out
@@ -97,14 +97,14 @@ pub(super) fn remedy(kind: FindingKind) -> Option<Remedy> {
         | FindingKind::BrokerCrashed
         | FindingKind::BrokerUnresponsive
         | FindingKind::DiskStalled
-        | FindingKind::SlowFollower => Some(Remedy::RemoveFromIsr),
+        | FindingKind::SlowFollower => Some(FailoverKind::RemoveFromIsr),
         // These brokers can go on as followers. A leader without followers must not get a fast
         // failover: Kafka is about to take its followers out of the ISR, and a request that arrives
         // after that can cost a replica (decision 4). If an election comes too late, Kafka only
         // refuses it.
         FindingKind::ClientListenerUnreachable
         | FindingKind::ClientWritesStopped
-        | FindingKind::FollowersCutOff => Some(Remedy::Elect),
+        | FindingKind::FollowersCutOff => Some(FailoverKind::Elect),
         FindingKind::BrokerRecovering
         | FindingKind::BrokerShutDown
         | FindingKind::MetadataLagging
@@ -128,38 +128,48 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
         return Err(NoPlan::TopologyUnknown);
     }
 
-    match remedy(finding.kind) {
-        Some(Remedy::RemoveFromIsr) if load.partitions_led > 0 || load.shared_isrs > 0 => {
-            let outage = snapshot.outage(finding.broker);
-            let removal = draft.remove_from_isr();
-            // A broker that returns to an ISR still replicates. Each further removal would pause
-            // writes again, so Tanist takes it out only once for each failure (decision 3). Only
-            // partitions of earlier plans show a return: the broker has never left the ISR of a
-            // partition that these plans had to leave out.
-            let was_planned = |id: PartitionId| {
-                outage.is_some_and(|outage| outage.removed_from_isr.contains(&id))
-            };
-            let repeats = |plan: &Plan| plan.partitions_in_undo().any(was_planned);
-
-            // After a gray failure, the broker may still lead partitions for which it is the right
-            // leader, or the only one.
-            let elects = |plan: &Plan| plan.choices.iter().any(|choice| choice.chosen.is_some());
-            let needs_leaders = if finding.kind.is_gray() {
-                removal.as_ref().is_ok_and(elects)
-            } else {
-                load.partitions_led > 0
-            };
-            let is_back_in_isr = !needs_leaders && removal.as_ref().is_ok_and(repeats);
-
-            match finding.kind {
-                _ if !is_back_in_isr => removal,
-                // Its disk hangs, but it still copies the metadata log, so Kafka never removes it.
-                FindingKind::BrokerUnresponsive => Ok(draft.unregister()),
-                // It is alive: only its clients cannot reach it, or it has just restarted.
-                _ => Err(NoPlan::NothingAffected),
-            }
+    match failover_kind(finding.kind) {
+        Some(FailoverKind::RemoveFromIsr) if load.partitions_led > 0 || load.shared_isrs > 0 => {
+            plan_removal(draft, load)
         }
-        Some(Remedy::Elect) if load.partitions_led > 0 => draft.elect(),
+        Some(FailoverKind::Elect) if load.partitions_led > 0 => draft.elect(),
+        _ => Err(NoPlan::NothingAffected),
+    }
+}
+
+/// Takes a broker out of the ISRs, unless it has returned to them after an earlier plan.
+fn plan_removal(draft: &PlanBuilder<'_>, load: BrokerLoad) -> Result<Plan, NoPlan> {
+    let finding = draft.finding;
+    let removal = draft.remove_from_isr()?;
+
+    // After a gray failure, the broker may still lead partitions for which it is the right leader,
+    // or the only one.
+    let needs_leaders = if finding.kind.is_gray() {
+        removal.choices.iter().any(|choice| choice.chosen.is_some())
+    } else {
+        load.partitions_led > 0
+    };
+    if needs_leaders {
+        return Ok(removal);
+    }
+
+    // A broker that returns to an ISR still replicates. Each further removal would pause writes
+    // again, so Tanist takes it out only once for each failure (decision 3). Only partitions of
+    // earlier plans show a return: the broker has never left the ISR of a partition that these
+    // plans had to leave out.
+    let is_back_in_isr = draft.snapshot.outage(finding.broker).is_some_and(|outage| {
+        removal
+            .partitions_in_undo()
+            .any(|id| outage.removed_from_isr.contains(&id))
+    });
+    if !is_back_in_isr {
+        return Ok(removal);
+    }
+
+    match finding.kind {
+        // Its disk hangs, but it still copies the metadata log, so Kafka never removes it.
+        FindingKind::BrokerUnresponsive => Ok(draft.unregister()),
+        // It is alive: only its clients cannot reach it, or it has just restarted.
         _ => Err(NoPlan::NothingAffected),
     }
 }
@@ -218,25 +228,20 @@ impl<'a> PlanBuilder<'a> {
 
         let removed: BTreeSet<PartitionId> =
             removals.iter().map(|removal| removal.first.id).collect();
-        let others = chosen
+        let elections: Vec<PartitionMove<'_>> = chosen
             .targets
             .iter()
-            .filter(|target| !removed.contains(&target.id));
-        let elections: Vec<PartitionMove<'_>> = others
+            .filter(|target| !removed.contains(&target.id))
             .filter_map(|target| self.partition_move(target))
             .collect();
 
         if removals.is_empty() && elections.is_empty() {
-            return Err(
-                if !keeps_leadership && led_by(broker, snapshot).next().is_some() {
-                    no_eligible_replica(&chosen, self.snapshot)
-                } else {
-                    remove::why_writes_wait(broker, left_in_isr, snapshot)
-                },
-            );
+            if !keeps_leadership && led_by(broker, snapshot).next().is_some() {
+                return Err(no_eligible_replica(&chosen, snapshot));
+            }
+            return Err(remove::why_writes_wait(broker, left_in_isr, snapshot));
         }
 
-        let mut steps = self.steps();
         let changes = removals
             .iter()
             .map(|removal| &removal.first)
@@ -247,9 +252,25 @@ impl<'a> PlanBuilder<'a> {
             snapshot,
             self.policy,
         );
+        let steps = self.removal_steps(&removals, &elections, &busiest);
+        let changed = changes.map(|change| change.id).collect();
 
+        Ok(Plan {
+            left_in_isr,
+            ..self.build(steps, &chosen, &changed)
+        })
+    }
+
+    /// Orders the steps of a removal: first the `busiest` partitions, then the others, and last the
+    /// reorders that make the leaders the preferred ones.
+    fn removal_steps(
+        &self,
+        removals: &[Removal<'_>],
+        elections: &[PartitionMove<'_>],
+        busiest: &BTreeSet<PartitionId>,
+    ) -> StepBuilder {
+        let mut steps = self.steps();
         for is_busy in [true, false] {
-            let is_due = |change: &&PartitionMove<'_>| busiest.contains(&change.id) == is_busy;
             // Each broker has steps of its own, because each step checks that its broker still
             // fails.
             for finding in self.findings() {
@@ -265,23 +286,20 @@ impl<'a> PlanBuilder<'a> {
                 let own_removals = removals
                     .iter()
                     .filter(|removal| removal.broker == broker)
-                    .map(|removal| &removal.first);
-                let action = |moves| Action::RemoveFromIsr { broker, moves };
+                    .map(|removal| &removal.first)
+                    .filter(|change| busiest.contains(&change.id) == is_busy);
                 steps.push_moves(
                     StepCondition::Immediately,
-                    own_removals.filter(is_due),
+                    own_removals,
                     &preconditions,
-                    action,
+                    |moves| Action::RemoveFromIsr { broker, moves },
                 );
 
                 let own_elections = elections
                     .iter()
-                    .filter(|change| change.leader == Some(broker));
-                steps.push_elections(
-                    StepCondition::Immediately,
-                    own_elections.filter(is_due),
-                    &preconditions,
-                );
+                    .filter(|change| change.leader == Some(broker))
+                    .filter(|change| busiest.contains(&change.id) == is_busy);
+                steps.push_elections(StepCondition::Immediately, own_elections, &preconditions);
             }
 
             if is_busy && !busiest.is_empty() {
@@ -295,10 +313,7 @@ impl<'a> PlanBuilder<'a> {
             removals.iter().flat_map(|removal| &removal.then),
             &preconditions,
         );
-        Ok(Plan {
-            left_in_isr,
-            ..self.build(steps, &chosen, &changes.map(|change| change.id).collect())
-        })
+        steps
     }
 
     /// Elects new leaders for all partitions that the broker leads. It stays in the ISR, because it
@@ -331,11 +346,8 @@ impl<'a> PlanBuilder<'a> {
             );
         }
 
-        Ok(self.build(
-            steps,
-            &chosen,
-            &changes.iter().map(|change| change.id).collect(),
-        ))
+        let changed = changes.iter().map(|change| change.id).collect();
+        Ok(self.build(steps, &chosen, &changed))
     }
 
     /// Unregisters a live broker that is alone in the ISR of its partitions, or that returns to the
@@ -359,40 +371,40 @@ impl<'a> PlanBuilder<'a> {
 
     /// Returns `true` if a live ELR member could lead after the broker is unregistered.
     fn has_live_elr_member(&self) -> bool {
-        let is_live = |broker: &BrokerId| {
-            let state = self
-                .snapshot
-                .topology
-                .brokers
-                .get(broker)
-                .map(|known| known.state);
-            *broker != self.broker()
-                && matches!(state, Some(BrokerState::Active | BrokerState::Unknown))
-        };
-        led_by(self.broker(), self.snapshot).any(|(_, partition)| partition.elr.iter().any(is_live))
+        led_by(self.broker(), self.snapshot)
+            .flat_map(|(_, partition)| &partition.elr)
+            .filter(|member| **member != self.broker())
+            .filter_map(|member| self.snapshot.topology.brokers.get(member))
+            .any(|known| matches!(known.state, BrokerState::Active | BrokerState::Unknown))
     }
 
     fn steps(&self) -> StepBuilder {
         StepBuilder::new(self.policy.limits.partitions_per_request)
     }
 
+    fn is_reassigning(&self, id: &PartitionId, partition: &Partition) -> bool {
+        partition.reassigning || self.snapshot.reassigning.contains(id)
+    }
+
     /// Returns `None` if the partition needs a reorder that Kafka would refuse.
     fn partition_move<'c>(&self, target: &'c Target<'a>) -> Option<PartitionMove<'c>> {
         let is_ordered = target.partition.replicas.first() == Some(&target.leader);
+        if !is_ordered && !kafka_accepts(&target.partition.replicas, self.snapshot) {
+            return None;
+        }
+
         let order = if is_ordered {
             &target.partition.replicas
         } else {
             &target.order
         };
-        (is_ordered || kafka_accepts(&target.partition.replicas, self.snapshot)).then(|| {
-            PartitionMove::new(
-                target.id,
-                target.topic_kind,
-                target.partition,
-                Cow::Borrowed(order),
-                target.leader,
-            )
-        })
+        Some(PartitionMove::new(
+            target.id,
+            target.topic_kind,
+            target.partition,
+            Cow::Borrowed(order),
+            target.leader,
+        ))
     }
 
     fn build(
@@ -403,19 +415,16 @@ impl<'a> PlanBuilder<'a> {
     ) -> Plan {
         let steps = steps.finish();
         let failed = self.failed();
-        let affected = self.snapshot.topology.partitions.iter();
+        let partitions = &self.snapshot.topology.partitions;
 
         // The replicas of a partition that is being reassigned are only temporary, so they must
         // never be restored.
-        let is_reassigning = |id, partition: &Partition| {
-            partition.reassigning || self.snapshot.reassigning.contains(id)
-        };
-        let affected = affected.filter(|(id, partition)| {
+        let affected = partitions.iter().filter(|(id, partition)| {
             let loses_leader = partition
                 .leader
                 .is_some_and(|leader| failed.contains(&leader))
                 && !self.keeps_leadership();
-            changed.contains(id) || (loses_leader && !is_reassigning(id, partition))
+            changed.contains(id) || (loses_leader && !self.is_reassigning(id, partition))
         });
 
         Plan {

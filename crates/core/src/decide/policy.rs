@@ -22,6 +22,7 @@ use tanist_model::setting::{
 };
 use tanist_model::time::Millis;
 
+/// All settings that can change a decision. Each record names its policy by [`Policy::digest`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Policy {
@@ -106,8 +107,10 @@ fn is_default<T: Default + PartialEq>(section: &T) -> bool {
 pub const ATTEMPTS_MAX: u16 = 3;
 
 const MODE_HELP: &str = "\
-\"observe\" only records what Tanist would do: start with it. \"approve\" asks a person first, except to take back
-or end what a person has approved. \"auto\" makes changes at once that can be undone in seconds, and copies
+\"observe\" only records what Tanist would do: start with it. \"approve\" asks a person \
+first, except to take back
+or end what a person has approved. \"auto\" makes changes at once that can be undone in \
+seconds, and copies
 replicas that partitions have lost. It asks about all other changes.";
 
 settings! {
@@ -183,7 +186,8 @@ settings! {
         /// Tanist uses less while other replicas fall behind. A change that copies less than 100 MB
         /// has no limit. Lower it if clients become slower during a change.
         #[serde(rename = "throttle_bytes_per_s")]
-        throttle: Bytes, default Bytes(50_000_000), within Bytes(1_000_000)..=Bytes(100_000_000_000);
+        throttle: Bytes, default Bytes(50_000_000),
+            within Bytes(1_000_000)..=Bytes(100_000_000_000);
         /// Tanist measures what a change has done when this time has passed after its end. Increase
         /// it if your clients need longer to find new leaders.
         // The traffic of each partition is read every 30 s.
@@ -223,6 +227,9 @@ settings! {
     }
 }
 
+/// How much the operator wants a broker to take over for others (`score.promotion`).
+///
+/// The rule counts before the score. `Never` excludes the broker even if no other replica can lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PromotionRule {
@@ -243,6 +250,7 @@ impl Policy {
             None,
             &mut self.mode,
         );
+
         let mut entries = vec![mode];
         entries.extend(self.act.entries("act"));
         entries.extend(self.detect.entries("detect"));
@@ -285,14 +293,17 @@ pub(super) fn digest_of(value: &impl Serialize) -> Digest {
 impl ChangePolicy {
     /// Returns the tool that manages a topic.
     pub fn owner(&self, topic: &str) -> Option<TopicOwner> {
-        let matches = |pattern: &str| match pattern.strip_suffix('*') {
-            Some(beginning) => topic.starts_with(beginning),
-            None => topic == pattern,
-        };
         self.owners
             .iter()
-            .find(|(pattern, _)| matches(pattern))
+            .find(|(pattern, _)| matches_pattern(topic, pattern))
             .map(|(_, owner)| *owner)
+    }
+}
+
+fn matches_pattern(topic: &str, pattern: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(beginning) => topic.starts_with(beginning),
+        None => topic == pattern,
     }
 }
 

@@ -48,6 +48,8 @@ const LOST_RECORDS_KEPT_FOR: Duration = Duration::from_hours(1);
 /// active controller.
 const SILENT_CONTROLLER_AFTER: Duration = Duration::from_secs(5);
 
+/// What one node has last read from Kafka. Each part comes from its own probe, so the parts differ
+/// in age.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Readings {
     /// The newest metadata. For each partition, the highest leader epoch so far counts.
@@ -89,6 +91,7 @@ pub struct Readings {
     pub disk_usage: BTreeMap<BrokerId, (u64, Option<u64>)>,
 }
 
+/// The newest metadata, with its sources and its age.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CurrentTopology {
     pub topology: Arc<Topology>,
@@ -115,10 +118,9 @@ impl Readings {
 
     /// Returns Kafka's `broker.session.timeout.ms`, or its default if Tanist may not read it.
     pub fn session_timeout(&self) -> Duration {
-        let ms = self
-            .broker_setting(KafkaTimeout::BrokerSession.name())
-            .and_then(|ms| ms.parse().ok());
-        ms.map_or(DEFAULT_SESSION_TIMEOUT, Duration::from_millis)
+        self.broker_setting(KafkaTimeout::BrokerSession.name())
+            .and_then(|ms| ms.parse().ok())
+            .map_or(DEFAULT_SESSION_TIMEOUT, Duration::from_millis)
     }
 
     /// Returns the value of a setting that is the same on all brokers. `None` if Tanist may not
@@ -130,6 +132,8 @@ impl Readings {
             .map(String::as_str)
     }
 
+    /// Returns the problem if there are too few brokers to create `__consumer_offsets`. Also `None`
+    /// while the metadata or the topic's replication factor is unknown.
     pub fn no_offsets_topic(&self) -> Option<NoOffsetsTopic> {
         let topology = self.topology()?;
         let topics = topology.topics.values().map(|topic| topic.name.as_str());
@@ -163,7 +167,9 @@ impl Readings {
                         .retain(|broker, _| current.topology.brokers.contains_key(broker));
                 }
             }
-            Fact::Release { broker, release } => drop(self.releases.insert(*broker, *release)),
+            Fact::Release { broker, release } => {
+                self.releases.insert(*broker, *release);
+            }
             Fact::Unavailable {
                 broker: Some(_),
                 probe: ProbeKind::Connection | ProbeKind::Ping,
@@ -199,14 +205,11 @@ impl Readings {
             known => {
                 self.probe_errors.remove(&ProbeKind::Metadata);
                 // The answer of a lagging broker must not undo an election that is already known.
-                let completed = known
-                    .as_ref()
-                    .map(|known| reading.topology.completed_by(&known.topology));
-                (
-                    completed.unwrap_or_else(|| Arc::clone(&reading.topology)),
-                    reading.sources.clone(),
-                    reading.sent_at,
-                )
+                let completed = match known {
+                    Some(known) => reading.topology.completed_by(&known.topology),
+                    None => Arc::clone(&reading.topology),
+                };
+                (completed, reading.sources.clone(), reading.sent_at)
             }
         };
 
@@ -216,24 +219,20 @@ impl Readings {
             }
             _ => Arc::new(broker_loads(&topology)),
         };
+
         self.log_ends.retain(|broker, _| loads.contains_key(broker));
-        self.waiting_writes
-            .iter_mut()
-            .for_each(|(leader, writes)| writes.retain_led(*leader, &topology));
+        for (leader, writes) in &mut self.waiting_writes {
+            writes.retain_led(*leader, &topology);
+        }
         self.unfenced_at
             .retain(|broker, _| topology.is_active(*broker));
 
         if let Some(before) = &self.topology {
-            let is_new = |broker: &&BrokerId| {
-                topology.is_active(**broker) && !before.topology.is_active(**broker)
-            };
-            self.unfenced_at.extend(
-                topology
-                    .brokers
-                    .keys()
-                    .filter(is_new)
-                    .map(|broker| (*broker, confirmed_at)),
-            );
+            for &broker in topology.brokers.keys() {
+                if topology.is_active(broker) && !before.topology.is_active(broker) {
+                    self.unfenced_at.insert(broker, confirmed_at);
+                }
+            }
         }
 
         self.topology = Some(CurrentTopology {
@@ -259,12 +258,14 @@ impl Readings {
             }
             return;
         }
-        self.probe_errors.entry(probe).or_insert((at, error)).1 = error;
+
+        let (_, last_error) = self.probe_errors.entry(probe).or_insert((at, error));
+        *last_error = error;
     }
 
     fn note_quorum(&mut self, reading: &QuorumReading) {
         self.probe_errors.remove(&ProbeKind::Quorum);
-        if self.controller.is_none_or(|(_, at)| at <= reading.sent_at) {
+        if self.controller.is_none_or(|(_, at)| reading.sent_at >= at) {
             self.controller = Some((reading.controller, reading.sent_at));
             self.voters.clone_from(&reading.voters);
         }
@@ -280,62 +281,55 @@ impl Readings {
             return BTreeSet::new();
         };
 
-        let newer = self
-            .topology
-            .as_ref()
-            .filter(|known| *listed_at < known.confirmed_at);
-        let has_ended = |id: &PartitionId| {
-            let partition = newer.map(|known| known.topology.partitions.get(id));
-            partition.is_some_and(|found| {
-                found.is_none_or(|partition| partition.isr.len() == partition.replicas.len())
-            })
-        };
+        let mut moving: BTreeSet<PartitionId> = listed.keys().copied().collect();
+        if let Some(current) = &self.topology
+            && current.confirmed_at > *listed_at
+        {
+            moving.retain(|id| {
+                let partition = current.topology.partitions.get(id);
+                partition.is_some_and(|partition| partition.isr.len() != partition.replicas.len())
+            });
+        }
 
-        listed.keys().filter(|id| !has_ended(id)).copied().collect()
+        moving
     }
 
     /// Returns the data that this node cannot read, and why.
     pub fn unavailable_probes(&self) -> impl Iterator<Item = UnavailableProbe> {
-        let unavailable = |probe, broker, error| UnavailableProbe {
-            error,
-            probe,
-            broker,
-        };
         let by_cluster = self
             .probe_errors
             .iter()
-            .map(move |(probe, (_, error))| unavailable(*probe, None, *error));
+            .map(|(&probe, &(_, error))| UnavailableProbe {
+                error,
+                probe,
+                broker: None,
+            });
+        let by_broker = self
+            .broker_probe_errors
+            .iter()
+            .map(|(&(probe, broker), &error)| UnavailableProbe {
+                error,
+                probe,
+                broker: Some(broker),
+            });
 
-        let by_broker = self.broker_probe_errors.iter();
-        by_cluster.chain(
-            by_broker
-                .map(move |((probe, broker), error)| unavailable(*probe, Some(*broker), *error)),
-        )
+        by_cluster.chain(by_broker)
     }
 
     /// Returns the controllers that do not follow the active one.
     pub fn silent_controllers(&self) -> Vec<ControllerId> {
-        let is_silent =
-            |ago: &Option<Duration>| ago.is_none_or(|ago| ago > SILENT_CONTROLLER_AFTER);
         self.voters
             .iter()
-            .filter(|(_, ago)| is_silent(ago))
+            .filter(|(_, ago)| ago.is_none_or(|ago| ago > SILENT_CONTROLLER_AFTER))
             .map(|(id, _)| *id)
             .collect()
     }
 
     /// Returns the topics whose replication is slowed down.
     pub fn throttled_topics(&self) -> impl Iterator<Item = &TopicId> {
-        let has_throttle = |settings: &BTreeMap<String, String>| {
-            THROTTLED_REPLICAS.iter().any(|name| {
-                settings
-                    .get(*name)
-                    .is_some_and(|replicas| !replicas.is_empty())
-            })
-        };
         self.topic_settings
             .iter()
-            .filter(move |(_, settings)| has_throttle(settings))
+            .filter(|(_, settings)| has_throttle(settings))
             .map(|(id, _)| id)
     }
 
@@ -343,12 +337,13 @@ impl Readings {
     /// are not known.
     pub fn keeps_majority_without(&self, own: ControllerId) -> bool {
         let silent = self.silent_controllers();
-        self.voters.len() / 2
-            < self
-                .voters
-                .keys()
-                .filter(|id| **id != own && !silent.contains(id))
-                .count()
+        let working = self
+            .voters
+            .keys()
+            .filter(|id| **id != own && !silent.contains(id))
+            .count();
+
+        working > self.voters.len() / 2
     }
 
     /// Returns the time since a request last reached the active controller.
@@ -360,11 +355,10 @@ impl Readings {
         self.probe_errors.remove(&ProbeKind::Offsets);
         self.broker_probe_errors
             .remove(&(ProbeKind::Offsets, reading.broker));
+
         let own = self.log_ends.entry(reading.broker).or_default();
-        if let Some(current) = self
-            .topology
-            .as_ref()
-            .filter(|_| !reading.high_watermarks.is_empty())
+        if let Some(current) = &self.topology
+            && !reading.high_watermarks.is_empty()
         {
             self.lost_records
                 .extend(self.acknowledged.note(reading, own, &current.topology));
@@ -380,7 +374,7 @@ impl Readings {
                 .loads
                 .get(&reading.broker)
                 .map_or(0, |load| load.replicas);
-            if usize::try_from(held).unwrap_or(usize::MAX) < own.len() {
+            if own.len() > usize::try_from(held).unwrap_or(usize::MAX) {
                 own.retain_replicas(reading.broker, &topology.topology);
             }
         }
@@ -446,11 +440,7 @@ impl Readings {
     }
 
     fn note_stuck_followers(&mut self) {
-        let Some(topology) = self
-            .topology
-            .as_ref()
-            .map(|current| Arc::clone(&current.topology))
-        else {
+        let Some(CurrentTopology { topology, .. }) = &self.topology else {
             return;
         };
 
@@ -460,17 +450,20 @@ impl Readings {
             .collect();
 
         // A broker that has failed may only need time to copy records when it returns.
-        let runs = |broker: &BrokerId| topology.is_active(*broker);
         self.stuck_followers.retain(|id, followers| {
             let isr = topology.partitions.get(id).map(|partition| &partition.isr);
-            followers.retain(|broker| runs(broker) && isr.is_some_and(|isr| !isr.contains(broker)));
+            followers.retain(|broker| {
+                topology.is_active(*broker) && isr.is_some_and(|isr| !isr.contains(broker))
+            });
             !followers.is_empty()
         });
+
         for (id, followers) in waiting {
-            self.stuck_followers
-                .entry(id)
-                .or_default()
-                .extend(followers.into_iter().filter(runs));
+            self.stuck_followers.entry(id).or_default().extend(
+                followers
+                    .into_iter()
+                    .filter(|broker| topology.is_active(*broker)),
+            );
         }
     }
 
@@ -483,64 +476,62 @@ impl Readings {
 
     /// Returns each leader with a follower that runs but does not copy from it.
     pub(super) fn broken_pairs(&self) -> BTreeSet<(BrokerId, BrokerId)> {
-        let leader = |id| self.topology()?.partitions.get(id)?.leader;
-        let pairs = self
-            .stuck_followers
-            .iter()
-            .filter_map(|(id, followers)| Some((leader(id)?, followers)));
-        let pairs = pairs
-            .map(|(leader, followers)| (leader, followers.iter().copied().collect::<Vec<_>>()));
+        let mut pairs = BTreeSet::new();
+        let Some(topology) = self.topology() else {
+            return pairs;
+        };
+
+        for (id, followers) in &self.stuck_followers {
+            if let Some(partition) = topology.partitions.get(id)
+                && let Some(leader) = partition.leader
+            {
+                pairs.extend(followers.iter().map(|follower| (leader, *follower)));
+            }
+        }
 
         // The log end of a follower can show that writes wait, seconds before the next reading of
         // the leader.
-        let waiting = self
-            .partitions_that_wait()
-            .filter_map(|waiting| Some((waiting.partition.leader?, waiting.followers)));
-        let pairs = pairs.chain(waiting);
-        let pairs = pairs.flat_map(|(leader, followers)| {
-            followers
-                .into_iter()
-                .map(move |follower| (leader, follower))
-        });
+        for waiting in self.partitions_that_wait() {
+            if let Some(leader) = waiting.partition.leader {
+                pairs.extend(waiting.followers.iter().map(|follower| (leader, *follower)));
+            }
+        }
 
-        let runs = |broker| {
-            self.topology()
-                .is_some_and(|topology| topology.is_active(broker))
-        };
+        pairs.retain(|(leader, follower)| leader != follower && topology.is_active(*follower));
         pairs
-            .filter(|(leader, follower)| leader != follower && runs(*follower))
-            .collect()
     }
 
     /// Returns the partitions whose writes with acks=all wait for followers that do not copy.
     pub fn partitions_that_wait(&self) -> impl Iterator<Item = WaitingPartition<'_>> {
-        let waiting = self.topology().into_iter().flat_map(|topology| {
-            let by_leader = self.waiting_writes.iter();
-            by_leader
-                .flat_map(|(leader, writes)| writes.partitions(*leader, topology, &self.log_ends))
-        });
-        let mut waiting: Vec<WaitingPartition<'_>> = waiting.collect();
+        let mut waiting: Vec<WaitingPartition<'_>> = Vec::new();
+        if let Some(topology) = self.topology() {
+            for (leader, writes) in &self.waiting_writes {
+                waiting.extend(writes.partitions(*leader, topology, &self.log_ends));
+            }
+        }
+
         waiting_writes::blame_common_follower(&mut waiting);
         waiting.into_iter()
     }
 
     /// Returns `true` if another broker has replicas without a known log end offset.
     pub(super) fn lacks_log_ends(&self, excluded: BrokerId) -> bool {
-        let known = |broker| self.log_ends.get(broker).map_or(0, BrokerLogEnds::len);
-        let expected = |load: &BrokerLoad| usize::try_from(load.replicas).unwrap_or(usize::MAX);
-        let loads = self
-            .topology
-            .iter()
-            .flat_map(|topology| topology.loads.iter());
-        loads
-            .filter(|(broker, _)| **broker != excluded)
-            .any(|(broker, load)| known(broker) < expected(load))
+        let Some(current) = &self.topology else {
+            return false;
+        };
+
+        current.loads.iter().any(|(broker, load)| {
+            let known = self.log_ends.get(broker).map_or(0, BrokerLogEnds::len);
+            let expected = usize::try_from(load.replicas).unwrap_or(usize::MAX);
+            *broker != excluded && known < expected
+        })
     }
 
     pub(super) fn note_log_dirs(&mut self, reading: &LogDirsReading) {
         self.probe_errors.remove(&ProbeKind::LogDirs);
         self.broker_probe_errors
             .remove(&(ProbeKind::LogDirs, reading.broker));
+
         let fresh =
             BrokerLogDirs::new(reading, self.log_dirs.get(&reading.broker).map(Arc::as_ref));
 
@@ -582,7 +573,7 @@ impl Readings {
         if self
             .reassigning
             .as_ref()
-            .is_none_or(|(at, _)| *at <= sent_at)
+            .is_none_or(|(at, _)| sent_at >= *at)
         {
             self.reassigning = Some((sent_at, partitions.clone()));
         }
@@ -601,6 +592,20 @@ impl Readings {
             }
         }
     }
+}
+
+fn has_throttle(topic_settings: &BTreeMap<String, String>) -> bool {
+    THROTTLED_REPLICAS
+        .iter()
+        .filter_map(|name| topic_settings.get(*name))
+        .any(|replicas| !replicas.is_empty())
+}
+
+fn is_led_by(id: &PartitionId, broker: BrokerId, topology: &Topology) -> bool {
+    topology
+        .partitions
+        .get(id)
+        .is_some_and(|partition| partition.leader == Some(broker))
 }
 
 pub(super) fn broker_loads(topology: &Topology) -> BTreeMap<BrokerId, BrokerLoad> {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use super::evaluate::{Remedy, apply_guard, conclusion, evaluate_broker};
+use super::evaluate::{PlanningResult, apply_guard, evaluate_broker, summarize};
 use super::plan::{plan_digest, plan_failback, plan_undo};
 use super::policy::Policy;
 use tanist_model::finding::Finding;
@@ -53,21 +53,16 @@ pub fn answer(question: &Replay, entries: &[AuditEntry]) -> OperatorResponse {
 fn replay_incident(question: &Replay, entries: &[AuditEntry]) -> Result<ReplayView, ReplayRefusal> {
     // A mistake in a setting is reported first, whatever the records are.
     with_settings(Policy::default(), &question.set)?;
-    let policy_of = |entry: &AuditEntry| match &entry.record.body {
-        Body::PolicyChanged { settings } => {
-            Some((entry.record.policy, Policy::from_settings(settings).ok()?))
-        }
-        _ => None,
-    };
+
     let policies: BTreeMap<Digest, Policy> = entries.iter().filter_map(policy_of).collect();
     let mut decisions = Vec::new();
     let mut topics = BTreeMap::new();
     let mut evidence = Vec::new();
 
-    for entry in entries
-        .iter()
-        .filter(|entry| entry.record.incident == Some(question.incident))
-    {
+    for entry in entries {
+        if entry.record.incident != Some(question.incident) {
+            continue;
+        }
         let Body::Decided(decision) = &entry.record.body else {
             continue;
         };
@@ -77,15 +72,9 @@ fn replay_incident(question: &Replay, entries: &[AuditEntry]) -> Result<ReplayVi
             .ok_or(ReplayRefusal::SettingsUnknown(entry.index))?;
         let tried = with_settings(policy.clone(), &question.set)?;
         decisions.push(replayed(entry, decision, policy, &tried));
-        topics.extend(
-            decision
-                .snapshot
-                .topology
-                .topics
-                .iter()
-                .map(|(id, topic)| (*id, topic.name.clone())),
-        );
-
+        for (id, topic) in &decision.snapshot.topology.topics {
+            topics.insert(*id, topic.name.clone());
+        }
         evidence.push((decision.as_ref(), policy));
     }
 
@@ -101,19 +90,24 @@ fn replay_incident(question: &Replay, entries: &[AuditEntry]) -> Result<ReplayVi
     })
 }
 
+/// Returns the policy that an entry introduces. `None` for other entries, and for settings that
+/// cannot be parsed.
+fn policy_of(entry: &AuditEntry) -> Option<(Digest, Policy)> {
+    let Body::PolicyChanged { settings } = &entry.record.body else {
+        return None;
+    };
+    let policy = Policy::from_settings(settings).ok()?;
+    Some((entry.record.policy, policy))
+}
+
 fn with_settings(mut policy: Policy, settings: &[TriedSetting]) -> Result<Policy, ReplayRefusal> {
     for TriedSetting { name, value } in settings {
-        let invalid = |why: String| ReplayRefusal::InvalidValue {
-            name: name.clone(),
-            why,
-        };
         let written: Json = serde_json::from_str(value).unwrap_or_else(|_| value.as_str().into());
-        if let Some(broker) = name
-            .strip_prefix("score.promotion.")
-            .and_then(|broker| broker.parse().ok())
+        if let Some(broker) = name.strip_prefix("score.promotion.")
+            && let Ok(broker) = broker.parse()
         {
             let rule =
-                serde_json::from_value(written).map_err(|error| invalid(error.to_string()))?;
+                serde_json::from_value(written).map_err(|error| invalid_value(name, error))?;
             policy.score.promotion.insert(broker, rule);
             continue;
         }
@@ -122,14 +116,23 @@ fn with_settings(mut policy: Policy, settings: &[TriedSetting]) -> Result<Policy
         let entry = entries
             .iter_mut()
             .find(|entry| entry.name == *name && TRIABLE.contains(&name.as_str()));
-        let possible = || ReplayRefusal::CannotTry {
-            name: name.clone(),
-            possible: TRIABLE.map(str::to_owned).to_vec(),
+        let Some(entry) = entry else {
+            return Err(ReplayRefusal::CannotTry {
+                name: name.clone(),
+                possible: TRIABLE.map(str::to_owned).to_vec(),
+            });
         };
-        entry.ok_or_else(possible)?.set(written).map_err(invalid)?;
+        entry.set(written).map_err(|why| invalid_value(name, why))?;
     }
 
     Ok(policy)
+}
+
+fn invalid_value(name: &str, why: impl std::fmt::Display) -> ReplayRefusal {
+    ReplayRefusal::InvalidValue {
+        name: name.to_owned(),
+        why: why.to_string(),
+    }
 }
 
 fn replayed(
@@ -143,23 +146,22 @@ fn replayed(
     } else {
         None
     };
-    let reaction = ActionSummary::of(policy.mode, decision.ruling.as_ref(), inaction);
-    let recorded = conclusion(
+    let action = ActionSummary::of(policy.mode, decision.ruling.as_ref(), inaction);
+    let recorded = summarize(
         decision.finding.as_ref(),
         decision.plan.as_ref().zip(decision.plan_digest),
-        reaction,
+        action,
     );
 
-    let (again, plan) = conclude_again(decision, tried);
+    let (again, plan) = summarize_again(decision, tried);
     let cause = match replay(decision, policy) {
         ReplayResult::Same => (again != recorded).then_some(DifferenceCause::TriedSettings),
         ReplayResult::Differs { .. } => Some(DifferenceCause::OtherRules),
     };
-    let leaders = || other_leaders(decision.plan.as_ref(), plan.as_ref());
     let difference = cause.map(|cause| ReplayDifference {
         cause,
         again,
-        leaders: leaders(),
+        leaders: other_leaders(decision.plan.as_ref(), plan.as_ref()),
     });
 
     ReplayedDecision {
@@ -170,35 +172,29 @@ fn replayed(
     }
 }
 
-fn conclude_again(decision: &Decision, policy: &Policy) -> (DecisionSummary, Option<Plan>) {
-    let (finding, remedy) = decide_again(decision, policy);
-    let plan = remedy.as_ref().and_then(Remedy::plan);
-    let ruling = remedy.as_ref().and_then(Remedy::ruling);
-    let inaction = inaction_again(decision, remedy.as_ref());
+fn summarize_again(decision: &Decision, policy: &Policy) -> (DecisionSummary, Option<Plan>) {
+    let (finding, planned) = decide_again(decision, policy);
+    let plan = planned.as_ref().and_then(PlanningResult::plan);
+    let ruling = planned.as_ref().and_then(PlanningResult::ruling);
+    let inaction = inaction_again(decision, planned.as_ref());
 
-    let reaction = ActionSummary::of(policy.mode, ruling, inaction.as_ref());
-    let conclusion = conclusion(finding.as_ref(), plan, reaction);
-    (conclusion, plan.map(|(plan, _)| plan.clone()))
+    let action = ActionSummary::of(policy.mode, ruling, inaction.as_ref());
+    let summary = summarize(finding.as_ref(), plan, action);
+    (summary, plan.map(|(plan, _)| plan.clone()))
 }
 
 /// Returns the partitions for which two plans choose different leaders.
 fn other_leaders(recorded: Option<&Plan>, again: Option<&Plan>) -> Vec<OtherLeaders> {
-    let chosen = |plan: Option<&Plan>| -> BTreeMap<PartitionId, Option<BrokerId>> {
-        let choices = plan.into_iter().flat_map(|plan| &plan.choices);
-        choices
-            .flat_map(|choice| choice.partitions.iter().map(|id| (id, choice.chosen)))
-            .collect()
-    };
-    let again = chosen(again);
+    let again = chosen_leaders(again);
     let mut groups = BTreeMap::<_, Vec<PartitionId>>::new();
-    for (id, recorded) in chosen(recorded) {
+    for (id, recorded) in chosen_leaders(recorded) {
         if let Some(again) = again.get(&id).filter(|again| **again != recorded) {
             groups.entry((recorded, *again)).or_default().push(id);
         }
     }
 
-    let groups = groups.into_iter();
     groups
+        .into_iter()
         .map(|((recorded, again), ids)| OtherLeaders {
             partitions: ids.into_iter().collect(),
             recorded,
@@ -207,12 +203,19 @@ fn other_leaders(recorded: Option<&Plan>, again: Option<&Plan>) -> Vec<OtherLead
         .collect()
 }
 
+fn chosen_leaders(plan: Option<&Plan>) -> BTreeMap<PartitionId, Option<BrokerId>> {
+    plan.into_iter()
+        .flat_map(|plan| &plan.choices)
+        .flat_map(|choice| choice.partitions.iter().map(|id| (id, choice.chosen)))
+        .collect()
+}
+
 /// Checks that a decision gives the same result again, in every detail (invariant 1).
 pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
-    let (finding, remedy) = decide_again(decision, policy);
-    let plan = remedy.as_ref().and_then(Remedy::plan);
-    let ruling = remedy.as_ref().and_then(Remedy::ruling);
-    let inaction = inaction_again(decision, remedy.as_ref());
+    let (finding, planned) = decide_again(decision, policy);
+    let plan = planned.as_ref().and_then(PlanningResult::plan);
+    let ruling = planned.as_ref().and_then(PlanningResult::ruling);
+    let inaction = inaction_again(decision, planned.as_ref());
 
     if decision.finding.is_none() && decision.plan.is_none() {
         return ReplayResult::Differs {
@@ -221,13 +224,10 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
     }
 
     if finding != decision.finding {
-        let kind = |finding: Option<&Finding>| {
-            finding.map_or_else(|| "none".to_owned(), |finding| finding.kind.to_string())
-        };
         return differs(
             "the finding",
-            kind(decision.finding.as_ref()),
-            kind(finding.as_ref()),
+            kind_text(decision.finding.as_ref()),
+            kind_text(finding.as_ref()),
         );
     }
 
@@ -235,13 +235,10 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
     if digest_again != decision.plan_digest
         || decision.plan.as_ref().map(plan_digest) != decision.plan_digest
     {
-        let short = |digest: &Option<PlanDigest>| {
-            digest.map_or_else(|| "none".to_owned(), |digest| digest.short())
-        };
         return differs(
             "the plan",
-            short(&decision.plan_digest),
-            short(&digest_again),
+            digest_text(decision.plan_digest),
+            digest_text(digest_again),
         );
     }
 
@@ -264,27 +261,29 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
     }
 }
 
-/// Returns no remedy if detection finds nothing now.
-fn decide_again(decision: &Decision, policy: &Policy) -> (Option<Finding>, Option<Remedy>) {
+/// Returns no result if detection finds nothing now.
+fn decide_again(decision: &Decision, policy: &Policy) -> (Option<Finding>, Option<PlanningResult>) {
     match (&decision.finding, &decision.plan) {
         (Some(finding), _) => evaluate_broker(finding.broker, &decision.snapshot, policy)
-            .map(|again| (again.finding, again.remedy))
+            .map(|again| (again.finding, again.planned))
             .unzip(),
         (None, Some(plan)) => (None, Some(replay_restore(plan, &decision.snapshot, policy))),
         (None, None) => (None, None),
     }
 }
 
-fn inaction_again(decision: &Decision, remedy: Option<&Remedy>) -> Option<Inaction> {
+fn inaction_again(decision: &Decision, planned: Option<&PlanningResult>) -> Option<Inaction> {
+    if let Some(inaction) = planned.and_then(PlanningResult::inaction) {
+        return Some(inaction);
+    }
+
     // The snapshot does not say how many attempts the incident has had.
     let is_exhausted = decision.verdict == DecidedAction::DoNothing(Inaction::RetriesExhausted);
-    remedy
-        .and_then(Remedy::inaction)
-        .or(is_exhausted.then_some(Inaction::RetriesExhausted))
+    is_exhausted.then_some(Inaction::RetriesExhausted)
 }
 
 /// The plan of a failback or undo contains the original replica order, so it can be made again.
-fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> Remedy {
+fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> PlanningResult {
     let is_change = recorded
         .steps
         .iter()
@@ -303,7 +302,7 @@ fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> Reme
     };
 
     match planned {
-        Err(reason) => Remedy::NoPlan(Inaction::NoPlan(reason)),
+        Err(reason) => PlanningResult::NoPlan(Inaction::NoPlan(reason)),
         Ok(plan) => apply_guard(plan, None, snapshot, policy),
     }
 }
@@ -316,4 +315,12 @@ fn differs(
     ReplayResult::Differs {
         what: format!("{what}: recorded {recorded}, decided again {again}"),
     }
+}
+
+fn kind_text(finding: Option<&Finding>) -> String {
+    finding.map_or_else(|| "none".to_owned(), |finding| finding.kind.to_string())
+}
+
+fn digest_text(digest: Option<PlanDigest>) -> String {
+    digest.map_or_else(|| "none".to_owned(), |digest| digest.short())
 }

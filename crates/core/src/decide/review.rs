@@ -45,34 +45,33 @@ pub fn user_message(brief: &ReviewBrief) -> String {
 
     let statements = StatementId::first(brief.statements.len()).zip(&brief.statements);
     lines.extend(statements.map(|(id, statement)| format!("{id} {}", statement.text(&name))));
-    lines.join(
-        "
-",
-    )
+    lines.join("\n")
 }
 
 /// Words and names of people are written as JSON strings, so that they cannot end their quotation.
 /// A model may follow them all the same. It can then miss a rule or delay a plan, but not allow one
 /// that the guard refuses.
 fn rule_check_lines(check: &RuleCheck) -> Vec<String> {
-    let quoted = |text: &str| serde_json::Value::from(text).to_string();
-    let rules = check.demands().filter(|(id, _)| *id != RuleId::Reason);
     let mut lines = vec!["House rules:".to_owned()];
-    lines.extend(rules.map(|(id, rule)| format!("{id} {}", quoted(rule))));
-    lines.extend([
-        format!("Time: {}", weekday_and_time(check.wall_ms)),
-        "Plan:".to_owned(),
-    ]);
-    lines.extend(check.plan.iter().map(|line| quoted(line)));
+    for (id, rule) in check.demands() {
+        if id != RuleId::Reason {
+            lines.push(format!("{id} {}", quoted(rule)));
+        }
+    }
 
-    lines.extend(
-        check
-            .reason
-            .iter()
-            .map(|reason| format!("The person's reason: {}", quoted(reason.text()))),
-    );
+    lines.push(format!("Time: {}", weekday_and_time(check.wall_ms)));
+    lines.push("Plan:".to_owned());
+    lines.extend(check.plan.iter().map(|line| quoted(line)));
+    if let Some(reason) = &check.reason {
+        lines.push(format!("The person's reason: {}", quoted(reason.text())));
+    }
+
     lines.push("Statements:".to_owned());
     lines
+}
+
+fn quoted(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
 }
 
 /// Returns what the prompt calls a broker: B1, B2 and so on. House rules know only real names.
@@ -80,8 +79,11 @@ fn token(brief: &ReviewBrief, broker: BrokerId) -> String {
     if brief.rule_check.is_some() {
         return broker.to_string();
     }
-    let place = brief.brokers.iter().position(|known| *known == broker);
-    place.map_or_else(|| "a broker".to_owned(), |place| format!("B{}", place + 1))
+
+    match brief.brokers.iter().position(|known| *known == broker) {
+        Some(place) => format!("B{}", place + 1),
+        None => "a broker".to_owned(),
+    }
 }
 
 /// Returns the review of a plan about which the model was not asked or did not answer.

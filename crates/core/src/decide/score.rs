@@ -142,35 +142,32 @@ impl<'a> LeaderScorer<'a> {
         let longest = ends
             .iter()
             .map(|(_, end)| end)
-            .filter(|end| comparable(end, partition));
-        let longest = longest.map(|end| end.offset.0).max().unwrap_or_default();
+            .filter(|end| comparable(end, partition))
+            .map(|end| end.offset.0)
+            .max()
+            .unwrap_or_default();
         let reassigning = partition.reassigning || self.snapshot.reassigning.contains(id);
-        let judge = move |(position, broker): (usize, &BrokerId)| {
+
+        let replicas = partition.replicas.iter().enumerate();
+        replicas.map(move |(position, broker)| {
             let end = ends
                 .iter()
                 .find(|(owner, _)| owner == broker)
                 .map(|(_, end)| end);
-            let result = match (
-                self.ineligible(*broker, partition, end, reassigning),
-                self.brokers.get(broker),
-                end,
-            ) {
+            let ineligible = self.ineligible(*broker, partition, end, reassigning);
+            let result = match (ineligible, self.brokers.get(broker), end) {
                 (None, Some(candidate), Some(end)) => {
                     let lag = comparable(end, partition).then(|| longest.minus(end.offset.0));
                     CandidateResult::Score(self.score(candidate, lag, load, position))
                 }
-                (ineligible, _, _) => {
-                    CandidateResult::Ineligible(ineligible.unwrap_or(Ineligible::NotActive))
-                }
+                _ => CandidateResult::Ineligible(ineligible.unwrap_or(Ineligible::NotActive)),
             };
 
             Candidate {
                 broker: *broker,
                 result,
             }
-        };
-
-        partition.replicas.iter().enumerate().map(judge)
+        })
     }
 
     /// Adds the load of a partition to its new leader.
@@ -178,6 +175,7 @@ impl<'a> LeaderScorer<'a> {
         let Some(candidate) = self.brokers.get_mut(&broker) else {
             return;
         };
+
         candidate.leaders += 1;
         candidate.coordinators += load.coordinators;
         candidate.bytes_in = candidate
@@ -191,23 +189,17 @@ impl<'a> LeaderScorer<'a> {
     /// Returns the broker that Kafka would elect if the failed broker were fenced: the first active
     /// in-sync replica in the list (`PartitionChangeBuilder.electAnyLeader`).
     pub fn kafka_choice(&self, partition: &Partition) -> Option<BrokerId> {
-        let active = |broker: &BrokerId| {
-            let state = self
-                .snapshot
-                .topology
-                .brokers
-                .get(broker)
-                .map(|registration| registration.state);
-            matches!(state, Some(BrokerState::Active | BrokerState::Unknown))
-        };
+        partition.replicas.iter().copied().find(|broker| {
+            !self.failed.contains(broker)
+                && in_sync(*broker, partition)
+                && self.may_be_active(*broker)
+        })
+    }
 
-        partition
-            .replicas
-            .iter()
-            .find(|broker| {
-                !self.failed.contains(broker) && in_sync(**broker, partition) && active(broker)
-            })
-            .copied()
+    fn may_be_active(&self, broker: BrokerId) -> bool {
+        let registration = self.snapshot.topology.brokers.get(&broker);
+        registration
+            .is_some_and(|known| matches!(known.state, BrokerState::Active | BrokerState::Unknown))
     }
 
     /// Returns the first hard rule that the replica breaks.
@@ -228,10 +220,10 @@ impl<'a> LeaderScorer<'a> {
             return Some(Ineligible::NotInIsr);
         }
 
-        let candidate = self.brokers.get(&broker);
-        if let Some(ineligible) = candidate.map_or(Some(Ineligible::NotActive), |candidate| {
-            candidate.ineligible
-        }) {
+        let Some(candidate) = self.brokers.get(&broker) else {
+            return Some(Ineligible::NotActive);
+        };
+        if let Some(ineligible) = candidate.ineligible {
             return Some(ineligible);
         }
 
@@ -246,7 +238,7 @@ impl<'a> LeaderScorer<'a> {
         // metadata.
         let is_outdated = end
             .leader_epoch
-            .is_some_and(|epoch| partition.leader_epoch < epoch);
+            .is_some_and(|epoch| epoch > partition.leader_epoch);
         (is_outdated || self.is_topology_stale).then_some(Ineligible::StaleMetadata)
     }
 
@@ -260,7 +252,9 @@ impl<'a> LeaderScorer<'a> {
         position: usize,
     ) -> Score {
         let lag_permille = lag.map_or(1000, |lag| permille(lag, LAG_RECORDS_MAX));
-        let (bytes, time) = lag.map_or((0, 0), |lag| (lag_bytes(lag, load), lag_ms(lag, load)));
+        let bytes = lag.map_or(0, |lag| lag_bytes(lag, load));
+        let time = lag.map_or(0, |lag| lag_ms(lag, load));
+
         let bytes_in_permille = candidate.bytes_in.map_or(0, |current| {
             excess_permille(
                 current.saturating_add(load.bytes_per_s),
@@ -275,17 +269,10 @@ impl<'a> LeaderScorer<'a> {
         let load_permille = excess_permille(candidate.leaders + 1, self.even_share.per_broker);
         let rack_permille = candidate.rack.as_ref().map_or(0, |rack| {
             let current = self.leaders_by_rack.get(rack).copied().unwrap_or_default();
-            excess_permille(
-                current + 1,
-                self.even_share
-                    .per_rack
-                    .get(rack)
-                    .copied()
-                    .unwrap_or_default(),
-            )
+            let even = self.even_share.per_rack.get(rack).copied();
+            excess_permille(current + 1, even.unwrap_or_default())
         });
 
-        let round_down = |part: u32| part - part % ROUNDING_PERMILLE;
         let mut score = Score {
             promotion: candidate.promotion,
             shares_failed_rack: candidate.failed_rack,
@@ -325,58 +312,50 @@ fn comparable(end: &LogEnd, partition: &Partition) -> bool {
 
 /// Converts a lag in records to bytes, with the average size of the partition's records.
 fn lag_bytes(lag: u64, load: PartitionLoad) -> u64 {
-    let bytes =
-        u128::from(lag) * u128::from(load.bytes_per_s) / u128::from(load.records_per_s.max(1));
     if load.records_per_s == 0 {
-        0
-    } else {
-        u64::try_from(bytes).unwrap_or(u64::MAX)
+        return 0;
     }
+
+    let bytes = u128::from(lag) * u128::from(load.bytes_per_s) / u128::from(load.records_per_s);
+    u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 
 /// Converts a lag in records to time, and subtracts the possible time between two readings.
 fn lag_ms(lag: u64, load: PartitionLoad) -> u64 {
-    let ms = u128::from(lag) * 1000 / u128::from(load.records_per_s.max(1));
     if load.records_per_s == 0 {
-        0
-    } else {
-        u64::try_from(ms)
-            .unwrap_or(u64::MAX)
-            .saturating_sub(READING_SKEW_MAX_MS)
+        return 0;
     }
+
+    let ms = u128::from(lag) * 1000 / u128::from(load.records_per_s);
+    u64::try_from(ms)
+        .unwrap_or(u64::MAX)
+        .saturating_sub(READING_SKEW_MAX_MS)
 }
 
 fn weighted(score: &Score) -> u32 {
-    let parts = [
-        // Lag and load each have three measures. Only the worst one counts.
-        (
-            score
-                .lag_permille
-                .max(score.lag_bytes_permille)
-                .max(score.lag_time_permille),
-            LAG_WEIGHT,
-        ),
-        (score.rack_permille, RACK_WEIGHT),
-        (
-            score
-                .load_permille
-                .max(score.bytes_in_permille)
-                .max(score.internal_partitions_permille),
-            LOAD_WEIGHT,
-        ),
-        (score.health_permille, HEALTH_WEIGHT),
-    ];
+    // Lag and load each have three measures. Only the worst one counts.
+    let lag = score
+        .lag_permille
+        .max(score.lag_bytes_permille)
+        .max(score.lag_time_permille);
+    let load = score
+        .load_permille
+        .max(score.bytes_in_permille)
+        .max(score.internal_partitions_permille);
 
-    let weight: u32 = parts.iter().map(|(_, weight)| weight).sum();
-    parts
-        .iter()
-        .map(|(part, weight)| part * weight)
-        .sum::<u32>()
-        / weight.max(1)
+    let sum = lag * LAG_WEIGHT
+        + score.rack_permille * RACK_WEIGHT
+        + load * LOAD_WEIGHT
+        + score.health_permille * HEALTH_WEIGHT;
+    sum / (LAG_WEIGHT + RACK_WEIGHT + LOAD_WEIGHT + HEALTH_WEIGHT)
 }
 
 fn permille(part: u64, whole: u64) -> u32 {
     u32::try_from((u128::from(part) * 1000 / u128::from(whole.max(1))).min(1000)).unwrap_or(1000)
+}
+
+fn round_down(part: u32) -> u32 {
+    part - part % ROUNDING_PERMILLE
 }
 
 /// Returns by how much `held` exceeds an even share, in permille of the allowed excess.
@@ -395,6 +374,7 @@ fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
     // replay would differ.
     let total: u64 = brokers.values().map(|candidate| candidate.leaders).sum();
     let count = u64::try_from(eligible.len()).unwrap_or(u64::MAX).max(1);
+
     let mut per_rack: BTreeMap<Rack, u64> = BTreeMap::new();
     for rack in eligible
         .iter()
@@ -402,7 +382,6 @@ fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
     {
         *per_rack.entry(rack.clone()).or_default() += 1;
     }
-
     for members in per_rack.values_mut() {
         *members = (*members * total).div_ceil(count);
     }
@@ -415,12 +394,11 @@ fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
         .values()
         .map(|candidate| candidate.coordinators)
         .sum();
-    let share = |of: u64| of.div_ceil(count);
 
     EvenShare {
-        per_broker: share(total),
-        bytes_in: share(bytes_in),
-        coordinators: share(coordinators),
+        per_broker: total.div_ceil(count),
+        bytes_in: bytes_in.div_ceil(count),
+        coordinators: coordinators.div_ceil(count),
         per_rack,
     }
 }
@@ -492,6 +470,7 @@ pub fn ineligible_broker(
         .brokers
         .get(&broker)
         .map_or(BrokerState::Unregistered, |registration| registration.state);
+
     if failed.contains(&broker) {
         Some(Ineligible::FailedBroker)
     } else if !votes::count_votes(broker, snapshot, policy).is_reachable_for_majority() {
@@ -530,7 +509,6 @@ fn will_be_fenced(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> boo
 /// Returns the longest silence relative to the timeout, among the nodes that do not see the broker
 /// as healthy.
 fn health_permille(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> u32 {
-    let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     votes::broker_observations(broker, snapshot, policy)
         .filter(|observation| observation.reachability != Reachability::Reachable)
         .map(|own| {
@@ -539,4 +517,8 @@ fn health_permille(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> u3
         })
         .max()
         .unwrap_or(0)
+}
+
+fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }

@@ -50,10 +50,10 @@ fn insert(fields: &mut Map<String, Value>, path: &str, leaf: Value) -> Result<()
         return Ok(());
     };
 
-    match fields
+    let section = fields
         .entry(head)
-        .or_insert_with(|| Value::Object(Map::new()))
-    {
+        .or_insert_with(|| Value::Object(Map::new()));
+    match section {
         Value::Object(inner) => insert(inner, rest, leaf),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => {
             Err(format!("{path}: {head} is a value, not a section"))

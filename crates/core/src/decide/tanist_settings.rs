@@ -41,7 +41,6 @@ pub fn plan_tanist_change(
     changed: &ChangedSettings,
     changes: &BTreeMap<ChangeId, Change>,
 ) -> Option<Result<ChangePlan, ChangeRefusal>> {
-    let own = |name: &str| changed.get(name).map(|setting| setting.value.clone());
     let (name, value) = match request {
         ChangeRequest::TanistSetting { name, value, .. } => (name, value),
         // Operators may undo changes, but only admins may change Tanist.
@@ -55,43 +54,39 @@ pub fn plan_tanist_change(
         _ => return None,
     };
 
-    let running = changes
-        .iter()
-        .find(|(_, change)| change.is_active())
-        .map(|(id, _)| *id);
-    Some(
-        plan_value(file, changed, name, value.as_deref()).and_then(|new| {
-            let ends_failover = name == MODE && new.policy.mode == Mode::Observe;
-            if ends_failover && let Some(change) = running {
-                return Err(ChangeRefusal::ChangeIsRunning { change });
-            }
+    let new = match plan_value(file, changed, name, value.as_deref()) {
+        Ok(new) => new,
+        Err(refusal) => return Some(Err(refusal)),
+    };
 
-            let allows_fast_failover = [MODE, FAST_FAILOVER].contains(&name.as_str())
-                && new.risk != Risk::None
-                && new.policy.act.fast_failover != FastFailover::Never;
-            let warnings = [
-                (ends_failover, ChangeWarning::EndsFailover),
-                (allows_fast_failover, ChangeWarning::AllowsFastFailover),
-            ];
-            let step = ChangeStep::ChangeTanist {
-                name: name.clone(),
-                from: own(name),
-                to: new.value,
-            };
+    let mut warnings = Vec::new();
+    if name == MODE && new.policy.mode == Mode::Observe {
+        if let Some((id, _)) = changes.iter().find(|(_, change)| change.is_active()) {
+            return Some(Err(ChangeRefusal::ChangeIsRunning { change: *id }));
+        }
+        warnings.push(ChangeWarning::EndsFailover);
+    }
 
-            Ok(ChangePlan {
-                request: request.clone(),
-                risk: new.risk,
-                steps: vec![step],
-                finally: None,
-                preview: ChangePreview::default(),
-                warnings: warnings
-                    .into_iter()
-                    .filter_map(|(applies, warning)| applies.then_some(warning))
-                    .collect(),
-            })
-        }),
-    )
+    let allows_fast_failover = [MODE, FAST_FAILOVER].contains(&name.as_str())
+        && new.risk != Risk::None
+        && new.policy.act.fast_failover != FastFailover::Never;
+    if allows_fast_failover {
+        warnings.push(ChangeWarning::AllowsFastFailover);
+    }
+
+    let step = ChangeStep::ChangeTanist {
+        name: name.clone(),
+        from: changed.get(name).map(|setting| setting.value.clone()),
+        to: new.value,
+    };
+    Some(Ok(ChangePlan {
+        request: request.clone(),
+        risk: new.risk,
+        steps: vec![step],
+        finally: None,
+        preview: ChangePreview::default(),
+        warnings,
+    }))
 }
 
 struct NewValue {
@@ -108,11 +103,13 @@ fn plan_value(
     name: &str,
     value: Option<&str>,
 ) -> Result<NewValue, ChangeRefusal> {
-    let invalid = |allowed| invalid_value(name, value.unwrap_or("default"), allowed);
     if let Some(setting) = PersonSetting::from_name(name) {
-        value
-            .map_or(Ok(()), |value| setting.check(value))
-            .map_err(|allowed| invalid(allowed.to_owned()))?;
+        if let Some(value) = value
+            && let Err(allowed) = setting.check(value)
+        {
+            return Err(invalid_value(name, value, allowed.to_owned()));
+        }
+
         let value = value.map(str::to_owned);
         if value == changed.get(name).map(|now| now.value.clone()) {
             return Err(ChangeRefusal::NothingToChange);
@@ -135,7 +132,9 @@ fn plan_value(
 
     let before = with_changed_settings(file, changed);
     let mut policy = before.clone();
-    set(&mut policy, name, value.unwrap_or(&value_of(file, name))).map_err(invalid)?;
+    set(&mut policy, name, value.unwrap_or(&value_of(file, name)))
+        .map_err(|allowed| invalid_value(name, value.unwrap_or("default"), allowed))?;
+
     let old = value_of(&before, name);
     let new = value_of(&policy, name);
     if old == new && (value.is_some() || !changed.contains_key(name)) {
@@ -143,7 +142,7 @@ fn plan_value(
     }
 
     let risk = match setting.bolder {
-        BolderValue::Higher if amount(&old) < amount(&new) => Risk::Reversible,
+        BolderValue::Higher if amount(&new) > amount(&old) => Risk::Reversible,
         BolderValue::Lower if amount(&new) < amount(&old) => Risk::Reversible,
         BolderValue::Higher | BolderValue::Lower => Risk::None,
         // Otherwise, a person whom a house rule stops could remove it without an approval.
@@ -173,7 +172,8 @@ fn allowed(setting: &Setting<'_>) -> String {
         Some([min, max]) => format!("{} to {}", plain(min), plain(max)),
         None if setting.name == FAST_FAILOVER => "never, tested or always".to_owned(),
         None if setting.name == HOUSE_RULES => {
-            r#"a list of at most 20 rules, each one line of 1 to 300 characters: ["First rule.", "Second rule."]"#
+            "a list of at most 20 rules, each one line of 1 to 300 characters: \
+             [\"First rule.\", \"Second rule.\"]"
                 .to_owned()
         }
         None => "observe, approve or auto".to_owned(),
@@ -198,35 +198,30 @@ fn plain(value: &Json) -> String {
 
 /// Returns a number that grows with the value.
 fn amount(value: &str) -> u128 {
-    let mode = || {
-        value.parse().ok().map(|mode| match mode {
+    if let Ok(number) = value.parse::<u128>() {
+        return number;
+    }
+    if let Ok(mode) = value.parse::<Mode>() {
+        return match mode {
             Mode::Observe => 0,
             Mode::Approve => 1,
             Mode::Auto => 2,
-        })
-    };
-    let fast_failover = || {
-        value.parse().ok().map(|setting| match setting {
+        };
+    }
+    if let Ok(setting) = value.parse::<FastFailover>() {
+        return match setting {
             FastFailover::Never => 0,
             FastFailover::Tested => 1,
             FastFailover::Always => 2,
-        })
-    };
+        };
+    }
+    if let Ok(span) = humantime::parse_duration(value) {
+        return span.as_millis();
+    }
 
-    let bytes = || parse_bytes(value).and_then(|bytes| bytes.try_into().ok());
-    let span = || {
-        humantime::parse_duration(value)
-            .ok()
-            .map(|span| span.as_millis())
-    };
-    value
-        .parse()
-        .ok()
-        .or_else(mode)
-        .or_else(fast_failover)
-        .or_else(span)
-        .or_else(bytes)
-        .unwrap_or_default()
+    parse_bytes(value)
+        .and_then(|bytes| u128::try_from(bytes).ok())
+        .unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -44,7 +44,6 @@ pub fn throttled_copies(
                 continue;
             };
 
-            let size = |broker: BrokerId| readings.log_dirs.get(&broker)?.replica_bytes(&id);
             let growth = readings
                 .log_dirs
                 .get(&leader)
@@ -54,26 +53,20 @@ pub fn throttled_copies(
                 .replicas
                 .iter()
                 .copied()
-                .filter(|broker| !partition.isr.contains(broker));
+                .filter(|broker| !partition.isr.contains(broker))
+                .filter(|broker| topology.is_active(*broker));
 
-            for follower in behind.filter(|broker| topology.is_active(*broker)) {
-                let missing = size(leader)
-                    .unwrap_or(0)
-                    .saturating_sub(size(follower).unwrap_or(0));
-                for ((broker, rate), replicas) in [leader, follower]
-                    .into_iter()
-                    .zip(THROTTLE_RATES)
-                    .zip(named)
-                {
-                    let own = readings
-                        .broker_settings
-                        .get(&broker)
-                        .and_then(|known| known.effective.get(rate));
-                    let limit = own.and_then(|limit| limit.parse().ok());
-                    let Some(bytes_per_s) = limit.filter(|_| names_replica(replicas, id, broker))
-                    else {
+            for follower in behind {
+                let copied = replica_bytes(readings, id, follower);
+                let missing = replica_bytes(readings, id, leader).saturating_sub(copied);
+                let sides = [leader, follower].into_iter().zip(THROTTLE_RATES);
+                for ((broker, rate), replicas) in sides.zip(named) {
+                    let Some(bytes_per_s) = limit_bytes_per_s(readings, broker, rate) else {
                         continue;
                     };
+                    if !names_replica(replicas, id, broker) {
+                        continue;
+                    }
 
                     let copies = limits.entry((broker, rate)).or_default();
                     copies.bytes_per_s = bytes_per_s;
@@ -85,6 +78,11 @@ pub fn throttled_copies(
         }
     }
 
+    too_slow(limits)
+}
+
+/// Sums up the limits under which the copies take too long. Returns `None` if there are none.
+fn too_slow(limits: BTreeMap<(BrokerId, &str), LimitedCopies>) -> Option<ThrottledCopies> {
     let slow: Vec<(BrokerId, Option<Duration>, LimitedCopies)> = limits
         .into_iter()
         .map(|((broker, _), copies)| (broker, copies.takes(), copies))
@@ -99,6 +97,7 @@ pub fn throttled_copies(
         partitions: partitions.into_iter().collect(),
         brokers: slow.iter().map(|(broker, ..)| *broker).collect(),
         bytes_per_s: slow.iter().map(|(.., copies)| copies.bytes_per_s).min()?,
+        // `None` means that a copy never ends.
         takes: slow
             .iter()
             .map(|(_, takes, _)| *takes)
@@ -120,6 +119,21 @@ impl LimitedCopies {
 fn names_replica(replicas: &str, partition: PartitionId, broker: BrokerId) -> bool {
     let wanted = format!("{}:{}", partition.number, broker.0);
     replicas == "*" || replicas.split(',').any(|replica| replica == wanted)
+}
+
+/// Returns 0 if the size is unknown.
+fn replica_bytes(readings: &Readings, partition: PartitionId, broker: BrokerId) -> u64 {
+    readings
+        .log_dirs
+        .get(&broker)
+        .and_then(|dirs| dirs.replica_bytes(&partition))
+        .unwrap_or(0)
+}
+
+/// Returns the broker's value of one of the [`THROTTLE_RATES`].
+fn limit_bytes_per_s(readings: &Readings, broker: BrokerId, name: &str) -> Option<u64> {
+    let settings = readings.broker_settings.get(&broker)?;
+    settings.effective.get(name)?.parse().ok()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::detect::{detect_broker, has_failed_again, is_failing};
-use super::plan::{Remedy, remedy};
+use super::plan::{FailoverKind, failover_kind};
 use super::policy::{ATTEMPTS_MAX, Policy};
 use super::votes::broker_observations;
 use tanist_model::finding::{Finding, FindingKind};
@@ -36,8 +36,8 @@ pub(super) fn group(
     let mut groups = Vec::new();
     let mut by_rack: BTreeMap<_, Vec<Finding>> = BTreeMap::new();
     for finding in findings {
-        let Some(remedy) = remedy(finding.kind)
-            .filter(|remedy| can_share_plan(&finding, *remedy, snapshot, policy))
+        let Some(failover_kind) = failover_kind(finding.kind)
+            .filter(|failover_kind| can_share_plan(&finding, *failover_kind, snapshot, policy))
         else {
             groups.push(vec![finding]);
             continue;
@@ -47,14 +47,15 @@ pub(super) fn group(
         // wait.
         let gray_kind = finding.kind.is_gray().then_some(finding.kind);
         let group = by_rack
-            .entry((rack_of(finding.broker, snapshot), remedy, gray_kind))
+            .entry((rack_of(finding.broker, snapshot), failover_kind, gray_kind))
             .or_default();
-        let loads = group
+
+        let partitions: u32 = group
             .iter()
             .chain([&finding])
-            .filter_map(|member| snapshot.loads.get(&member.broker));
-
-        let partitions: u32 = loads.map(|load| load.shared_isrs).sum();
+            .filter_map(|member| snapshot.loads.get(&member.broker))
+            .map(|load| load.shared_isrs)
+            .sum();
         if !group.is_empty() && partitions > PARTITIONS_MAX {
             groups.push(std::mem::take(group));
         }
@@ -63,17 +64,23 @@ pub(super) fn group(
     }
 
     groups.extend(by_rack.into_values());
+    // No group is empty, so each has a first broker.
     groups.sort_by_key(|group| group.first().map(|first| first.broker));
     groups
 }
 
 /// Returns whether a broker needs an ordinary failover. One that is back in an ISR after its
 /// failover needs a decision of its own.
-fn can_share_plan(finding: &Finding, remedy: Remedy, snapshot: &Snapshot, policy: &Policy) -> bool {
+fn can_share_plan(
+    finding: &Finding,
+    failover_kind: FailoverKind,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
     let broker = finding.broker;
     let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
-    let is_needed =
-        load.partitions_led > 0 || remedy == Remedy::RemoveFromIsr && load.shared_isrs > 0;
+    let is_needed = load.partitions_led > 0
+        || (failover_kind == FailoverKind::RemoveFromIsr && load.shared_isrs > 0);
     if !is_needed
         || finding.kind == FindingKind::SlowFollower
         || snapshot.constraints.maintenance.contains(&broker)
@@ -89,7 +96,8 @@ fn can_share_plan(finding: &Finding, remedy: Remedy, snapshot: &Snapshot, policy
     // The record of a decision about another broker has this broker's load, but not its partitions.
     let is_back_in_isr = outage.removed_from_isr.len()
         > usize::try_from(load.replicas.saturating_sub(load.shared_isrs)).unwrap_or(0);
-    has_failed_again(broker, snapshot, policy) || outage.attempts < ATTEMPTS_MAX && !is_back_in_isr
+    has_failed_again(broker, snapshot, policy)
+        || (outage.attempts < ATTEMPTS_MAX && !is_back_in_isr)
 }
 
 /// Returns whether another broker of the same rack seems to have failed at the same moment, and has
@@ -100,12 +108,11 @@ pub fn awaits_neighbour(finding: &Finding, snapshot: &Snapshot, policy: &Policy)
     }
 
     let rack = rack_of(finding.broker, snapshot);
-    let leaders = snapshot
+    snapshot
         .loads
         .iter()
         .filter(|(_, load)| load.partitions_led > 0)
-        .map(|(broker, _)| *broker);
-    leaders
+        .map(|(broker, _)| *broker)
         .filter(|other| rack_of(*other, snapshot) == rack)
         .any(|other| {
             broker_observations(other, snapshot, policy).any(is_about_to_fail)
@@ -118,7 +125,7 @@ fn is_about_to_fail(seen: &BrokerObservation) -> bool {
         .silent_for
         .is_some_and(|silent_for| silent_for + NOTICED_TOGETHER_WITHIN >= seen.timeout);
     seen.reachability.is_unreachable()
-        || seen.reachability == Reachability::Late && (seen.was_closed || times_out_soon)
+        || (seen.reachability == Reachability::Late && (seen.was_closed || times_out_soon))
 }
 
 fn rack_of(broker: BrokerId, snapshot: &Snapshot) -> Option<&Rack> {

@@ -36,6 +36,8 @@ use tanist_model::time::Timestamp;
 /// partitions is smaller.
 const PROBE_PARTITIONS_MAX: usize = 1000;
 
+/// Turns the observations of one node into its [`Report`] about all brokers, and keeps its
+/// [`Readings`] of the cluster.
 #[derive(Debug, Clone)]
 pub struct BrokerTracker {
     me: NodeId,
@@ -50,6 +52,7 @@ pub struct BrokerTracker {
     readings: Readings,
 }
 
+/// What the caller must do after an observation or a tick.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[must_use]
 pub struct TrackerUpdate {
@@ -59,6 +62,8 @@ pub struct TrackerUpdate {
 }
 
 impl BrokerTracker {
+    /// Creates a tracker that knows no broker yet. `no_vote_on` are the brokers that share a host
+    /// with this node (`node.shares_host_with`).
     pub fn new(
         me: NodeId,
         policy: &Policy,
@@ -79,21 +84,27 @@ impl BrokerTracker {
         }
     }
 
+    /// Applies new detection settings. Earlier observations are kept.
     pub fn set_policy(&mut self, policy: &Policy) {
         self.policy.clone_from(&policy.detect);
     }
 
+    /// Returns the node whose observations are tracked.
     pub fn node(&self) -> NodeId {
         self.me
     }
 
+    /// Processes the result of a probe. Returns whether a report is due at once, and which extra
+    /// probes are needed.
     pub fn note(&mut self, observation: &Observation) -> TrackerUpdate {
         let at = observation.at;
         let affected = AffectedBrokers::from_fact(&observation.fact);
         let before = self.current_state(at, affected);
-        let mut report_now = false;
+
         self.readings.note(observation);
         self.gray_failures.note(observation, &self.readings);
+
+        let mut report_now = false;
         match &observation.fact {
             Fact::Ping {
                 broker,
@@ -157,20 +168,18 @@ impl BrokerTracker {
 
         let (unreachable, all) = self.count_unreachable();
         self.local_health.tick(now, unreachable, all);
+
         let mut probes = self.probe_client_traffic(now);
         let signs = self.connections.iter().map(|(broker, connection)| {
-            let metadata_lag = self.metadata_lags.lag_of(*broker, now).state;
-            (
-                *broker,
-                BrokerSigns {
-                    answers_since: connection.steady_since(now),
-                    metadata_lag,
-                },
-            )
+            let signs = BrokerSigns {
+                answers_since: connection.steady_since(now),
+                metadata_lag: self.metadata_lags.lag_of(*broker, now).state,
+            };
+            (*broker, signs)
         });
-
         let gray = self.gray_failures.tick(now, signs, &self.readings);
         probes.extend(gray.probes);
+
         let update = self.apply_reachability(now, AffectedBrokers::All, &before, probes);
         TrackerUpdate {
             changed: update.changed || gray.changed,
@@ -309,6 +318,7 @@ impl BrokerTracker {
         let mut probes = vec![ProbeRequest::Quorum {
             excluded: excluded.clone(),
         }];
+
         if self.readings.lacks_log_ends(broker) {
             // Some log end offsets are missing, for example those of a new topic. A plan waits for
             // them only briefly.
@@ -320,6 +330,7 @@ impl BrokerTracker {
         }
 
         self.traffic_checks.insert(broker, check);
+
         // Only metadata that is requested from now on shows whether the broker has shut down or
         // crashed.
         probes.push(ProbeRequest::Topology {
@@ -329,28 +340,13 @@ impl BrokerTracker {
         probes
     }
 
+    /// Returns this node's vote on each broker. All ages in it count back from `now`.
     pub fn report(&self, now: Timestamp) -> Report {
-        let observation = |(broker, connection): (&BrokerId, &BrokerConnection)| {
-            let lag = self.metadata_lags.lag_of(*broker, now);
-            let traffic = self.client_traffic(*broker);
-            let seen =
-                connection.observation(now, &self.policy, self.listener.clone(), lag, traffic);
-            let gray_failure = self.gray_failures.of(*broker, now);
-            let healthy_for = match (gray_failure, self.gray_failures.ago(*broker, now)) {
-                (Some(_), _) => None,
-                (None, Some(ago)) => seen.healthy_for.map(|healthy_for| healthy_for.min(ago)),
-                (None, None) => seen.healthy_for,
-            };
-
-            (
-                *broker,
-                BrokerObservation {
-                    gray_failure,
-                    healthy_for,
-                    ..seen
-                },
-            )
-        };
+        let brokers = self
+            .connections
+            .iter()
+            .map(|(broker, connection)| (*broker, self.observation(*broker, connection, now)))
+            .collect();
 
         Report {
             local_health: self.local_health.score(),
@@ -358,8 +354,32 @@ impl BrokerTracker {
                 .readings
                 .controller_ok_ago(now)
                 .is_some_and(|ago| ago <= METADATA_LAG_AGE_MAX),
-            brokers: self.connections.iter().map(observation).collect(),
+            brokers,
             no_vote_on: self.no_vote_on.clone(),
+        }
+    }
+
+    fn observation(
+        &self,
+        broker: BrokerId,
+        connection: &BrokerConnection,
+        now: Timestamp,
+    ) -> BrokerObservation {
+        let lag = self.metadata_lags.lag_of(broker, now);
+        let traffic = self.client_traffic(broker);
+        let seen = connection.observation(now, &self.policy, self.listener.clone(), lag, traffic);
+
+        let gray_failure = self.gray_failures.of(broker, now);
+        let healthy_for = match (gray_failure, self.gray_failures.ago(broker, now)) {
+            (Some(_), _) => None,
+            (None, Some(ago)) => seen.healthy_for.map(|healthy_for| healthy_for.min(ago)),
+            (None, None) => seen.healthy_for,
+        };
+
+        BrokerObservation {
+            gray_failure,
+            healthy_for,
+            ..seen
         }
     }
 
@@ -416,50 +436,60 @@ impl BrokerTracker {
     /// Leaves out unreachable brokers that Kafka does not use either, or that have left the
     /// cluster. They do not suggest that this node is at fault.
     fn count_unreachable(&self) -> (usize, usize) {
-        let out_of_service = |broker: &BrokerId| {
-            let registration = self
-                .readings
-                .topology()
-                .map(|topology| topology.brokers.get(broker));
-            registration
-                .is_some_and(|known| known.is_none_or(|known| known.state.is_out_of_service()))
-        };
-        let (ignored, counted): (Vec<_>, Vec<_>) =
-            self.unreachable_brokers().partition(out_of_service);
+        let (ignored, counted): (Vec<_>, Vec<_>) = self
+            .unreachable_brokers()
+            .partition(|broker| self.is_out_of_service(*broker));
         (counted.len(), self.connections.len() - ignored.len())
+    }
+
+    fn is_out_of_service(&self, broker: BrokerId) -> bool {
+        let Some(topology) = self.readings.topology() else {
+            return false;
+        };
+
+        topology
+            .brokers
+            .get(&broker)
+            .is_none_or(|known| known.state.is_out_of_service())
     }
 
     /// Returns the brokers that are unreachable or lag in the metadata log. Their metadata may be
     /// old.
     pub fn unhealthy_brokers(&self, now: Timestamp) -> BTreeSet<BrokerId> {
-        let lagging =
-            |broker: &BrokerId| self.metadata_lags.lag_of(*broker, now).state.is_lagging();
-        let unhealthy = self.connections.iter().filter(|(broker, connection)| {
-            connection.reachability().is_unreachable() || lagging(broker)
-        });
-        unhealthy.map(|(broker, _)| *broker).collect()
+        self.connections
+            .iter()
+            .filter(|(broker, connection)| {
+                connection.reachability().is_unreachable()
+                    || self.metadata_lags.lag_of(**broker, now).state.is_lagging()
+            })
+            .map(|(broker, _)| *broker)
+            .collect()
     }
 
+    /// Returns the brokers that refuse this node's connections or have timed out, by ascending ID.
     pub fn unreachable_brokers(&self) -> impl Iterator<Item = BrokerId> {
-        let unreachable = self
-            .connections
+        self.connections
             .iter()
-            .filter(|(_, connection)| connection.reachability().is_unreachable());
-        unreachable.map(|(broker, _)| *broker)
+            .filter(|(_, connection)| connection.reachability().is_unreachable())
+            .map(|(broker, _)| *broker)
     }
 
     fn brokers_to_skip(&self, broker: BrokerId) -> BTreeSet<BrokerId> {
         self.unreachable_brokers().chain([broker]).collect()
     }
 
+    /// Returns this node's health score about itself: 0 is healthy, 8 is worst.
     pub fn local_health(&self) -> u8 {
         self.local_health.score()
     }
 
+    /// Returns how many readings of the metadata quorum are in memory. Simulations check this
+    /// number.
     pub fn quorum_reading_count(&self) -> usize {
         self.metadata_lags.reading_count()
     }
 
+    /// Returns the newest metadata, log ends and settings that this node has read.
     pub fn readings(&self) -> &Readings {
         &self.readings
     }

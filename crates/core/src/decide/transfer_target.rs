@@ -23,7 +23,7 @@ pub fn unfit_to_lead(own: &LeaderFitness, limits: &Limits) -> Option<UnfitToLead
         Some(UnfitToLead::ControllerUnreachable)
     } else if own.changes_denied == ChangesDenied::Yes {
         Some(UnfitToLead::ChangesDenied)
-    } else if limits.abstain_at_health_score <= own.local_health {
+    } else if own.local_health >= limits.abstain_at_health_score {
         Some(UnfitToLead::Unhealthy)
     } else {
         None
@@ -36,19 +36,19 @@ pub fn transfer_target(
     fitness: &BTreeMap<NodeId, LeaderFitness>,
     limits: &Limits,
 ) -> Option<NodeId> {
-    let is_fit = |fitness: &LeaderFitness| {
-        fitness.local_health < limits.abstain_at_health_score
-            && fitness.changes_denied == ChangesDenied::No
-            && fitness
-                .controller_ok_ago
-                .is_some_and(|ago| ago <= CONTROLLER_OK_WITHIN)
-    };
-    let others = fitness
+    fitness
         .iter()
-        .filter(|(node, fitness)| **node != me && is_fit(fitness));
-    others
+        .filter(|(node, fitness)| **node != me && can_take_over(fitness, limits))
         .min_by_key(|(node, fitness)| (fitness.local_health, **node))
         .map(|(node, _)| *node)
+}
+
+fn can_take_over(fitness: &LeaderFitness, limits: &Limits) -> bool {
+    fitness.local_health < limits.abstain_at_health_score
+        && fitness.changes_denied == ChangesDenied::No
+        && fitness
+            .controller_ok_ago
+            .is_some_and(|ago| ago <= CONTROLLER_OK_WITHIN)
 }
 
 #[cfg(test)]

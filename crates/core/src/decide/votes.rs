@@ -1,8 +1,8 @@
 //! Each node's vote on a broker, and the result of all votes.
 //!
 //! Only fresh reports count. A node contradicts a failure only if it got an answer to a request
-//! that it sent after the failure began. A majority is more than half of all nodes, and at least
-//! two.
+//! that it sent after the failure began. A majority is more than half of all nodes. To act, the
+//! guard also needs at least two votes.
 
 use std::time::Duration;
 
@@ -46,11 +46,39 @@ impl VoteCount {
     /// Returns `true` if more than half of the nodes that cannot reach the broker were refused. In
     /// a tie, the broker counts as silent, which is the weaker evidence.
     pub(super) fn mostly_refused(&self) -> bool {
-        self.unreachable < 2 * self.refused
+        2 * self.refused > self.unreachable
     }
 
     pub(super) fn is_reachable_for_majority(&self) -> bool {
         self.reachable >= self.needed
+    }
+
+    fn count(&mut self, vote: &Vote) {
+        match vote.ballot {
+            Ballot::NoVote | Ballot::NoReport => return,
+            Ballot::Abstained => {
+                self.abstaining += 1;
+                return;
+            }
+            Ballot::Unreachable => {
+                self.unreachable += 1;
+                if vote.reachability == Some(Reachability::Refused) {
+                    self.refused += 1;
+                }
+            }
+            Ballot::Reachable => self.contradicting += 1,
+            Ballot::Undecided | Ballot::Unavailable(ProbeError::NotTried) => {}
+            Ballot::Unavailable(_) => self.unavailable += 1,
+        }
+
+        match vote.reachability {
+            Some(Reachability::Reachable) => {
+                self.reachable += 1;
+                self.answered += 1;
+            }
+            Some(Reachability::Recovering) => self.answered += 1,
+            _ => {}
+        }
     }
 }
 
@@ -73,42 +101,23 @@ pub(super) fn count_votes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy
     };
 
     for (_, vote) in votes_on(broker, unreachable_for, snapshot, policy) {
-        votes.unreachable += usize::from(vote.ballot == Ballot::Unreachable);
-        votes.refused += usize::from(
-            vote.ballot == Ballot::Unreachable && vote.reachability == Some(Reachability::Refused),
-        );
-        votes.contradicting += usize::from(vote.ballot == Ballot::Reachable);
-        let counts = !matches!(
-            vote.ballot,
-            Ballot::Abstained | Ballot::NoVote | Ballot::NoReport
-        );
-
-        votes.reachable +=
-            usize::from(counts && vote.reachability == Some(Reachability::Reachable));
-        let answers = matches!(
-            vote.reachability,
-            Some(Reachability::Reachable | Reachability::Recovering)
-        );
-        votes.answered += usize::from(counts && answers);
-        votes.unavailable += usize::from(
-            matches!(vote.ballot, Ballot::Unavailable(error) if error != ProbeError::NotTried),
-        );
-        votes.abstaining += usize::from(vote.ballot == Ballot::Abstained);
+        votes.count(&vote);
     }
 
     votes
 }
 
 fn unreachable_for(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Duration {
-    let unreachable = snapshot.voters.iter().filter_map(|node| {
-        let received = snapshot.reports.get(node)?;
-        let observation = counted_observation(broker, received, &policy.limits).ok()?;
-        observation
-            .reachability
-            .is_unreachable()
-            .then(|| observation.unchanged_for.saturating_add(received.age))
-    });
-    unreachable.max().unwrap_or_default()
+    let mut longest = Duration::ZERO;
+    for node in &snapshot.voters {
+        if let Some(received) = snapshot.reports.get(node)
+            && let Ok(observation) = counted_observation(broker, received, &policy.limits)
+            && observation.reachability.is_unreachable()
+        {
+            longest = longest.max(observation.unchanged_for.saturating_add(received.age));
+        }
+    }
+    longest
 }
 
 pub(super) fn votes_on(
@@ -117,31 +126,43 @@ pub(super) fn votes_on(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> impl Iterator<Item = (NodeId, Vote)> {
-    let without_observation = |ballot, age| Vote {
+    snapshot.voters.iter().map(move |node| {
+        let vote = vote_of(*node, broker, unreachable_for, snapshot, policy);
+        (*node, vote)
+    })
+}
+
+fn vote_of(
+    node: NodeId,
+    broker: BrokerId,
+    unreachable_for: Duration,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Vote {
+    let Some(received) = snapshot.reports.get(&node) else {
+        return without_observation(Ballot::NoReport, Duration::ZERO);
+    };
+
+    match counted_observation(broker, received, &policy.limits) {
+        Ok(observation) => Vote {
+            ballot: ballot(observation, received.age, unreachable_for),
+            age: received.age,
+            reachability: Some(observation.reachability),
+            unchanged_for: observation.unchanged_for,
+            gray_failure: observation.gray_failure,
+        },
+        Err(ballot) => without_observation(ballot, received.age),
+    }
+}
+
+fn without_observation(ballot: Ballot, age: Duration) -> Vote {
+    Vote {
         ballot,
         age,
         reachability: None,
         unchanged_for: Duration::ZERO,
         gray_failure: None,
-    };
-    let vote = move |node: &NodeId| {
-        let Some(received) = snapshot.reports.get(node) else {
-            return without_observation(Ballot::NoReport, Duration::ZERO);
-        };
-
-        match counted_observation(broker, received, &policy.limits) {
-            Ok(observation) => Vote {
-                ballot: ballot(observation, received.age, unreachable_for),
-                age: received.age,
-                reachability: Some(observation.reachability),
-                unchanged_for: observation.unchanged_for,
-                gray_failure: observation.gray_failure,
-            },
-            Err(ballot) => without_observation(ballot, received.age),
-        }
-    };
-
-    snapshot.voters.iter().map(move |node| (*node, vote(node)))
+    }
 }
 
 /// Returns what a node has observed of a broker, or the ballot that says why no observation counts.
@@ -152,7 +173,7 @@ fn counted_observation<'a>(
 ) -> Result<&'a BrokerObservation, Ballot> {
     if received.age > limits.report_age_max {
         Err(Ballot::NoReport)
-    } else if limits.abstain_at_health_score <= received.report.local_health {
+    } else if received.report.local_health >= limits.abstain_at_health_score {
         Err(Ballot::Abstained)
     } else if received.report.no_vote_on.contains(&broker) {
         Err(Ballot::NoVote)
@@ -210,30 +231,34 @@ pub(super) fn broker_observations<'a>(
 pub(super) fn catch_up(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> CatchUpResult {
     let any_unreachable = broker_observations(broker, snapshot, policy)
         .any(|observation| observation.reachability.is_unreachable());
-    let relevant = || {
-        broker_observations(broker, snapshot, policy).filter(move |observation| {
-            !any_unreachable || observation.reachability.is_unreachable()
-        })
-    };
-    let known = |metadata_lag: &MetadataLag| metadata_lag.state != MetadataLagState::Unknown;
-    let mut best = MetadataLag::default();
 
-    for metadata_lag in relevant().map(|observation| observation.metadata_lag) {
-        if (known(&best), best.records_since_unreachable)
-            < (known(&metadata_lag), metadata_lag.records_since_unreachable)
-        {
-            best = metadata_lag;
+    let mut best = MetadataLag::default();
+    let mut lagged_since_unreachable = false;
+    for observation in broker_observations(broker, snapshot, policy) {
+        if any_unreachable && !observation.reachability.is_unreachable() {
+            continue;
+        }
+
+        let lag = observation.metadata_lag;
+        lagged_since_unreachable |= lag.lagged_since_unreachable;
+        if evidence_rank(&lag) > evidence_rank(&best) {
+            best = lag;
         }
     }
 
     CatchUpResult {
         state: best.state,
         records_since_unreachable: best.records_since_unreachable,
-        lagged_since_unreachable: relevant()
-            .any(|observation| observation.metadata_lag.lagged_since_unreachable),
+        lagged_since_unreachable,
         // Records from before the failure say nothing about the broker now.
         caught_up_records: best.caught_up_records.min(best.records_since_unreachable),
     }
+}
+
+/// A known state ranks above an unknown one. After that, more counted records rank higher.
+fn evidence_rank(lag: &MetadataLag) -> (bool, u32) {
+    let is_known = lag.state != MetadataLagState::Unknown;
+    (is_known, lag.records_since_unreachable)
 }
 
 /// Returns `true` if a broker lags in the metadata log, according to [`catch_up`] or to a majority.
@@ -255,15 +280,14 @@ pub(super) fn caught_up_since_failure(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> bool {
-    let unreachable = broker_observations(broker, snapshot, policy)
-        .filter(|observation| observation.reachability.is_unreachable());
-    let lags = unreachable
+    let mut records: Vec<u32> = broker_observations(broker, snapshot, policy)
+        .filter(|observation| observation.reachability.is_unreachable())
         .map(|own| own.metadata_lag)
-        .filter(|metadata_lag| metadata_lag.state != MetadataLagState::Unknown);
-    let mut records: Vec<u32> = lags
+        .filter(|metadata_lag| metadata_lag.state != MetadataLagState::Unknown)
         .map(|metadata_lag| metadata_lag.records_since_unreachable)
         .collect();
     records.sort_unstable_by(|a, b| b.cmp(a));
+
     let last_needed = votes_needed(snapshot).minus(1);
     let since = records
         .get(last_needed)
@@ -281,13 +305,20 @@ pub(super) fn gray_failure(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<(FindingKind, Duration)> {
-    let seen = || broker_observations(broker, snapshot, policy).filter_map(|own| own.gray_failure);
-    seen().find_map(|one| {
-        let times = seen()
+    let seen: Vec<_> = broker_observations(broker, snapshot, policy)
+        .filter_map(|own| own.gray_failure)
+        .collect();
+
+    for one in &seen {
+        let times = seen
+            .iter()
             .filter(|other| other.kind == one.kind)
             .map(|other| other.lasts);
-        Some((one.kind, reached_by_majority(times, snapshot)?))
-    })
+        if let Some(lasts) = reached_by_majority(times, snapshot) {
+            return Some((one.kind, lasts));
+        }
+    }
+    None
 }
 
 /// Returns how many long pauses of the broker a majority has seen recently.
@@ -331,11 +362,13 @@ pub(super) fn new_connection_error(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<ProbeError> {
-    let errors =
-        || broker_observations(broker, snapshot, policy).filter_map(|own| own.new_connection_error);
-    errors()
-        .max()
-        .filter(|_| errors().count() >= votes_needed(snapshot))
+    let errors: Vec<ProbeError> = broker_observations(broker, snapshot, policy)
+        .filter_map(|own| own.new_connection_error)
+        .collect();
+    if errors.len() < votes_needed(snapshot) {
+        return None;
+    }
+    errors.into_iter().max()
 }
 
 /// Returns whether clients still write to the broker. If any node sees growth, they do.

@@ -50,11 +50,11 @@ pub fn answer(
             dry_run.single_failures(question.fault, progress),
         ));
     }
-    dry_run
-        .what_if(question)
-        .map_or_else(OperatorResponse::NotFound, |view| {
-            OperatorResponse::WhatIf(Box::new(view))
-        })
+
+    match dry_run.what_if(question) {
+        Ok(view) => OperatorResponse::WhatIf(Box::new(view)),
+        Err(not_found) => OperatorResponse::NotFound(not_found),
+    }
 }
 
 /// A snapshot, with what all forecasts for it share.
@@ -84,17 +84,13 @@ impl<'a> DryRun<'a> {
     fn new(cluster: &'a ClusterSnapshot) -> Self {
         let topology = cluster.snapshot.topology.as_ref();
         let missing = &cluster.snapshot.missing;
-        let has_stopped = |row: &PartitionWithTopic<'_>| {
-            !cluster
-                .failures
-                .outlook(topology, *row)
-                .now
-                .accepts_writes()
-        };
 
         let stopped: Vec<PartitionId> = topology
             .partitions_with_topics()
-            .filter(has_stopped)
+            .filter(|row| {
+                let outlook = cluster.failures.outlook(topology, *row);
+                !outlook.now.accepts_writes()
+            })
             .map(|(id, ..)| *id)
             .collect();
         let needed = [
@@ -130,24 +126,20 @@ impl<'a> DryRun<'a> {
             .into_values()
             .map(FailureTarget::Rack)
             .collect();
-        let working = self
+        let mut targets: Vec<_> = self
             .topology
             .brokers
             .keys()
             .copied()
-            .filter(|broker| !self.is_down(*broker));
-
-        // If all brokers are in one rack, nothing is left without it.
-        let targets: Vec<_> = working
+            .filter(|broker| !self.is_down(*broker))
             .map(FailureTarget::Broker)
-            .chain(if racks.len() > 1 {
-                racks
-            } else {
-                BTreeSet::new()
-            })
             .collect();
 
-        let total = |topics: &TopicCounts| topics.values().copied().fold(0, u32::saturating_add);
+        // If all brokers are in one rack, nothing is left without it.
+        if racks.len() > 1 {
+            targets.extend(racks);
+        }
+
         let mut failures = Vec::new();
         for (done, target) in targets.iter().enumerate() {
             progress(done, targets.len());
@@ -156,21 +148,25 @@ impl<'a> DryRun<'a> {
                 fault,
                 ..WhatIf::default()
             };
-            failures.extend(self.what_if(&question).ok().map(|view| SingleFailure {
+            let Ok(view) = self.what_if(&question) else {
+                continue;
+            };
+
+            failures.push(SingleFailure {
                 failed: target.clone(),
-                offline: total(&view.expected().offline),
-                under_min_isr: total(&view.expected().under_min_isr),
+                offline: total_partitions(&view.expected().offline),
+                under_min_isr: total_partitions(&view.expected().under_min_isr),
                 leaders: view.leaders_lost(),
                 outage: view.outage,
                 reaction: view.reaction().cloned(),
-            }));
+            });
         }
 
         failures.sort_by_key(|failure| {
-            let holds_back = !failure
+            let holds_back = failure
                 .reaction
                 .as_ref()
-                .is_none_or(ActionSummary::has_plan_to_run);
+                .is_some_and(|action| !action.has_plan_to_run());
             Reverse((
                 failure.offline,
                 failure.under_min_isr,
@@ -208,10 +204,13 @@ impl<'a> DryRun<'a> {
             .collect();
         let kafka_alone = self.aftermath(&failure, &affected, &BTreeMap::new());
         let with_tanist = self.aftermath(&failure, &affected, &failovers.changed);
-        let topic_name =
-            |id: &&PartitionId| Some((id.topic, self.topology.topics.get(&id.topic)?.name.clone()));
+
         let mut of_each_topic: Vec<&PartitionId> = affected.iter().copied().collect();
         of_each_topic.dedup_by_key(|id| id.topic);
+        let topics = of_each_topic
+            .iter()
+            .filter_map(|id| Some((id.topic, self.topology.topics.get(&id.topic)?.name.clone())))
+            .collect();
 
         Ok(WhatIfView {
             fault: failure.fault,
@@ -224,7 +223,7 @@ impl<'a> DryRun<'a> {
             unread_replicas: failovers.unread_replicas,
             leaders: self.new_leaders(&kafka_alone, &with_tanist, &failovers),
             brokers: self.broker_forecasts(&failure, &kafka_alone, &with_tanist),
-            topics: of_each_topic.iter().filter_map(topic_name).collect(),
+            topics,
             decisions: failovers.decisions,
             review: failovers.review,
         })
@@ -249,6 +248,10 @@ impl<'a> DryRun<'a> {
         self.hosted.get(&broker).map_or(&[], Vec::as_slice)
     }
 
+    fn present_leader(&self, id: &PartitionId) -> Option<BrokerId> {
+        self.topology.partitions.get(id)?.leader
+    }
+
     fn is_down(&self, broker: BrokerId) -> bool {
         let state = self.topology.brokers.get(&broker).map(|known| known.state);
         self.cluster.failures.is_down(broker) || state.is_some_and(BrokerState::is_out_of_service)
@@ -261,6 +264,10 @@ impl<'a> DryRun<'a> {
         failed: &BTreeSet<FailureTarget>,
         brokers: &BTreeSet<BrokerId>,
     ) -> ControllersAfter {
+        if !fault.stops_process() {
+            return ControllersAfter::KeepMajority;
+        }
+
         let ClusterSnapshot {
             controllers,
             silent_controllers,
@@ -275,21 +282,18 @@ impl<'a> DryRun<'a> {
         let are_brokers = controllers
             .iter()
             .any(|id| self.topology.brokers.contains_key(&BrokerId(id.0)));
-        match fault.stops_process() {
-            true if controllers.iter().any(fails) && left <= controllers.len() / 2 => {
-                ControllersAfter::LoseMajority
-            }
-            true if self.cluster.snapshot.controller.as_ref().is_some_and(fails) => {
-                ControllersAfter::ElectAnother
-            }
-            true if !are_brokers
-                && failed
-                    .iter()
-                    .any(|target| matches!(target, FailureTarget::Rack(_))) =>
-            {
-                ControllersAfter::RacksUnknown
-            }
-            true | false => ControllersAfter::KeepMajority,
+        let rack_fails = failed
+            .iter()
+            .any(|target| matches!(target, FailureTarget::Rack(_)));
+
+        if controllers.iter().any(fails) && left <= controllers.len() / 2 {
+            ControllersAfter::LoseMajority
+        } else if self.cluster.snapshot.controller.as_ref().is_some_and(fails) {
+            ControllersAfter::ElectAnother
+        } else if rack_fails && !are_brokers {
+            ControllersAfter::RacksUnknown
+        } else {
+            ControllersAfter::KeepMajority
         }
     }
 
@@ -335,24 +339,26 @@ impl<'a> DryRun<'a> {
             return Some(leader);
         }
 
-        let working = || {
-            partition
-                .replicas
-                .iter()
-                .filter(|broker| !failure.brokers.contains(broker) && !self.is_down(**broker))
-        };
-        let first_of = |members: &BTreeSet<BrokerId>| {
-            working().find(|broker| members.contains(broker)).copied()
-        };
-
         match failure.controllers {
             ControllersAfter::LoseMajority => None,
             ControllersAfter::KeepMajority
             | ControllersAfter::ElectAnother
-            | ControllersAfter::RacksUnknown => {
-                first_of(&partition.isr).or_else(|| first_of(&partition.elr))
-            }
+            | ControllersAfter::RacksUnknown => self
+                .first_working(failure, partition, &partition.isr)
+                .or_else(|| self.first_working(failure, partition, &partition.elr)),
         }
+    }
+
+    /// Returns the first replica in the list that is one of `members` and survives the failure.
+    fn first_working(
+        &self,
+        failure: &Failure,
+        partition: &Partition,
+        members: &BTreeSet<BrokerId>,
+    ) -> Option<BrokerId> {
+        partition.replicas.iter().copied().find(|broker| {
+            !failure.brokers.contains(broker) && !self.is_down(*broker) && members.contains(broker)
+        })
     }
 
     /// Returns what a failure means for a partition that this broker leads in the end. `None` if it
@@ -360,24 +366,27 @@ impl<'a> DryRun<'a> {
     fn consequence(
         &self,
         failure: &Failure,
-        row @ (_, partition, topic): PartitionWithTopic<'_>,
+        row: PartitionWithTopic<'_>,
         leader: Option<BrokerId>,
     ) -> Option<Consequence> {
+        let (_, partition, topic) = row;
         let fails = |broker: BrokerId| failure.brokers.contains(&broker);
         if !partition.isr.iter().copied().any(fails) {
             return None;
         }
 
         let present = self.cluster.failures.outlook(self.topology, row);
+        let needs_followers = partition.min_isr(topic).is_some_and(|min_isr| min_isr > 1);
         let then = match (failure.fault, leader.is_some_and(fails)) {
             // Without the controllers, no broker leaves an ISR.
-            _ if failure.controllers == ControllersAfter::LoseMajority => {
-                leader.map_or(Availability::NoLeader, |_| Availability::RefusesWrites)
-            }
+            _ if failure.controllers == ControllersAfter::LoseMajority => match leader {
+                Some(_) => Availability::RefusesWrites,
+                None => Availability::NoLeader,
+            },
             (BrokerFailure::ClientsCutOff, true) => Availability::LeaderUnreachable,
             (BrokerFailure::DiskStalled, true) => Availability::RefusesWrites,
             // Kafka shrinks the ISR to the leader.
-            (BrokerFailure::FollowersCutOff, true) if Some(1) < partition.min_isr(topic) => {
+            (BrokerFailure::FollowersCutOff, true) if needs_followers => {
                 Availability::RefusesWrites
             }
             (BrokerFailure::ClientsCutOff | BrokerFailure::FollowersCutOff, _) => return None,
@@ -411,10 +420,12 @@ impl<'a> DryRun<'a> {
             return None;
         };
 
-        let isolates = matches!(
+        let hangs = matches!(
             failure.fault,
             BrokerFailure::Hang | BrokerFailure::DiskStalled
-        ) && conclusion.reaction == ActionSummary::Acts
+        );
+        let isolates = hangs
+            && conclusion.reaction == ActionSummary::Acts
             && limits.dispensable.contains(broker)
             && with_tanist
                 .leaders
@@ -438,26 +449,18 @@ impl<'a> DryRun<'a> {
             session_timeout,
             ..
         } = self.cluster;
-        let loads = || {
-            failovers
-                .decisions
-                .iter()
-                .filter_map(|decision| snapshot.loads.get(&decision.broker))
-        };
+        let decisions = &failovers.decisions;
 
-        let waits = loads().any(|load| {
-            load.partitions_led > 0 || load.shared_isrs > 0 && failure.fault.stops_copying()
+        let loads: Vec<&BrokerLoad> = decisions
+            .iter()
+            .filter_map(|decision| snapshot.loads.get(&decision.broker))
+            .collect();
+        let waits = loads.iter().any(|load| {
+            load.partitions_led > 0 || (load.shared_isrs > 0 && failure.fault.stops_copying())
         });
-        let reactions = || {
-            failovers
-                .decisions
-                .iter()
-                .map(|decision| &decision.conclusion.reaction)
-        };
-
-        let is_held = |reaction: &ActionSummary| {
-            matches!(reaction, ActionSummary::DoesNotAct(Inaction::Held(_)))
-        };
+        if !waits || failure.controllers == ControllersAfter::LoseMajority {
+            return None;
+        }
 
         // The time is that of the slowest partition that works in the end.
         let stopped: BTreeSet<_> = with_tanist
@@ -466,19 +469,17 @@ impl<'a> DryRun<'a> {
             .iter()
             .chain(&with_tanist.forecast.under_min_isr)
             .collect();
-        let left_in_isr = failovers
-            .decisions
+        let waits_for_kafka = decisions
             .iter()
-            .flat_map(|decision| &decision.left_in_isr);
-
-        let waits_for_kafka = left_in_isr
+            .flat_map(|decision| &decision.left_in_isr)
             .flat_map(|left| left.partitions.iter())
             .any(|id| !stopped.contains(&id));
+
         let factors = OutageFactors {
-            partitions: loads().map(|load| u64::from(load.replicas)).sum(),
+            partitions: loads.iter().map(|load| u64::from(load.replicas)).sum(),
             session_timeout: *session_timeout,
-            moves_leadership: reactions().any(ActionSummary::has_plan_to_run)
-                && !reactions().any(is_held),
+            moves_leadership: decisions.iter().any(has_plan_to_run)
+                && !decisions.iter().any(is_held),
             has_fast_failover: failovers.has_fast_failover && !waits_for_kafka,
             smaller_isr_helps: kafka_alone.forecast.offline.is_empty()
                 && kafka_alone.forecast.under_min_isr.is_empty(),
@@ -486,8 +487,7 @@ impl<'a> DryRun<'a> {
             isolate_after: self.isolates_after(failure, failovers, with_tanist),
         };
 
-        (waits && failure.controllers != ControllersAfter::LoseMajority)
-            .then(|| factors.outlook(failure.fault))
+        Some(factors.outlook(failure.fault))
     }
 
     fn new_leaders(
@@ -500,12 +500,7 @@ impl<'a> DryRun<'a> {
         for ((id, kafka_alone), with_tanist) in
             kafka_alone.leaders.iter().zip(with_tanist.leaders.values())
         {
-            let Some(now) = self
-                .topology
-                .partitions
-                .get(id)
-                .and_then(|partition| partition.leader)
-            else {
+            let Some(now) = self.present_leader(id) else {
                 continue;
             };
             groups
@@ -518,8 +513,10 @@ impl<'a> DryRun<'a> {
         groups.sort_by_key(|(_, partitions)| {
             (Reverse(partitions.len()), partitions.first().copied())
         });
-        let listed = groups.into_iter().take(LEADER_GROUPS_MAX);
-        listed
+
+        groups
+            .into_iter()
+            .take(LEADER_GROUPS_MAX)
             .map(
                 |((now, kafka_alone, with_tanist, scores), partitions)| NewLeaders {
                     partitions: partitions.into_iter().collect(),
@@ -538,27 +535,27 @@ impl<'a> DryRun<'a> {
         kafka_alone: &Aftermath,
         with_tanist: &Aftermath,
     ) -> Vec<BrokerForecast> {
-        let loads = [&BTreeMap::new(), &kafka_alone.leaders, &with_tanist.leaders]
-            .map(|moved| self.loads_with(moved));
+        let loads_now = self.loads_with(&BTreeMap::new());
+        let loads_kafka_alone = self.loads_with(&kafka_alone.leaders);
+        let loads_with_tanist = self.loads_with(&with_tanist.leaders);
+
         let mut forecasts = Vec::new();
         for (broker, registration) in &self.topology.brokers {
-            let [now, kafka_alone, with_tanist] = loads
-                .each_ref()
-                .map(|all| all.get(broker).copied().unwrap_or_default());
-            let fate = match failure.brokers.contains(broker) {
-                _ if self.is_down(*broker) => BrokerFate::IsDownAlready,
-                true => BrokerFate::Fails,
-                false => BrokerFate::Works,
+            let fate = if self.is_down(*broker) {
+                BrokerFate::IsDownAlready
+            } else if failure.brokers.contains(broker) {
+                BrokerFate::Fails
+            } else {
+                BrokerFate::Works
             };
-            let rack = registration.rack.clone();
 
             forecasts.push(BrokerForecast {
                 broker: *broker,
-                rack,
+                rack: registration.rack.clone(),
                 fate,
-                now,
-                kafka_alone,
-                with_tanist,
+                now: loads_now.get(broker).copied().unwrap_or_default(),
+                kafka_alone: loads_kafka_alone.get(broker).copied().unwrap_or_default(),
+                with_tanist: loads_with_tanist.get(broker).copied().unwrap_or_default(),
             });
         }
 
@@ -572,28 +569,19 @@ impl<'a> DryRun<'a> {
     ) -> BTreeMap<BrokerId, LeaderLoad> {
         let mut loads = self.cluster.snapshot.loads.clone();
         for (id, to) in leaders {
-            self.move_load(
-                id,
-                self.topology
-                    .partitions
-                    .get(id)
-                    .and_then(|partition| partition.leader),
-                *to,
-                &mut loads,
-            );
+            self.move_load(id, self.present_leader(id), *to, &mut loads);
         }
 
-        let led = loads.into_iter().map(|(broker, load)| {
-            (
-                broker,
-                LeaderLoad {
+        loads
+            .into_iter()
+            .map(|(broker, load)| {
+                let led = LeaderLoad {
                     partitions: load.partitions_led,
                     bytes_in_per_s: load.bytes_in_per_sec,
-                },
-            )
-        });
-
-        led.collect()
+                };
+                (broker, led)
+            })
+            .collect()
     }
 
     /// Moves the load that comes with leading a partition.
@@ -624,15 +612,15 @@ impl<'a> DryRun<'a> {
         if let Some(load) = loads.get_mut(&from) {
             load.partitions_led = load.partitions_led.saturating_sub(1);
             load.internal_partitions_led = load.internal_partitions_led.saturating_sub(internal);
+
             // The sum was measured when the broker may have led other partitions.
-            let rest = |sum: u64| {
-                if load.partitions_led == 0 {
+            if let Some(sum) = &mut load.bytes_in_per_sec {
+                *sum = if load.partitions_led == 0 {
                     0
                 } else {
                     sum.saturating_sub(bytes)
-                }
-            };
-            load.bytes_in_per_sec = load.bytes_in_per_sec.map(rest);
+                };
+            }
         }
 
         if let Some(load) = to.and_then(|to| loads.get_mut(&to)) {
@@ -641,4 +629,19 @@ impl<'a> DryRun<'a> {
             load.bytes_in_per_sec = load.bytes_in_per_sec.map(|sum| sum.saturating_add(bytes));
         }
     }
+}
+
+fn total_partitions(topics: &TopicCounts) -> u32 {
+    topics.values().copied().fold(0, u32::saturating_add)
+}
+
+fn has_plan_to_run(decision: &ForecastDecision) -> bool {
+    decision.conclusion.reaction.has_plan_to_run()
+}
+
+fn is_held(decision: &ForecastDecision) -> bool {
+    matches!(
+        decision.conclusion.reaction,
+        ActionSummary::DoesNotAct(Inaction::Held(_))
+    )
 }

@@ -53,15 +53,12 @@ impl<N: Network> StepSender<N> {
                 .map_err(change_error),
             ChangeStep::CreateTopic(topic) => {
                 let request = Request::CreateTopic(topic.clone());
-                match self
-                    .send(request, &PeerPreference::default(), lease)
-                    .await
-                    .map_err(change_error)?
-                {
-                    Reply::TopicCreated(id) => Ok(step_status(
-                        &new_partitions(id, 0, topic.replicas.len()),
-                        &[],
-                    )),
+                let reply = self.send(request, &PeerPreference::default(), lease).await;
+                match reply.map_err(change_error)? {
+                    Reply::TopicCreated(id) => {
+                        let created = new_partitions(id, 0, topic.replicas.len());
+                        Ok(step_status(&created, &[]))
+                    }
                     other => Err(ApplyError::Unanswered(format!(
                         "unexpected reply {other:?}"
                     ))),
@@ -84,10 +81,10 @@ impl<N: Network> StepSender<N> {
             .reread_partitions(&topics, &mut preference, lease)
             .await?;
         let ongoing = self.ongoing_reassignments(&mut preference, lease).await?;
+
         let mut ready = Vec::new();
         let mut done = Vec::new();
         let mut skipped = Vec::new();
-
         for change in changes {
             match replica_state(change, &topology, &ongoing) {
                 ReplicaState::AsPlanned => ready.push(change),
@@ -101,23 +98,7 @@ impl<N: Network> StepSender<N> {
         }
 
         if !ready.is_empty() {
-            let keeps_factor = ready
-                .iter()
-                .all(|change| change.from.len() == change.to.len());
-            let reassignment = |change: &&ReplicaChange| Reassignment {
-                partition: change.partition,
-                replicas: Some(change.to.clone()),
-            };
-            let factor_change = if keeps_factor {
-                ReplicationFactorChange::Forbidden
-            } else {
-                ReplicationFactorChange::Allowed
-            };
-
-            let request = Request::Reassign {
-                reassignments: ready.iter().map(reassignment).collect(),
-                factor_change,
-            };
+            let request = reassign_request(&ready);
             let refused = self
                 .send_for_partitions(request, &preference, lease)
                 .await?;
@@ -125,7 +106,6 @@ impl<N: Network> StepSender<N> {
                 ready.iter().map(|change| change.partition),
                 &refused,
             ));
-
             skipped.extend(refused);
         }
 
@@ -143,15 +123,14 @@ impl<N: Network> StepSender<N> {
         self.reread_partitions(&topics, &mut preference, lease)
             .await?;
         let ongoing = self.ongoing_reassignments(&mut preference, lease).await?;
-        let cancelled = |partition| Reassignment {
-            partition,
-            replicas: None,
-        };
 
         let reassignments: Vec<Reassignment> = wanted
             .iter()
             .filter(|id| ongoing.contains_key(id))
-            .map(cancelled)
+            .map(|partition| Reassignment {
+                partition,
+                replicas: None,
+            })
             .collect();
         if reassignments.is_empty() {
             return Ok(step_status(&wanted.iter().collect::<Vec<_>>(), &[]));
@@ -189,13 +168,10 @@ impl<N: Network> StepSender<N> {
             let topology = self
                 .reread_partitions(&topics, &mut preference, lease)
                 .await?;
-            let is_deleted = |owner: &SettingOwner| {
-                owner
-                    .topic()
-                    .is_some_and(|topic| !topology.topics.contains_key(&topic))
-            };
-            for (_, values) in settings.extract_if(.., |owner, _| is_deleted(owner)) {
-                // A deleted topic has no settings left to reset.
+            for (_, values) in
+                settings.extract_if(.., |owner, _| is_deleted_topic(*owner, &topology))
+            {
+                // The topic is deleted: a reset is done already, but a new value cannot be set.
                 if values.values().any(Option::is_some) {
                     refused.insert(StepRefusal::Stale);
                 }
@@ -214,18 +190,17 @@ impl<N: Network> StepSender<N> {
         }
 
         while !settings.is_empty() {
-            let later = settings
-                .keys()
-                .nth(OWNERS_PER_REQUEST_MAX)
-                .copied()
-                .map(|owner| settings.split_off(&owner));
-            let now = std::mem::replace(&mut settings, later.unwrap_or_default());
-            requests.push((self.peers_for_changes(&preference), now));
+            let later = match settings.keys().nth(OWNERS_PER_REQUEST_MAX).copied() {
+                Some(owner) => settings.split_off(&owner),
+                None => NewSettings::new(),
+            };
+            let batch = std::mem::replace(&mut settings, later);
+            requests.push((self.peers_for_changes(&preference), batch));
         }
 
         let requests = requests
             .into_iter()
-            .map(|(peers, some)| self.send_to(peers, Request::AlterSettings(some), lease));
+            .map(|(peers, batch)| self.send_to(peers, Request::AlterSettings(batch), lease));
         combine_results(join_all(requests).await, refused)
     }
 
@@ -240,6 +215,7 @@ impl<N: Network> StepSender<N> {
         let topology = self
             .reread_partitions(&BTreeSet::from([topic]), &mut preference, lease)
             .await?;
+
         let count = topology.partitions_of(topic).count();
         let expected = usize::try_from(existing).unwrap_or(usize::MAX);
         let added = new_partitions(topic, expected, replicas.len());
@@ -250,19 +226,46 @@ impl<N: Network> StepSender<N> {
             return Err(ApplyError::Stale(StepRefusal::Stale));
         }
 
-        self.send(
-            Request::CreatePartitions {
-                topic,
-                existing,
-                replicas: replicas.to_vec(),
-            },
-            &preference,
-            lease,
-        )
-        .await?;
+        let request = Request::CreatePartitions {
+            topic,
+            existing,
+            replicas: replicas.to_vec(),
+        };
+        self.send(request, &preference, lease).await?;
 
         Ok(step_status(&added, &[]))
     }
+}
+
+/// Builds a request that allows another replication factor only if one of the changes needs it.
+fn reassign_request(changes: &[&ReplicaChange]) -> Request {
+    let keeps_factor = changes
+        .iter()
+        .all(|change| change.from.len() == change.to.len());
+    let factor_change = if keeps_factor {
+        ReplicationFactorChange::Forbidden
+    } else {
+        ReplicationFactorChange::Allowed
+    };
+
+    let reassignments = changes
+        .iter()
+        .map(|change| Reassignment {
+            partition: change.partition,
+            replicas: Some(change.to.clone()),
+        })
+        .collect();
+
+    Request::Reassign {
+        reassignments,
+        factor_change,
+    }
+}
+
+fn is_deleted_topic(owner: SettingOwner, topology: &Topology) -> bool {
+    owner
+        .topic()
+        .is_some_and(|topic| !topology.topics.contains_key(&topic))
 }
 
 #[derive(Debug, PartialEq)]
@@ -294,10 +297,12 @@ fn replica_state(
         };
     }
 
-    match &partition.replicas {
-        replicas if *replicas == change.to => ReplicaState::AlreadyDone,
-        replicas if *replicas == change.from => ReplicaState::AsPlanned,
-        _ => ReplicaState::Changed,
+    if partition.replicas == change.to {
+        ReplicaState::AlreadyDone
+    } else if partition.replicas == change.from {
+        ReplicaState::AsPlanned
+    } else {
+        ReplicaState::Changed
     }
 }
 
@@ -311,8 +316,9 @@ fn accepted(
 }
 
 fn new_partitions(topic: TopicId, existing: usize, count: usize) -> Vec<PartitionId> {
-    let numbers = (0_i32..).skip(existing).take(count);
-    numbers
+    (0_i32..)
+        .skip(existing)
+        .take(count)
         .map(|number| PartitionId { topic, number })
         .collect()
 }
@@ -330,12 +336,9 @@ fn combine_results(
         match result {
             Ok(Reply::SettingResults(owners)) => {
                 has_changed |= owners.values().any(Option::is_none);
-                refused.extend(
-                    owners
-                        .into_values()
-                        .flatten()
-                        .map(|code| change_refusal(refusal_from(code))),
-                );
+                for code in owners.into_values().flatten() {
+                    refused.insert(change_refusal(refusal_from(code)));
+                }
             }
             Ok(other) => {
                 error = Some(ApplyError::Unanswered(format!(

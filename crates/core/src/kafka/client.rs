@@ -20,6 +20,8 @@ use tanist_model::topology::Topology;
 
 type Connections<C> = BTreeMap<(BrokerId, Purpose), Arc<C>>;
 
+/// One node's Kafka client. It runs the probes, remembers what they learn about the cluster, and
+/// reuses one connection for each broker and [`Purpose`].
 pub struct Client<N: Network> {
     pub network: N,
     pub(super) intervals: PollIntervals,
@@ -64,6 +66,7 @@ impl<N: Network> Client<N> {
         if let Some(open) = known.filter(|known| self.network.is_open(known)) {
             return Ok(open);
         }
+
         let connection = Arc::new(self.open(broker, purpose, within).await?);
         self.connections()
             .insert((broker, purpose), Arc::clone(&connection));
@@ -83,22 +86,15 @@ impl<N: Network> Client<N> {
         purpose: Purpose,
         within: Duration,
     ) -> Result<N::Connection, CallError> {
-        match self
-            .within(
-                within,
-                self.network.connect(Peer::Broker(broker), purpose, within),
-            )
-            .await
-        {
-            Some(opened) => opened.map(|(connection, greeting)| {
-                self.known.learn_release(broker, greeting.release);
-                connection
-            }),
-            None => Err(CallError::not_sent(
-                Cause::ConnectTimedOut,
-                format!("{broker} accepted no connection within {within:?}"),
-            )),
-        }
+        let connect = self.network.connect(Peer::Broker(broker), purpose, within);
+        let Some(opened) = self.within(within, connect).await else {
+            let message = format!("{broker} accepted no connection within {within:?}");
+            return Err(CallError::not_sent(Cause::ConnectTimedOut, message));
+        };
+
+        let (connection, greeting) = opened?;
+        self.known.learn_release(broker, greeting.release);
+        Ok(connection)
     }
 
     /// Connects if necessary and sends a request that changes nothing. The time limit applies to
@@ -129,20 +125,10 @@ impl<N: Network> Client<N> {
 
     /// Asks all addresses in the settings at the same time which brokers the cluster has.
     pub async fn find_brokers(&self) -> Result<(), ProbeError> {
-        let ask = |index| async move {
-            let peer = Peer::Bootstrap(index);
-            let within = self.intervals.request_timeout;
-            let (connection, _) = self
-                .network
-                .connect(peer, Purpose::Topology, self.intervals.connect_timeout)
-                .await?;
-            self.network
-                .call(&connection, Request::DescribeCluster, within)
-                .await
-        };
+        let mut replies: FuturesUnordered<_> = (0..self.network.bootstrap_count())
+            .map(|index| self.describe_cluster(Peer::Bootstrap(index)))
+            .collect();
 
-        let mut replies: FuturesUnordered<_> =
-            (0..self.network.bootstrap_count()).map(ask).collect();
         let mut last_error = ProbeError::NoAnswer;
         while let Some(reply) = replies.next().await {
             match reply {
@@ -159,6 +145,19 @@ impl<N: Network> Client<N> {
         Err(last_error)
     }
 
+    /// Asks for the registered brokers, on a new connection.
+    async fn describe_cluster(&self, peer: Peer) -> Result<Reply, CallError> {
+        let (connection, _) = self
+            .network
+            .connect(peer, Purpose::Topology, self.intervals.connect_timeout)
+            .await?;
+
+        let within = self.intervals.request_timeout;
+        self.network
+            .call(&connection, Request::DescribeCluster, within)
+            .await
+    }
+
     /// Stores the topology, adds new brokers, and closes the connections to those that have left
     /// the cluster.
     pub(super) fn learn_topology(&self, topology: &Arc<Topology>) {
@@ -168,6 +167,7 @@ impl<N: Network> Client<N> {
             .copied()
             .filter(|broker| self.network.has_address(*broker));
         self.known.add_brokers(brokers, self.network.now());
+
         let left = self.known.learn_topology(topology);
         self.connections()
             .retain(|(broker, _), _| !left.contains(broker));

@@ -57,6 +57,7 @@ impl<N: Network> StepSender<N> {
         open_request: &mut Option<OpenRequest>,
     ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
         self.check_replica(failed, ready, forwarder, lease).await?;
+
         let partitions: PartitionSet = ready.iter().map(|partition| partition.id).collect();
         let request = reassign(
             ready
@@ -64,10 +65,10 @@ impl<N: Network> StepSender<N> {
                 .flat_map(|partition| partition.without(failed))
                 .collect(),
         );
+
         let client = Arc::clone(&self.client);
         let connection = Arc::clone(&forwarder.connection);
         let behind = self.request_behind(&partitions);
-
         let mut behind = async move {
             client
                 .network
@@ -75,12 +76,12 @@ impl<N: Network> StepSender<N> {
                 .await
         }
         .boxed();
+
         let within = self.remaining(lease)?;
         let request = self
             .client
             .network
             .call(&forwarder.connection, request, within);
-
         let (answer, answer_behind) = join(request, self.client.within(within, &mut behind)).await;
         if let Err(CallError {
             may_have_arrived: false,
@@ -103,11 +104,11 @@ impl<N: Network> StepSender<N> {
                 partitions,
                 held_by: BTreeSet::from([forwarder.broker]),
             };
-
             *open_request = Some(open.clone());
             self.selector().timed_out(&forwarder.broker);
             self.client
                 .retire_connection(forwarder.broker, Purpose::Steps);
+
             if is_waiting {
                 let client = Arc::clone(&self.client);
                 let keep_connection = async move {
@@ -132,26 +133,19 @@ impl<N: Network> StepSender<N> {
             });
         }
 
-        let unmoved = removals
-            .cancelled
-            .into_iter()
-            .map(|id| (id, StepRefusal::Stale));
-        let unmoved = unmoved.chain(
-            removals
-                .in_progress
-                .into_iter()
-                .map(|id| (id, StepRefusal::NotConfirmed)),
-        );
+        // If a partition has several reasons, the last one counts.
+        let mut unmoved = BTreeMap::new();
+        for id in removals.cancelled {
+            unmoved.insert(id, StepRefusal::Stale);
+        }
+        for id in removals.in_progress {
+            unmoved.insert(id, StepRefusal::NotConfirmed);
+        }
+        for (why, id) in refused_partitions(answer, &partitions)? {
+            unmoved.insert(id, why);
+        }
 
-        let refused = refused_partitions(answer, &partitions)?
-            .into_iter()
-            .map(|(why, id)| (id, why));
-        Ok(unmoved
-            .chain(refused)
-            .collect::<BTreeMap<_, _>>()
-            .into_iter()
-            .map(|(id, why)| (why, id))
-            .collect())
+        Ok(unmoved.into_iter().map(|(id, why)| (why, id)).collect())
     }
 
     /// Returns the request that is written right behind the failover.
@@ -165,19 +159,18 @@ impl<N: Network> StepSender<N> {
     /// adds the failed broker. A cancel would then remove that broker. So there, Tanist first reads
     /// what Kafka does, and cancels only removals.
     fn request_behind(&self, partitions: &PartitionSet) -> Request {
-        if self.client.known.are_releases_tested() {
-            reassign(
-                partitions
-                    .iter()
-                    .map(|partition| Reassignment {
-                        partition,
-                        replicas: None,
-                    })
-                    .collect(),
-            )
-        } else {
-            Request::ListReassignments
+        if !self.client.known.are_releases_tested() {
+            return Request::ListReassignments;
         }
+
+        let cancels = partitions
+            .iter()
+            .map(|partition| Reassignment {
+                partition,
+                replicas: None,
+            })
+            .collect();
+        reassign(cancels)
     }
 
     /// Makes sure that Kafka accepts the failed broker in a list of replicas.
@@ -203,12 +196,9 @@ impl<N: Network> StepSender<N> {
             partition: partition.id,
             broker: failed,
         };
-        let code = match self
-            .client
-            .network
-            .call(&forwarder.connection, request, self.remaining(lease)?)
-            .await
-        {
+        let within = self.remaining(lease)?;
+        let network = &self.client.network;
+        let code = match network.call(&forwarder.connection, request, within).await {
             Ok(Reply::PartitionResults(results)) => results.get(&partition.id).copied().flatten(),
             // Kafka before 4.1 cannot be asked, and has no cordons.
             Err(CallError {
@@ -254,10 +244,11 @@ fn read_removals(answer: Result<Reply, CallError>, partitions: &PartitionSet) ->
     let mut removals = Removals::default();
     match answer {
         Ok(Reply::Reassignments(ongoing)) => {
-            let removing = ongoing
+            removals.in_progress = ongoing
                 .iter()
-                .filter(|(id, ongoing)| partitions.contains(id) && ongoing.only_removes());
-            removals.in_progress = removing.map(|(id, _)| *id).collect();
+                .filter(|(id, ongoing)| partitions.contains(id) && ongoing.only_removes())
+                .map(|(id, _)| *id)
+                .collect();
         }
         Ok(Reply::PartitionResults(results)) => {
             for (id, error) in results {

@@ -46,9 +46,30 @@ struct KnownBroker {
     tasks: Vec<AbortHandle>,
 }
 
+impl KnownBroker {
+    fn new(now: Timestamp) -> Self {
+        Self {
+            answers: true,
+            release: None,
+            rate_limiter: RateLimiter::new(now),
+            ping_wanted: Arc::default(),
+            tasks: Vec::new(),
+        }
+    }
+
+    /// Returns what stops one more task when this broker is dropped.
+    fn register_task(&mut self) -> AbortRegistration {
+        let (handle, registration) = AbortHandle::new_pair();
+        self.tasks.push(handle);
+        registration
+    }
+}
+
 impl Drop for KnownBroker {
     fn drop(&mut self) {
-        self.tasks.iter().for_each(AbortHandle::abort);
+        for task in &self.tasks {
+            task.abort();
+        }
     }
 }
 
@@ -58,15 +79,11 @@ impl KnownCluster {
     }
 
     pub(super) fn add_brokers(&self, brokers: impl Iterator<Item = BrokerId>, now: Timestamp) {
-        let new = || KnownBroker {
-            answers: true,
-            release: None,
-            rate_limiter: RateLimiter::new(now),
-            ping_wanted: Arc::default(),
-            tasks: Vec::new(),
-        };
         for broker in brokers {
-            self.known().brokers.entry(broker).or_insert_with(new);
+            self.known()
+                .brokers
+                .entry(broker)
+                .or_insert_with(|| KnownBroker::new(now));
         }
     }
 
@@ -79,19 +96,11 @@ impl KnownCluster {
     pub(super) fn take_unwatched<const COUNT: usize>(
         &self,
     ) -> Vec<(BrokerId, [AbortRegistration; COUNT])> {
-        let take = |broker: &mut KnownBroker| {
-            let (handle, registration) = AbortHandle::new_pair();
-            broker.tasks.push(handle);
-            registration
-        };
-        let mut known = self.known();
-        let unwatched = known
+        self.known()
             .brokers
             .iter_mut()
-            .filter(|(_, broker)| broker.tasks.is_empty());
-
-        unwatched
-            .map(|(id, broker)| (*id, std::array::from_fn(|_| take(broker))))
+            .filter(|(_, broker)| broker.tasks.is_empty())
+            .map(|(id, broker)| (*id, std::array::from_fn(|_| broker.register_task())))
             .collect()
     }
 
@@ -140,7 +149,9 @@ impl KnownCluster {
         let Some(silent) = known.brokers.get_mut(&broker) else {
             return;
         };
-        if std::mem::replace(&mut silent.answers, false) {
+
+        if silent.answers {
+            silent.answers = false;
             known.takeover.broker_lost(now, intervals);
         }
     }
@@ -188,6 +199,7 @@ impl KnownCluster {
             .filter(|id| !excluded.contains(id))
             .copied()
             .collect();
+
         peer_selector::candidate_brokers(brokers, offset, |id| {
             known.brokers.get(id).is_some_and(|broker| broker.answers)
         })
@@ -204,6 +216,7 @@ impl KnownCluster {
     pub(super) fn learn_topology(&self, topology: &Arc<Topology>) -> Vec<BrokerId> {
         let mut known = self.known();
         known.topology = Some(Arc::clone(topology));
+
         let left = known.brokers.extract_if(.., |id, broker| {
             !topology.brokers.contains_key(id) && !broker.answers
         });
@@ -223,6 +236,7 @@ impl KnownCluster {
             .filter(|(_, topic)| topic.min_isr.is_none())
             .map(|(id, _)| *id)
             .collect();
+
         let mut known = self.known();
         let new = &lacking - &known.asked_topics;
         known.asked_topics = lacking;
@@ -253,13 +267,15 @@ impl KnownCluster {
     ) {
         let mut known = self.known();
         known.reassigning = Arc::new(ongoing.keys().copied().collect());
+
         known
             .adding
             .retain(|id, (_, at)| !ongoing.contains_key(id) && now.since(*at) < METADATA_DELAY_MAX);
-        let adding = ongoing.iter().filter(|(_, it)| !it.adding.is_empty());
-        known
-            .adding
-            .extend(adding.map(|(id, it)| (*id, (it.clone(), now))));
+        for (id, reassignment) in ongoing {
+            if !reassignment.adding.is_empty() {
+                known.adding.insert(*id, (reassignment.clone(), now));
+            }
+        }
     }
 
     /// Returns the partitions that are being reassigned, as far as this topology knows.
@@ -274,16 +290,17 @@ impl KnownCluster {
     ) -> Arc<BTreeSet<PartitionId>> {
         let known = self.known();
         let mut reassigning = Arc::clone(&known.reassigning);
-        for (id, (listed, listed_at)) in known
-            .adding
-            .iter()
-            .filter(|(id, _)| !known.reassigning.contains(id))
-        {
-            let is_outdated = topology.partitions.get(id).is_some_and(|shown| {
-                let has_ended = listed.removing.is_empty()
-                    && listed.adding.iter().all(|new| shown.isr.contains(new));
-                has_same_brokers(&shown.replicas, &listed.replicas) && !has_ended
-            });
+        for (id, (listed, listed_at)) in &known.adding {
+            if known.reassigning.contains(id) {
+                continue;
+            }
+            let Some(shown) = topology.partitions.get(id) else {
+                continue;
+            };
+
+            let has_ended = listed.removing.is_empty()
+                && listed.adding.iter().all(|new| shown.isr.contains(new));
+            let is_outdated = has_same_brokers(&shown.replicas, &listed.replicas) && !has_ended;
             if is_outdated && now.since(*listed_at) < METADATA_DELAY_MAX {
                 Arc::make_mut(&mut reassigning).insert(*id);
             }

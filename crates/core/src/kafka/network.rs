@@ -64,6 +64,7 @@ pub trait Network: Send + Sync + 'static {
     fn leads(&self, term: Term) -> bool;
 }
 
+/// Where a connection goes: to a broker whose address Kafka has named, or to a bootstrap address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Peer {
     Broker(BrokerId),
@@ -112,6 +113,7 @@ pub struct CallError {
     pub message: String,
 }
 
+/// The kind of a [`CallError`]. It does not say whether the request has reached the broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
     ConnectionRefused,
@@ -127,6 +129,7 @@ pub enum Cause {
 }
 
 impl CallError {
+    /// Creates the error of a request that has certainly not reached the broker.
     pub fn not_sent(cause: Cause, message: String) -> Self {
         Self {
             cause,
@@ -135,6 +138,7 @@ impl CallError {
         }
     }
 
+    /// Creates the error of a request that may have reached the broker, and may have taken effect.
     pub fn sent(cause: Cause, message: String) -> Self {
         Self {
             cause,

@@ -1,7 +1,7 @@
 //! The last check before a step is sent: which brokers to ask, which partitions can still be
 //! changed, and what was done.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Action, Move};
@@ -10,6 +10,7 @@ use tanist_model::topology::{Partition, Topology};
 
 use super::request::Reassignment;
 
+/// A partition whose planned move is still possible, according to new metadata.
 #[derive(Debug, Clone)]
 pub struct ReadyPartition {
     pub id: PartitionId,
@@ -20,6 +21,7 @@ pub struct ReadyPartition {
     pub is_ordered: bool,
 }
 
+/// The partitions of a step, sorted by [`classify_moves`] into those to change and to leave out.
 #[derive(Debug, Default)]
 pub struct PreflightResult {
     pub ready: Vec<ReadyPartition>,
@@ -74,30 +76,27 @@ pub fn brokers_to_avoid(action: &Action) -> BTreeSet<BrokerId> {
     if let Action::RemoveFromIsr { broker, .. } | Action::Unregister { broker } = action {
         return BTreeSet::from([*broker]);
     }
+
     let moves = action.moves();
-    let leads_after = |broker: BrokerId| moves.iter().any(|moved| moved.new_leader == broker);
     moves
         .iter()
         .filter_map(|moved| moved.leader)
-        .filter(|leader| !leads_after(*leader))
+        .filter(|leader| moves.iter().all(|moved| moved.new_leader != *leader))
         .collect()
 }
 
 /// Combines the results for all partitions into the status of a step that was sent.
 pub fn step_status(done: &[PartitionId], skipped: &[(StepRefusal, PartitionId)]) -> StepStatus {
-    let reasons: BTreeSet<StepRefusal> = skipped.iter().map(|(reason, _)| *reason).collect();
-    let partitions = |reason: StepRefusal| {
-        skipped
-            .iter()
-            .filter(|(other, _)| *other == reason)
-            .map(|(_, id)| *id)
-            .collect()
-    };
+    let mut by_reason: BTreeMap<StepRefusal, Vec<PartitionId>> = BTreeMap::new();
+    for (reason, id) in skipped {
+        by_reason.entry(*reason).or_default().push(*id);
+    }
+
     StepStatus::Done {
         applied: done.iter().copied().collect(),
-        refused: reasons
+        refused: by_reason
             .into_iter()
-            .map(|reason| (reason, partitions(reason)))
+            .map(|(reason, ids)| (reason, ids.into_iter().collect()))
             .collect(),
     }
 }
@@ -108,25 +107,20 @@ pub fn classify_moves(action: &Action, fresh: &Topology) -> PreflightResult {
     for moved in action.moves() {
         for id in moved.partitions.iter() {
             // Requests need the topic's name, so partitions without one cannot be changed.
-            let found = fresh
-                .partitions
-                .get(&id)
-                .filter(|_| fresh.topics.contains_key(&id.topic));
-            let Some(partition) = found else {
-                result.skipped.push((StepRefusal::Stale, id));
-                continue;
+            let has_name = fresh.topics.contains_key(&id.topic);
+            let status = match fresh.partitions.get(&id) {
+                Some(partition) if has_name => classify_move(moved, action, partition),
+                _ => MoveStatus::Changed,
             };
 
-            match classify_move(moved, action, partition) {
+            match status {
                 MoveStatus::AlreadyDone => result.already_done.push(id),
                 MoveStatus::Changed => result.skipped.push((StepRefusal::Stale, id)),
                 MoveStatus::Ready { is_ordered } => {
-                    let replicas = moved.new_replicas.clone();
-                    let new_leader = moved.new_leader;
                     result.ready.push(ReadyPartition {
                         id,
-                        replicas,
-                        new_leader,
+                        replicas: moved.new_replicas.clone(),
+                        new_leader: moved.new_leader,
                         is_ordered,
                     });
                 }
@@ -165,6 +159,7 @@ fn classify_move(moved: &Move, action: &Action, partition: &Partition) -> MoveSt
         Action::RemoveFromIsr { .. } => partition.is_fully_in_sync() && !is_ordered,
         _ => true,
     };
+
     if is_as_planned && is_clean && is_possible {
         MoveStatus::Ready { is_ordered }
     } else {

@@ -35,11 +35,11 @@ impl<N: Network> Client<N> {
     /// Starts an extra probe at once.
     pub fn probe_now(self: &Arc<Self>, request: ProbeRequest) {
         match request {
-            ProbeRequest::Ping(broker) => self
-                .known
-                .ping_wanted(broker)
-                .iter()
-                .for_each(|wanted| wanted.notify()),
+            ProbeRequest::Ping(broker) => {
+                if let Some(wanted) = self.known.ping_wanted(broker) {
+                    wanted.notify();
+                }
+            }
             ProbeRequest::Quorum { excluded } => self.spawn(async move |client| {
                 client
                     .probe_metadata_lag(client.known.candidate_brokers(0, &excluded))
@@ -112,9 +112,8 @@ impl<N: Network> Client<N> {
 
     /// Waits until `interval` has passed since `began`.
     async fn wait_for_next(&self, began: Timestamp, interval: Duration) {
-        self.network
-            .sleep(interval.saturating_sub(self.network.now().since(began)))
-            .await;
+        let elapsed = self.network.now().since(began);
+        self.network.sleep(interval.saturating_sub(elapsed)).await;
     }
 }
 

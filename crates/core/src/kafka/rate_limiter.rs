@@ -44,7 +44,7 @@ impl RateLimiter {
     /// Returns whether a regular probe may be sent now.
     pub(super) fn has_room(&mut self, now: Timestamp) -> bool {
         self.refill(now);
-        RESERVED.saturating_add(TOKEN) <= self.saved_time
+        self.saved_time >= RESERVED.saturating_add(TOKEN)
     }
 
     /// Returns whether a regular probe may be sent now, and counts it if so.

@@ -15,6 +15,7 @@ use tanist_model::observation::{BrokerSettings, LogDirsReading, OffsetsReading, 
 pub use tanist_model::topology::OngoingReassignment;
 use tanist_model::topology::{BrokerState, Topology};
 
+/// A request to one broker. [`Self::is_change`] tells which ones can change the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
     Ping,
@@ -104,6 +105,7 @@ pub enum ReplicationFactorChange {
     Allowed,
 }
 
+/// The `ElectionType` of Kafka's `ElectLeaders` request (KIP-460).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ElectionKind {
     /// Elects the first replica in the list if it is in sync.
@@ -113,6 +115,7 @@ pub enum ElectionKind {
     Unclean,
 }
 
+/// A broker's answer to a [`Request`]. It can contain errors of single partitions or topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     Pong(Pong),

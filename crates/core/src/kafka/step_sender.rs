@@ -16,7 +16,7 @@ use kafka_protocol::ResponseError;
 
 use super::client::Client;
 use super::is_denial;
-use super::network::{CallError, Cause, Network, Purpose};
+use super::network::{Cause, Network, Purpose};
 use super::peer_selector::PeerSelector;
 use super::preflight::{
     PreflightResult, ReadyPartition, brokers_to_avoid, classify_moves, step_status,
@@ -30,7 +30,7 @@ use super::timing::{
 };
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, PartitionId, Term, TopicId};
-use tanist_model::plan::{Action, Step};
+use tanist_model::plan::{Action, Move, Step};
 use tanist_model::record::{StepRefusal, StepStatus};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::Topology;
@@ -77,10 +77,11 @@ pub struct ReadBackResult {
 impl ReadBackResult {
     /// Returns whether all brokers answered.
     pub fn is_complete(&self) -> bool {
-        self.topologies_wanted <= self.topologies.len()
+        self.topologies.len() >= self.topologies_wanted
     }
 }
 
+/// Sends the steps of committed plans to Kafka, and reads their results back.
 pub struct StepSender<N: Network> {
     pub(super) client: Arc<Client<N>>,
     /// Chooses the broker for the next change.
@@ -112,6 +113,7 @@ pub(super) struct Responder<C> {
 }
 
 impl<N: Network> StepSender<N> {
+    /// Creates a sender without opening a connection. [`Self::keep_connected`] opens them early.
     pub fn new(client: Arc<Client<N>>) -> Self {
         Self {
             client,
@@ -144,12 +146,12 @@ impl<N: Network> StepSender<N> {
                     .connection(*broker, Purpose::Steps, CONNECT_TIMEOUT)
             }))
             .await;
+
             let pause = if brokers.is_empty() {
                 self.client.intervals.ping
             } else {
                 RECONNECT_INTERVAL
             };
-
             self.client.network.sleep(pause).await;
         }
     }
@@ -161,6 +163,7 @@ impl<N: Network> StepSender<N> {
             term,
             until: self.client.network.now().plus(within),
         };
+
         let mut open_request = None;
         let result = match &step.action {
             Action::RemoveFromIsr { .. }
@@ -248,16 +251,9 @@ impl<N: Network> StepSender<N> {
             // that is built from an outdated list can undo a finished reassignment. It can also
             // leave replicas in their places, which can halt Kafka's controller
             // (`docs/kafka-behaviour.md`). So a partition is left out if the brokers disagree.
-            let has_other_list = |partition: &&ReadyPartition| {
-                let lists = answers
-                    .iter()
-                    .filter_map(|answer| Some(&answer.partitions.get(&partition.id)?.replicas));
-                lists.collect::<BTreeSet<_>>().len() != 1
-            };
-
             let stale = ready
                 .iter()
-                .filter(has_other_list)
+                .filter(|partition| !agree_on_replicas(&answers, partition.id))
                 .map(|partition| (StepRefusal::Stale, partition.id))
                 .collect();
             skip(&mut ready, &mut skipped, stale);
@@ -265,14 +261,11 @@ impl<N: Network> StepSender<N> {
 
         // A new order would cancel a reassignment.
         let (forwarder, reassigning) = self.find_forwarder(&mut preference, lease).await?;
-        skip(
-            &mut ready,
-            &mut skipped,
-            reassigning
-                .into_keys()
-                .map(|id| (StepRefusal::Stale, id))
-                .collect(),
-        );
+        let stale = reassigning
+            .into_keys()
+            .map(|id| (StepRefusal::Stale, id))
+            .collect();
+        skip(&mut ready, &mut skipped, stale);
 
         if ready.is_empty() && done.is_empty() {
             return Err(ApplyError::Stale(StepRefusal::Stale));
@@ -281,32 +274,21 @@ impl<N: Network> StepSender<N> {
         if let Action::RemoveFromIsr { broker, moves } = &step.action
             && !ready.is_empty()
         {
-            let refused = self
+            let mut refused = self
                 .remove_from_isr(*broker, &ready, &forwarder, lease, open_request)
                 .await?;
 
             // If a release refuses the request, only the leadership moves. Writes with acks=all
             // then wait for Kafka.
-            let has_run =
-                |why: &StepRefusal| matches!(why, StepRefusal::Stale | StepRefusal::NotConfirmed);
-            let is_refused =
-                refused.len() == ready.len() && !refused.iter().any(|(why, _)| has_run(why));
-            let led = moves.iter().filter(|moved| {
-                is_refused
-                    && moved.leader == Some(*broker)
-                    && moved.new_replicas.first() == Some(&moved.new_leader)
-            });
-
-            let led: BTreeSet<PartitionId> =
-                led.flat_map(|moved| moved.partitions.iter()).collect();
-            skip(
-                &mut ready,
-                &mut skipped,
-                refused
-                    .into_iter()
-                    .filter(|(_, id)| !led.contains(id))
-                    .collect(),
-            );
+            let has_run = refused
+                .iter()
+                .any(|(why, _)| matches!(why, StepRefusal::Stale | StepRefusal::NotConfirmed));
+            let is_refused = refused.len() == ready.len() && !has_run;
+            if is_refused {
+                let electable = electable_partitions(moves, *broker);
+                refused.retain(|(_, id)| !electable.contains(id));
+            }
+            skip(&mut ready, &mut skipped, refused);
 
             if is_refused {
                 self.reorder_and_elect(&mut ready, &mut skipped, &preference, lease)
@@ -330,8 +312,9 @@ impl<N: Network> StepSender<N> {
         preference: &PeerPreference,
         lease: SendLease,
     ) -> Result<(), ApplyError> {
-        let unordered = ready.iter().filter(|partition| !partition.is_ordered);
-        let reassignments: Vec<Reassignment> = unordered
+        let reassignments: Vec<Reassignment> = ready
+            .iter()
+            .filter(|partition| !partition.is_ordered)
             .map(|partition| Reassignment {
                 partition: partition.id,
                 replicas: Some(partition.replicas.clone()),
@@ -343,11 +326,8 @@ impl<N: Network> StepSender<N> {
                 reassignments,
                 factor_change: ReplicationFactorChange::Forbidden,
             };
-            skip(
-                ready,
-                skipped,
-                self.send_for_partitions(request, preference, lease).await?,
-            );
+            let refused = self.send_for_partitions(request, preference, lease).await?;
+            skip(ready, skipped, refused);
         }
 
         if ready.is_empty() {
@@ -359,18 +339,12 @@ impl<N: Network> StepSender<N> {
             kind: ElectionKind::Preferred,
             partitions,
         };
-        let refused = self.send_for_partitions(request, preference, lease).await;
-        skip(
-            ready,
-            skipped,
-            refused.map_err(|error| {
-                if reorders {
-                    after_reorder(error)
-                } else {
-                    error
-                }
-            })?,
-        );
+        let refused = match self.send_for_partitions(request, preference, lease).await {
+            Ok(refused) => refused,
+            Err(error) if reorders => return Err(after_reorder(error)),
+            Err(error) => return Err(error),
+        };
+        skip(ready, skipped, refused);
 
         Ok(())
     }
@@ -394,11 +368,13 @@ impl<N: Network> StepSender<N> {
         lease: SendLease,
     ) -> Result<Vec<Arc<Topology>>, ApplyError> {
         let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
+
         // A broker that is cut off from the controllers returns old data. Ask two brokers and
         // believe the newer answer.
         let answers = self
             .read_metadata(&preference.excluded, topics, BROKERS_PER_QUERY, within)
             .await;
+
         preference.responsive = answers.iter().map(|(peer, _)| *peer).collect();
         Ok(answers.into_iter().map(|(_, topology)| topology).collect())
     }
@@ -408,7 +384,8 @@ impl<N: Network> StepSender<N> {
         preference: &mut PeerPreference,
         lease: SendLease,
     ) -> Result<BTreeMap<PartitionId, OngoingReassignment>, ApplyError> {
-        Ok(self.find_forwarder(preference, lease).await?.1)
+        let (_, reassignments) = self.find_forwarder(preference, lease).await?;
+        Ok(reassignments)
     }
 
     /// Returns a broker that reaches the active controller, and the reassignments in progress.
@@ -436,6 +413,7 @@ impl<N: Network> StepSender<N> {
         let (forwarder, reassignments) = self
             .first_answer(preference, &Request::ListReassignments, read, lease)
             .await?;
+
         self.client
             .known
             .learn_reassigning(&reassignments, self.client.network.now());
@@ -472,26 +450,22 @@ impl<N: Network> StepSender<N> {
         }
 
         preference.responsive.push(peer.broker);
-        if self
+        let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
+        let is_alive = self
             .client
-            .open(
-                broker,
-                Purpose::SignOfLife,
-                self.remaining(lease)?.min(RECHECK_TIMEOUT),
-            )
+            .open(broker, Purpose::SignOfLife, within)
             .await
-            .is_ok()
-        {
+            .is_ok();
+        if is_alive {
             return Err(ApplyError::Stale(StepRefusal::BrokerRestarted));
         }
 
         let not_registered = StepRefusal::KafkaError(ResponseError::BrokerIdNotRegistered.code());
-        match self
-            .send(Request::UnregisterBroker(broker), &preference, lease)
-            .await
-        {
+        let request = Request::UnregisterBroker(broker);
+        match self.send(request, &preference, lease).await {
+            Ok(_) => {}
             Err(ApplyError::Refused(refusal, _)) if refusal == not_registered => {}
-            result => drop(result?),
+            Err(error) => return Err(error),
         }
 
         Ok(step_status(&[], &[]))
@@ -545,41 +519,31 @@ impl<N: Network> StepSender<N> {
 
             // Check the time limit and the Raft term again just before sending.
             let within = self.remaining(lease)?;
-            match self
-                .client
-                .network
-                .call(&connection, request.clone(), within)
-                .await
-            {
+            let network = &self.client.network;
+            let error = match network.call(&connection, request.clone(), within).await {
                 Ok(reply) => {
                     self.selector().succeeded(&peer);
                     return Ok(reply);
                 }
-                Err(CallError {
-                    may_have_arrived: false,
-                    message,
-                    ..
-                }) => last_error = message,
-                Err(CallError {
-                    cause:
-                        Cause::Kafka(ResponseError::NotController | ResponseError::NotLeaderOrFollower),
-                    message,
-                    ..
-                }) => {
-                    last_error = message;
+                Err(error) => error,
+            };
+            if !error.may_have_arrived {
+                last_error = error.message;
+                continue;
+            }
+
+            match error.cause {
+                Cause::Kafka(ResponseError::NotController | ResponseError::NotLeaderOrFollower) => {
+                    last_error = error.message;
                     self.selector().responded(&peer);
                 }
                 // If the request timed out inside Kafka, Kafka may still carry it out.
-                Err(CallError {
-                    cause: Cause::Kafka(code),
-                    message,
-                    ..
-                }) if code != ResponseError::RequestTimedOut => {
-                    return Err(ApplyError::Refused(refusal_from(code), message));
+                Cause::Kafka(code) if code != ResponseError::RequestTimedOut => {
+                    return Err(ApplyError::Refused(refusal_from(code), error.message));
                 }
-                Err(CallError { message, .. }) => {
+                _ => {
                     self.selector().timed_out(&peer);
-                    return Err(ApplyError::Unanswered(message));
+                    return Err(ApplyError::Unanswered(error.message));
                 }
             }
         }
@@ -601,24 +565,12 @@ impl<N: Network> StepSender<N> {
         count: usize,
         within: Duration,
     ) -> Vec<(BrokerId, Arc<Topology>)> {
-        let ask = |peer: BrokerId| async move {
-            match self
-                .client
-                .ask(
-                    peer,
-                    Purpose::Steps,
-                    Request::Metadata(topics.clone()),
-                    within,
-                )
-                .await
-            {
-                Ok(Reply::Metadata(topology)) => Some((peer, topology)),
-                _ => None,
-            }
-        };
+        let mut requests: FuturesUnordered<_> = self
+            .brokers(excluded)
+            .into_iter()
+            .map(|peer| self.read_metadata_from(peer, topics, within))
+            .collect();
 
-        let mut requests: FuturesUnordered<_> =
-            self.brokers(excluded).into_iter().map(ask).collect();
         let mut answers = Vec::new();
         while answers.len() < count
             && let Some(answer) = requests.next().await
@@ -627,6 +579,19 @@ impl<N: Network> StepSender<N> {
         }
 
         answers
+    }
+
+    async fn read_metadata_from(
+        &self,
+        peer: BrokerId,
+        topics: &BTreeSet<TopicId>,
+        within: Duration,
+    ) -> Option<(BrokerId, Arc<Topology>)> {
+        let request = Request::Metadata(topics.clone());
+        match self.client.ask(peer, Purpose::Steps, request, within).await {
+            Ok(Reply::Metadata(topology)) => Some((peer, topology)),
+            _ => None,
+        }
     }
 
     /// Returns the first answer that `read` accepts. Asks the brokers that have just answered at
@@ -638,31 +603,13 @@ impl<N: Network> StepSender<N> {
         read: impl Fn(Reply) -> Option<T> + Send,
         lease: SendLease,
     ) -> Result<(Responder<N::Connection>, T), ApplyError> {
-        let network = &self.client.network;
         let within = self.remaining(lease)?;
-        let ask = |broker: BrokerId| async move {
-            if !preference.responsive.is_empty() && !preference.responsive.contains(&broker) {
-                network.sleep(HEDGE_AFTER).await;
-            }
-
-            let connection = self
-                .client
-                .connection(broker, Purpose::Steps, within)
-                .await
-                .ok()?;
-            let reply = network
-                .call(&connection, request.clone(), self.remaining(lease).ok()?)
-                .await
-                .ok()?;
-
-            Some((Responder { broker, connection }, reply))
-        };
-
         let mut answers: FuturesUnordered<_> = self
             .brokers(&preference.excluded)
             .into_iter()
-            .map(ask)
+            .map(|broker| self.ask_hedged(broker, preference, request, within, lease))
             .collect();
+
         let first = async move {
             while let Some(answer) = answers.next().await {
                 if let Some((responder, reply)) = answer
@@ -680,6 +627,34 @@ impl<N: Network> StepSender<N> {
         })
     }
 
+    /// Asks one broker. Waits briefly before that if only other brokers have just answered.
+    async fn ask_hedged(
+        &self,
+        broker: BrokerId,
+        preference: &PeerPreference,
+        request: &Request,
+        connect_within: Duration,
+        lease: SendLease,
+    ) -> Option<(Responder<N::Connection>, Reply)> {
+        let network = &self.client.network;
+        if !preference.responsive.is_empty() && !preference.responsive.contains(&broker) {
+            network.sleep(HEDGE_AFTER).await;
+        }
+
+        let connection = self
+            .client
+            .connection(broker, Purpose::Steps, connect_within)
+            .await
+            .ok()?;
+        let within = self.remaining(lease).ok()?;
+        let reply = network
+            .call(&connection, request.clone(), within)
+            .await
+            .ok()?;
+
+        Some((Responder { broker, connection }, reply))
+    }
+
     /// Returns the time limit for the next request, or an error if nothing may be sent any more
     /// (invariant 2).
     ///
@@ -691,6 +666,7 @@ impl<N: Network> StepSender<N> {
         if !self.client.network.leads(lease.term) {
             return Err(ApplyError::Deposed(lease.term));
         }
+
         let remaining = lease.until.since(self.client.network.now());
         if remaining < REQUEST_TIMEOUT_MIN {
             Err(ApplyError::Expired)
@@ -706,6 +682,27 @@ fn merge(answers: &[Arc<Topology>]) -> Result<Arc<Topology>, ApplyError> {
     })
 }
 
+/// Returns whether the answers show exactly one list of replicas for a partition.
+fn agree_on_replicas(answers: &[Arc<Topology>], id: PartitionId) -> bool {
+    let lists: BTreeSet<_> = answers
+        .iter()
+        .filter_map(|answer| answer.partitions.get(&id))
+        .map(|partition| &partition.replicas)
+        .collect();
+    lists.len() == 1
+}
+
+/// Returns the partitions that the failed broker leads, and whose new leader comes first in the new
+/// order. A preferred election can move these.
+fn electable_partitions(moves: &[Move], failed: BrokerId) -> BTreeSet<PartitionId> {
+    moves
+        .iter()
+        .filter(|moved| moved.leader == Some(failed))
+        .filter(|moved| moved.new_replicas.first() == Some(&moved.new_leader))
+        .flat_map(|moved| moved.partitions.iter())
+        .collect()
+}
+
 /// Moves partitions from `ready` to `skipped`. Ignores those that are not ready.
 fn skip(
     ready: &mut Vec<ReadyPartition>,
@@ -716,11 +713,12 @@ fn skip(
         .into_iter()
         .map(|(reason, id)| (id, reason))
         .collect();
-    skipped.extend(
-        ready
-            .iter()
-            .filter_map(|partition| Some((*refused.get(&partition.id)?, partition.id))),
-    );
+
+    for partition in ready.iter() {
+        if let Some(reason) = refused.get(&partition.id) {
+            skipped.push((*reason, partition.id));
+        }
+    }
     ready.retain(|partition| !refused.contains_key(&partition.id));
 }
 
@@ -728,26 +726,21 @@ fn skip(
 pub(super) fn refusals(
     results: BTreeMap<PartitionId, Option<ResponseError>>,
 ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
-    if results
-        .values()
-        .any(|error| *error == Some(ResponseError::RequestTimedOut))
-    {
-        return Err(ApplyError::Unanswered(
-            "the request timed out inside Kafka".to_owned(),
-        ));
+    let mut refused = Vec::new();
+    for (id, error) in results {
+        match error {
+            None => {}
+            // The preferred replica already leads, or the reassignment to cancel has ended.
+            Some(ResponseError::ElectionNotNeeded | ResponseError::NoReassignmentInProgress) => {}
+            Some(ResponseError::RequestTimedOut) => {
+                let message = "the request timed out inside Kafka".to_owned();
+                return Err(ApplyError::Unanswered(message));
+            }
+            Some(code) => refused.push((refusal_from(code), id)),
+        }
     }
 
-    // The preferred replica already leads, or the reassignment to cancel has ended.
-    let refused = |error: &ResponseError| {
-        !matches!(
-            error,
-            ResponseError::ElectionNotNeeded | ResponseError::NoReassignmentInProgress
-        )
-    };
-    Ok(results
-        .into_iter()
-        .filter_map(|(id, error)| Some((refusal_from(error.filter(refused)?), id)))
-        .collect())
+    Ok(refused)
 }
 
 pub(super) fn refusal_from(code: ResponseError) -> StepRefusal {

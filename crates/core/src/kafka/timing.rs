@@ -114,7 +114,7 @@ impl TakeoverPause {
         let next_after = TAKEOVER_PAUSE.saturating_add(intervals.offsets);
         if self
             .started_at
-            .is_none_or(|started_at| next_after <= now.since(started_at))
+            .is_none_or(|started_at| now.since(started_at) >= next_after)
         {
             self.started_at = Some(now);
         }
@@ -122,9 +122,10 @@ impl TakeoverPause {
 
     /// Returns the rest of the pause, or zero.
     pub fn remaining(&self, now: Timestamp) -> Duration {
-        self.started_at.map_or(Duration::ZERO, |started_at| {
-            TAKEOVER_PAUSE.saturating_sub(now.since(started_at))
-        })
+        match self.started_at {
+            Some(started_at) => TAKEOVER_PAUSE.saturating_sub(now.since(started_at)),
+            None => Duration::ZERO,
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use tanist_model::topology::{Partition, Topology, has_same_brokers};
 /// them.
 const READING_GAP_MAX: Duration = Duration::from_secs(5);
 
+/// Counters of elections and ISR changes since this node started.
 #[derive(Debug, Clone, Default)]
 pub struct ChangeCounts {
     pub leader_changes: u64,

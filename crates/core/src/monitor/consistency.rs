@@ -101,7 +101,10 @@ proptest! {
     #[test]
     fn answers_never_contradict_each_other((text, silent) in cluster()) {
         let monitor = monitor_at(NOW, &text);
-        let brokers = silent.iter().map(|id| BrokerView::silent(BrokerId(*id), Duration::from_secs(1))).collect();
+        let brokers = silent
+            .iter()
+            .map(|id| BrokerView::silent(BrokerId(*id), Duration::from_secs(1)))
+            .collect();
         let status = StatusView { brokers, ..StatusView::empty() };
         let risks = monitor.risks(&status, NOW, SETTINGS).unwrap();
         for broker in (1..=BROKERS).map(BrokerId) {
@@ -117,19 +120,47 @@ proptest! {
                         | RestartObjection::NoSpareReplica { .. }
                 )
             });
-            prop_assert_eq!(stops, forecast.stops_writes(), "restart and failure of {}: {:?}", broker, restart);
+            prop_assert_eq!(
+                stops,
+                forecast.stops_writes(),
+                "restart and failure of {}: {:?}",
+                broker,
+                restart
+            );
             prop_assert_eq!(&restart.relieved, &forecast.relieved);
             let is_listed = risks.failures.iter().any(|failure| failure.failed == target);
-            prop_assert_eq!(is_listed, forecast.stops_writes(), "list of risks and failure of {}", broker);
+            prop_assert_eq!(
+                is_listed,
+                forecast.stops_writes(),
+                "list of risks and failure of {}",
+                broker
+            );
             if restart.is_down {
-                prop_assert!(restart.may_restart && !forecast.stops_writes(), "{} is down: {:?}", broker, restart);
+                prop_assert!(
+                    restart.may_restart && !forecast.stops_writes(),
+                    "{} is down: {:?}",
+                    broker,
+                    restart
+                );
             }
         }
-        let stopped: u32 = monitor.impacts(&status, NOW).iter().flat_map(|impact| impact.topics.values()).sum();
-        let query = PartitionQuery { topic: None, problem: None, filter: PartitionFilter::default(), page: PartitionPage::After(None) };
+        let stopped: u32 = monitor
+            .impacts(&status, NOW)
+            .iter()
+            .flat_map(|impact| impact.topics.values())
+            .sum();
+        let query = PartitionQuery {
+            topic: None,
+            problem: None,
+            filter: PartitionFilter::default(),
+            page: PartitionPage::After(None),
+        };
         let listed = monitor.partitions(&query, &status, NOW, SETTINGS.log_end_age_max);
         if let OperatorResponse::Partitions(view) = listed {
-            prop_assert_eq!(u64::from(stopped), u64::from(view.counts.offline + view.counts.under_min_isr));
+            prop_assert_eq!(
+                u64::from(stopped),
+                u64::from(view.counts.offline + view.counts.under_min_isr)
+            );
         }
     }
 }

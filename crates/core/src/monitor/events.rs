@@ -223,10 +223,13 @@ pub fn changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterChange
         found.extend(broker_changes(&before.topology, &after.topology));
     }
 
-    let has_ended =
-        |(broker, count): &(&BrokerId, &u64)| before.ended_processes.get(broker) < Some(count);
-    let ended = after.ended_processes.iter().filter(has_ended);
-    found.extend(ended.map(|(broker, _)| ClusterChange::BrokerEnded { broker: *broker }));
+    for (broker, count) in after.ended_processes.iter() {
+        let count_before = before.ended_processes.get(broker);
+        if count_before.is_none_or(|earlier| count > earlier) {
+            found.push(ClusterChange::BrokerEnded { broker: *broker });
+        }
+    }
+
     if !Arc::ptr_eq(&before.topology, &after.topology) {
         found.extend(topic_changes(&before.topology, &after.topology));
         found.extend(partition_changes(&before.topology, &after.topology));
@@ -511,10 +514,13 @@ pub fn past_state(
                     };
                 }
                 ClusterChange::Leaders { from, .. } => {
-                    (leader, until_wall_ms) = (Some(*from), Some(*wall_ms))
+                    leader = Some(*from);
+                    until_wall_ms = Some(*wall_ms);
                 }
                 ClusterChange::TopicDeleted { .. } => {
-                    (leader, isr, until_wall_ms) = (None, None, Some(*wall_ms))
+                    leader = None;
+                    isr = None;
+                    until_wall_ms = Some(*wall_ms);
                 }
                 ClusterChange::LeftIsr { broker, .. } => {
                     isr.iter_mut().for_each(|isr| _ = isr.insert(*broker));
@@ -779,7 +785,12 @@ mod tests {
 
     prop_compose! {
         /// A topology of up to four partitions. All partitions have replicas on all three brokers.
-        fn partitions()(states in prop::collection::vec((0..4_i32, prop::sample::subsequence(vec![1, 2, 3], 1..4)), 1..5)) -> String {
+        fn partitions()(
+            states in prop::collection::vec(
+                (0..4_i32, prop::sample::subsequence(vec![1, 2, 3], 1..4)),
+                1..5,
+            )
+        ) -> String {
             let line = |(number, (leader, isr)): (usize, (i32, Vec<i32>))| {
                 let leader = if leader == 0 { "none".to_owned() } else { format!("b{leader}") };
                 let isr: Vec<String> = isr.iter().map(ToString::to_string).collect();
@@ -791,24 +802,36 @@ mod tests {
 
     proptest! {
         #[test]
-        fn past_state_is_reconstructed_from_events(mut history in prop::collection::vec(partitions(), 1..12)) {
+        fn past_state_is_reconstructed_from_events(
+            mut history in prop::collection::vec(partitions(), 1..12)
+        ) {
             // Kafka cannot remove partitions.
             history.sort_by_key(|text| text.lines().count());
-            let states: Vec<ClusterState> = history.iter().map(|text| state(&format!("{BROKERS}{text}"))).collect();
+            let states: Vec<ClusterState> =
+                history.iter().map(|text| state(&format!("{BROKERS}{text}"))).collect();
             let mut events = Vec::new();
             for (step, pair) in (1_u64..).zip(states.windows(2)) {
-                events.extend(changes(&pair[0], &pair[1]).into_iter().map(|change| ClusterEvent { wall_ms: 10 * step, change }));
+                for change in changes(&pair[0], &pair[1]) {
+                    events.push(ClusterEvent { wall_ms: 10 * step, change });
+                }
             }
             let partition = |state: &ClusterState, number| {
                 state.topology.partitions.get(&PartitionId { topic: topic(1), number }).cloned()
             };
             for number in 0..4 {
                 let name = format!("t1-{number}").parse().unwrap();
-                let filter = EventFilter { since: std::time::Duration::ZERO, topic: None, partition: Some(name), broker: None };
-                let own: Vec<ClusterEvent> = events.iter().filter_map(|event| select(event.clone(), &filter)).collect();
+                let filter = EventFilter {
+                    since: std::time::Duration::ZERO,
+                    topic: None,
+                    partition: Some(name),
+                    broker: None,
+                };
+                let own: Vec<ClusterEvent> =
+                    events.iter().filter_map(|event| select(event.clone(), &filter)).collect();
                 let now = partition(states.last().unwrap(), number);
                 for (step, then) in (0_u64..).zip(&states) {
-                    match (past_state(number, 10 * step + 5, &own, now.as_ref()), partition(then, number)) {
+                    let found = past_state(number, 10 * step + 5, &own, now.as_ref());
+                    match (found, partition(then, number)) {
                         (PastState::Known { leader, isr, .. }, Some(then)) => {
                             prop_assert_eq!((leader, isr), (then.leader, Some(then.isr)));
                         }

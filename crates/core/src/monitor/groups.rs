@@ -74,6 +74,7 @@ pub struct GroupsReading {
     pub logs: BTreeMap<PartitionId, LogRange>,
 }
 
+/// One reading of a consumer group: its members and its committed offsets.
 #[derive(Debug, Clone)]
 pub struct DescribedGroup {
     pub coordinator: BrokerId,
@@ -86,6 +87,7 @@ pub struct DescribedGroup {
     pub commits: BTreeMap<PartitionId, Commit>,
 }
 
+/// The offset that a group has committed for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Commit {
     pub offset: Offset,

@@ -289,8 +289,8 @@ mod tests {
     fn impact_begins_when_the_broker_failed() {
         let healthy = "p0..p3 led b1 of 1,2 isr 1,2 min 2";
         assert!(impacts(&[healthy], &[]).is_empty());
-        let refused = "4 partitions of t1 refuse writes with acks=all since 02:46:42 UTC, because b2 is \
-                       down. Start b2.";
+        let refused = "4 partitions of t1 refuse writes with acks=all since 02:46:42 UTC, \
+            because b2 is down. Start b2.";
 
         // Kafka needs some seconds to notice it.
         assert_eq!(impacts(&[healthy], &[(2, 3)]), [refused]);
@@ -347,8 +347,8 @@ mod tests {
     fn last_failure_has_stopped_the_writes() {
         let one_down = "broker b3 fenced\np0 led b1 of 1,2,3 isr 1,2 min 2";
         let two_down = "broker b2 fenced\nbroker b3 fenced\np0 led b1 of 1,2,3 isr 1 min 2";
-        let expected = "1 partition of t1 refuses writes with acks=all since 02:46:45 UTC, because b2 and \
-                        b3 are down. Start b2 and b3.";
+        let expected = "1 partition of t1 refuses writes with acks=all since 02:46:45 UTC, \
+            because b2 and b3 are down. Start b2 and b3.";
         assert_eq!(
             impacts(&[one_down, two_down], &[(3, 3600), (2, 10)]),
             [expected]
@@ -358,16 +358,16 @@ mod tests {
     #[test]
     fn partition_without_leader_needs_its_last_copy() {
         let last_copy = "broker b2 fenced\nbroker b3 fenced\np0 led none of 2,3 isr 3";
-        let expected = "1 partition of t1 has no leader, so clients can neither write nor read, because b3 \
-                        is down. Start b3.";
+        let expected = "1 partition of t1 has no leader, so clients can neither write nor read, \
+            because b3 is down. Start b3.";
         assert_eq!(impacts(&[last_copy], &[]), [expected]);
     }
 
     #[test]
     fn followers_that_run_but_are_not_in_sync_are_named() {
-        let expected = "1 partition of t1 refuses writes with acks=all since 02:46:50 UTC, because b2 and \
-             b3 are not in sync with b1. If this lasts, check their disks and the network between \
-             them.";
+        let expected = "1 partition of t1 refuses writes with acks=all since 02:46:50 UTC, \
+            because b2 and b3 are not in sync with b1. If this lasts, check their disks and the \
+            network between them.";
         let topologies = [
             "p0 led b1 of 1,2,3 isr 1,2,3 min 2",
             "p0 led b1 of 1,2,3 isr 1 min 2",

@@ -25,6 +25,7 @@ pub(super) const METADATA_AGE_MAX: Duration = Duration::from_secs(30);
 /// The active controller is asked several times a second. Electing a new one takes Kafka up to 3 s.
 const CONTROLLER_AGE_MAX: Duration = Duration::from_secs(5);
 
+/// The values about Kafka that `/metrics` shows.
 #[derive(Debug, Clone)]
 pub struct ClusterMetrics {
     /// `None` if this node has no recent metadata.
@@ -40,6 +41,7 @@ pub struct ClusterMetrics {
     pub controllers_behind: Option<usize>,
 }
 
+/// The metrics about partitions and replicas, which need recent metadata.
 #[derive(Debug, Clone, Default)]
 pub struct ReplicationMetrics {
     pub partitions: PartitionCounts,

@@ -36,6 +36,7 @@ const GROUP_MEASURES: [Measure; 2] = [Measure::LagSeconds, Measure::UnreadRecord
 /// Stands for a value that is not known. An `Option` would double the memory.
 const UNKNOWN: u32 = u32::MAX;
 
+/// The samples of the last hour for each tracked broker, topic and group.
 #[derive(Debug, Default)]
 pub struct Trends {
     brokers: Tracked<BrokerId, 3>,
@@ -141,6 +142,7 @@ impl Monitor {
     }
 }
 
+/// The readings from which the traffic of topics is computed.
 #[derive(Debug)]
 pub struct TrafficReadings {
     topology: Arc<Topology>,
@@ -213,7 +215,7 @@ impl<K: Ord + Copy, const N: usize> Tracked<K, N> {
         });
         for (key, values) in all.iter().map(|(key, one)| (*key, values_of(one))) {
             let has_room = self.0.len() < TRACKED_MAX
-                && (!is_crowded || values.iter().any(|value| Some(0) < *value));
+                && (!is_crowded || values.iter().flatten().any(|value| *value > 0));
             if !has_room && !self.0.contains_key(&key) {
                 continue;
             }

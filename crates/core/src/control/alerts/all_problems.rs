@@ -19,7 +19,7 @@ use super::tanist::{login_problems, tanist_problems};
 use crate::control::state::Incident;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
 use crate::decide::timing::PERSISTENT_AFTER;
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::ids::{BrokerId, IncidentId, NodeId, PartitionId};
 use tanist_model::observation::ProbeError;
 use tanist_model::operator::impact::Availability;
 use tanist_model::restart::RestartStatus;
@@ -59,41 +59,23 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
         }
     }
 
-    let offline = || {
-        unhealthy
-            .iter()
-            .filter(|partition| partition.availability == Availability::NoLeader)
-    };
-    let without_leaders: BTreeSet<BrokerId> = offline()
+    let without_leaders: BTreeSet<BrokerId> = unhealthy
+        .iter()
+        .filter(|partition| partition.availability == Availability::NoLeader)
         .flat_map(|partition| &partition.missing)
         .copied()
         .collect();
 
     let connections = connection_problem(situation);
-    let mut outages: Outages<'_> = BTreeMap::new();
-    for (id, incident) in &state.incidents {
-        if !maintenance.contains(&incident.finding.broker) {
-            outages
-                .entry(incident.alert)
-                .or_default()
-                .push((*id, incident));
-        }
-    }
-
+    let outages = outages_outside_maintenance(situation);
     for (alert, incidents) in &outages {
         let affected = affected.get(alert).map(Vec::as_slice).unwrap_or_default();
         // The alerts about logins and new connections say what to do.
-        let is_explained = |(_, incident): &(IncidentId, &Incident)| {
-            let mut errors = probe_errors(incident).peekable();
-            errors.peek().is_some()
-                && errors.all(|error| match error {
-                    ProbeError::LoginFailed(_) => has_login_failures(situation),
-                    ProbeError::ConnectionLimit => connections.is_some(),
-                    _ => false,
-                })
-        };
-
-        if affected.is_empty() && incidents.iter().all(is_explained) {
+        if affected.is_empty()
+            && incidents.iter().all(|(_, incident)| {
+                is_explained_by_other_alert(incident, situation, connections.as_ref())
+            })
+        {
             continue;
         }
 
@@ -108,12 +90,15 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
 
     problems.extend(recovered_problems(state, &snapshot.topology, &outages));
     problems.extend(cluster_problem(situation, &unexplained, failures, &outages));
+
     // If a partition has lost replicas, the settings of its topic are not the reason.
     let lost_by_broker = state.lost_replicas(&snapshot.topology);
-    let has_lost = |id| {
-        lost_replicas.contains_key(id) || lost_by_broker.values().any(|lost| lost.contains(id))
-    };
-    unexplained.retain(|partition| !has_lost(&partition.id));
+    unexplained.retain(|partition| {
+        !lost_replicas.contains_key(&partition.id)
+            && !lost_by_broker
+                .values()
+                .any(|lost| lost.contains(&partition.id))
+    });
     problems.extend(spare_copy_problem(&unexplained, &snapshot.topology));
     problems.extend(lost_replicas_problem(lost_replicas, &snapshot.topology));
     problems.extend(
@@ -132,6 +117,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
         login_problems(situation).filter(|problem| connections.is_none() || problem.key != LOGIN),
     );
     problems.extend(connections);
+
     problems.extend(harmful_changes(situation));
     problems.extend(stopped_changes(situation));
     problems.extend(broken_rules(situation));
@@ -152,20 +138,54 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
             .map(|(key, text)| AlertProblem::ticket(*key, text.clone(), Duration::ZERO)),
     );
     if let Some(reachable) = minority {
-        let snapshot = situation.snapshot;
-        let reaches_majority = reachable.len() > snapshot.voters.len() / 2;
-        let text = if reaches_majority {
-            nothing_recorded(snapshot.taken_by)
-        } else {
-            no_majority(reachable)
-        };
-        problems.push(AlertProblem::ticket("no-majority", text, PERSISTENT_AFTER));
+        problems.push(no_majority_problem(situation, reachable));
     }
 
     problems
 }
 
-/// The judgement of the newest topology. It stays valid until the topology or the failures change.
+fn outages_outside_maintenance(situation: Situation<'_>) -> Outages<'_> {
+    let maintenance = &situation.snapshot.constraints.maintenance;
+    let mut outages = Outages::new();
+    for (id, incident) in &situation.state.incidents {
+        if !maintenance.contains(&incident.finding.broker) {
+            outages
+                .entry(incident.alert)
+                .or_default()
+                .push((*id, incident));
+        }
+    }
+    outages
+}
+
+/// Returns whether the alerts about logins and new connections cover all errors of an incident.
+fn is_explained_by_other_alert(
+    incident: &Incident,
+    situation: Situation<'_>,
+    connections: Option<&AlertProblem>,
+) -> bool {
+    let mut errors = probe_errors(incident).peekable();
+    errors.peek().is_some()
+        && errors.all(|error| match error {
+            ProbeError::LoginFailed(_) => has_login_failures(situation),
+            ProbeError::ConnectionLimit => connections.is_some(),
+            _ => false,
+        })
+}
+
+/// Describes that the trio has no leader, from the view of the nodes that reach each other.
+fn no_majority_problem(situation: Situation<'_>, reachable: &BTreeSet<NodeId>) -> AlertProblem {
+    let snapshot = situation.snapshot;
+    let reaches_majority = reachable.len() > snapshot.voters.len() / 2;
+    let text = if reaches_majority {
+        nothing_recorded(snapshot.taken_by)
+    } else {
+        no_majority(reachable)
+    };
+    AlertProblem::ticket("no-majority", text, PERSISTENT_AFTER)
+}
+
+/// The health of the newest topology. It stays valid until the topology or the failures change.
 #[derive(Debug)]
 pub(super) struct JudgedTopology {
     pub(super) topology: Arc<Topology>,

@@ -15,17 +15,19 @@ use crate::decide::detect::{
 };
 use crate::decide::partition_health::{UnhealthyPartition, is_in_sync};
 use crate::decide::plan::is_all_restored;
+use crate::decide::policy::Policy;
+use crate::decide::readings::Readings;
 use crate::decide::timing::{FENCED_WITHIN, PERSISTENT_AFTER};
 use tanist_model::broker_record::Suspicion;
 use tanist_model::exact::Minus;
-use tanist_model::finding::{Ballot, Finding, FindingKind};
+use tanist_model::finding::{Ballot, FindingKind};
 use tanist_model::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
 use tanist_model::notification::AlertLevel;
 use tanist_model::observation::ProbeError;
 use tanist_model::plan::Origin;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::{OngoingReassignment, Partition, PartitionSet, Topology};
+use tanist_model::topology::{OngoingReassignment, PartitionSet, Topology};
 use tanist_text::render::alerts::{
     AffectedPartitions, BrokerData, FailedBroker, Outage, Recovery, Response, controllers_down,
     new_connections_fail, outage, pauses, recovered, slow_brokers,
@@ -70,14 +72,16 @@ pub(super) fn recovered_problems(
         }
     }
 
-    let problem = |(alert, brokers): (IncidentId, Vec<BrokerId>)| AlertProblem {
-        key: alert.to_string(),
-        incident: Some(alert),
-        text: recovered(&brokers),
-        since_wall_ms: None,
-        levels: Vec::new(),
-    };
-    brokers.into_iter().map(problem).collect()
+    brokers
+        .into_iter()
+        .map(|(alert, brokers)| AlertProblem {
+            key: alert.to_string(),
+            incident: Some(alert),
+            text: recovered(&brokers),
+            since_wall_ms: None,
+            levels: Vec::new(),
+        })
+        .collect()
 }
 
 /// Describes failures that began together. `without_leaders` are the brokers with outdated replicas
@@ -93,6 +97,7 @@ pub(super) fn outage_problem(
     let mut incidents = incidents.to_vec();
     incidents.sort_by_key(|(id, incident)| (incident.finding.broker, *id));
     let incidents = incidents.as_slice();
+
     let mut brokers: Vec<FailedBroker> = incidents
         .iter()
         .map(|(id, incident)| failed_broker(*id, incident, situation))
@@ -113,12 +118,10 @@ pub(super) fn outage_problem(
     let levels = outage_levels(situation, incidents, &brokers, &partitions);
 
     // What is over does not make a new failure older.
-    let is_open = |failed: &FailedBroker| failed.recovery == Recovery::Down;
-    let lasting = incidents
+    let since_wall_ms = incidents
         .iter()
         .zip(&brokers)
-        .filter(|(_, failed)| is_open(failed));
-    let since_wall_ms = lasting
+        .filter(|(_, failed)| failed.recovery == Recovery::Down)
         .map(|((_, incident), _)| incident.began_wall_ms)
         .min();
     let errors = incidents
@@ -159,14 +162,6 @@ fn failed_broker<'a>(
 
     // Tanist waits until the broker is stable, but people should know at once that it answers.
     let has_returned = incident.finding.kind.has_stopped() && answers(broker, snapshot, policy);
-    let has_other_problem = |finding: &Finding| {
-        finding.kind.is_gray()
-            || matches!(
-                finding.kind,
-                FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning
-            )
-    };
-
     let kind = current_kind(broker, incident.finding.kind, snapshot, policy);
     let unreplicated_records = has_lost_followers(&incident.finding, snapshot)
         .then(|| unreplicated_records(broker, situation));
@@ -181,7 +176,8 @@ fn failed_broker<'a>(
     let still_lags = incident.finding.kind == FindingKind::SlowFollower
         && !is_in_sync(broker, &snapshot.topology);
 
-    let recovery = match found.filter(|finding| !has_returned || has_other_problem(finding)) {
+    let lasting = found.filter(|finding| !has_returned || can_last_while_answering(finding.kind));
+    let recovery = match lasting {
         // If it has paused again, it will answer soon.
         Some(finding) if !keeps_pausing || finding.unreachable_for > FENCED_WITHIN => {
             Recovery::Down
@@ -207,31 +203,33 @@ fn failed_broker<'a>(
         isolation: record.and_then(|record| record.isolation),
         unreplicated_records,
         data: if kind.has_stopped() || kind.hangs() {
-            broker_data(broker, situation)
+            broker_data(broker, snapshot, policy)
         } else {
             BrokerData::Copied
         },
     }
 }
 
+/// Returns whether a broker that has returned after a stop can still have this kind of problem.
+fn can_last_while_answering(kind: FindingKind) -> bool {
+    kind.is_gray()
+        || matches!(
+            kind,
+            FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning
+        )
+}
+
 /// Returns whether a broker's disks may be needed.
 ///
 /// If the last broker dies, no metadata shows it any more. So a copy counts only if its broker
 /// answers.
-fn broker_data(
-    broker: BrokerId,
-    Situation {
-        snapshot, policy, ..
-    }: Situation<'_>,
-) -> BrokerData {
+fn broker_data(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> BrokerData {
     let topology = &snapshot.topology;
-    let others = topology
+    let working: BTreeSet<BrokerId> = topology
         .brokers
         .keys()
         .copied()
-        .filter(|other| *other != broker);
-    let working: BTreeSet<BrokerId> = others
-        .filter(|other| answers(*other, snapshot, policy))
+        .filter(|other| *other != broker && answers(*other, snapshot, policy))
         .collect();
 
     let mut data = BrokerData::Copied;
@@ -254,26 +252,26 @@ fn broker_data(
 
 /// Returns how many records no other replica has, at least, in the partitions that a broker leads
 /// alone.
-fn unreplicated_records(
-    leader: BrokerId,
-    Situation {
-        snapshot, readings, ..
-    }: Situation<'_>,
-) -> u64 {
-    let of_partition = |(id, partition): (&PartitionId, &Partition)| {
-        let end = |broker: &BrokerId| Some(readings.log_ends.get(broker)?.get(id)?.0.offset.0);
+fn unreplicated_records(leader: BrokerId, situation: Situation<'_>) -> u64 {
+    let mut records: u64 = 0;
+    for (id, partition) in led_alone(leader, &situation.snapshot.topology) {
         let copied = partition
             .replicas
             .iter()
             .filter(|replica| **replica != leader)
-            .filter_map(end)
-            .max()?;
-        Some(end(&leader)?.saturating_sub(copied))
-    };
+            .filter_map(|replica| log_end(situation.readings, *replica, id))
+            .max();
+        if let Some(copied) = copied
+            && let Some(written) = log_end(situation.readings, leader, id)
+        {
+            records = records.saturating_add(written.saturating_sub(copied));
+        }
+    }
+    records
+}
 
-    led_alone(leader, &snapshot.topology)
-        .filter_map(of_partition)
-        .fold(0, u64::saturating_add)
+fn log_end(readings: &Readings, broker: BrokerId, id: &PartitionId) -> Option<u64> {
+    Some(readings.log_ends.get(&broker)?.get(id)?.0.offset.0)
 }
 
 /// Returns the partitions whose move cannot end until a broker that is down returns. A move that
@@ -282,32 +280,37 @@ fn stuck_reassignments(brokers: &[FailedBroker], situation: Situation<'_>) -> Pa
     let Situation {
         snapshot, readings, ..
     } = situation;
-    let ongoing = readings.reassigning.iter().flat_map(|(_, ongoing)| ongoing);
-    let down = || {
-        brokers
-            .iter()
-            .filter(|broker| broker.recovery == Recovery::Down)
-            .map(|broker| broker.broker)
+    readings
+        .reassigning
+        .iter()
+        .flat_map(|(_, ongoing)| ongoing)
+        .filter(|(id, _)| snapshot.reassigning.contains(*id))
+        .filter(|(id, ongoing)| {
+            brokers.iter().any(|failed| {
+                failed.recovery == Recovery::Down
+                    && move_waits_for(failed.broker, id, ongoing, situation)
+            })
+        })
+        .map(|(id, _)| *id)
+        .collect()
+}
+
+/// Returns whether the move of a partition cannot end before this broker is in its ISR.
+fn move_waits_for(
+    broker: BrokerId,
+    id: &PartitionId,
+    ongoing: &OngoingReassignment,
+    situation: Situation<'_>,
+) -> bool {
+    let Some(partition) = situation.snapshot.topology.partitions.get(id) else {
+        return false;
     };
 
-    let waits = |(id, ongoing): &(&PartitionId, &OngoingReassignment)| {
-        let in_sync = snapshot
-            .topology
-            .partitions
-            .get(id)
-            .map(|partition| &partition.isr);
-        let must_copy = |broker| {
-            ongoing.adding.contains(&broker) || !readings.moves_end_without_other_replicas()
-        };
-        let stays =
-            |broker| ongoing.replicas.contains(&broker) && !ongoing.removing.contains(&broker);
-        let is_needed = |broker| {
-            stays(broker) && must_copy(broker) && in_sync.is_some_and(|isr| !isr.contains(&broker))
-        };
-        snapshot.reassigning.contains(id) && down().any(is_needed)
-    };
-
-    ongoing.filter(waits).map(|(id, _)| *id).collect()
+    let stays = ongoing.replicas.contains(&broker) && !ongoing.removing.contains(&broker);
+    stays
+        && (ongoing.adding.contains(&broker)
+            || !situation.readings.moves_end_without_other_replicas())
+        && !partition.isr.contains(&broker)
 }
 
 /// Returns why nodes cannot judge the broker.
@@ -351,19 +354,17 @@ fn response<'a>(
                 ..
             }
         );
-        return Response::AwaitsApproval(
-            *plan,
-            if is_failover {
-                incident.finding.acks_one_records()
-            } else {
-                0
-            },
-        );
+        let acks_one_records = if is_failover {
+            incident.finding.acks_one_records()
+        } else {
+            0
+        };
+        return Response::AwaitsApproval(*plan, acks_one_records);
     }
 
     if let Some(why) = &incident.inaction
         && (is_down
-            || has_open_requests && matches!(why, Inaction::Held(_))
+            || (has_open_requests && matches!(why, Inaction::Held(_)))
             || matches!(why, Inaction::NoPlan(NoPlan::ThrottleExhausted(_))))
         && why.needs_alert()
     {
@@ -393,12 +394,10 @@ fn response<'a>(
     }
 
     let partitions = incident.finding.leaders_to_replace();
-    incident
-        .failed_over_after
-        .map_or(Response::None, |after| Response::FailedOver {
-            partitions,
-            after,
-        })
+    match incident.failed_over_after {
+        Some(after) => Response::FailedOver { partitions, after },
+        None => Response::None,
+    }
 }
 
 /// Returns when people must know what Tanist does about a broker.
@@ -409,15 +408,10 @@ fn response_level(response: Response<'_>, state: &State) -> Option<(AlertLevel, 
                 .pending_approvals
                 .get(&plan)
                 .map(|pending| &pending.plan.origin);
-            let is_urgent = matches!(origin, Some(Origin::Finding { .. }));
-            (
-                if is_urgent {
-                    AlertLevel::Page
-                } else {
-                    AlertLevel::Ticket
-                },
-                Duration::ZERO,
-            )
+            match origin {
+                Some(Origin::Finding { .. }) => (AlertLevel::Page, Duration::ZERO),
+                _ => (AlertLevel::Ticket, Duration::ZERO),
+            }
         }
         Response::FailbackFailed => (AlertLevel::Ticket, Duration::ZERO),
         Response::DoesNotAct(_) | Response::PlanFailed => (AlertLevel::Ticket, PERSISTENT_AFTER),
@@ -440,6 +434,7 @@ fn leads_without_clients(broker: BrokerId, snapshot: &Snapshot) -> bool {
             .is_some_and(|load| load.partitions_led > 0)
 }
 
+/// Returns the levels of an outage's alert, each with the time after which it applies.
 fn outage_levels(
     situation: Situation<'_>,
     incidents: &[(IncidentId, &Incident)],
@@ -449,52 +444,8 @@ fn outage_levels(
     let Situation {
         snapshot, state, ..
     } = situation;
-    let was_shut_down = |broker: &FailedBroker| {
-        matches!(
-            broker.kind,
-            FindingKind::BrokerShutDown | FindingKind::BrokerRecovering
-        )
-    };
-
     let is_planned = brokers.iter().all(was_shut_down);
-    let by_plan = |planned, failure| if is_planned { planned } else { failure };
-    let mut levels = Vec::new();
-    if !partitions.offline.is_empty() {
-        levels.push((
-            AlertLevel::Page,
-            by_plan(PLANNED_OFFLINE_MAX, FAILOVER_TIME),
-        ));
-    }
-
-    if !partitions.under_min_isr.is_empty() {
-        levels.push((
-            AlertLevel::Page,
-            by_plan(PLANNED_UNDER_MIN_ISR_MAX, FENCED_WITHIN),
-        ));
-        if is_planned {
-            // Somebody must prevent that the next restart interrupts clients too.
-            levels.push((AlertLevel::Ticket, PERSISTENT_AFTER));
-        }
-    }
-
-    if partitions.leader_unreachable > 0 {
-        let no_other_can_lead = brokers.iter().any(|failed| {
-            matches!(
-                failed.response,
-                Response::DoesNotAct(Inaction::NoPlan(NoPlan::NoEligibleReplica(_)))
-            )
-        });
-        let kafka_may_help = if no_other_can_lead {
-            FAILOVER_TIME
-        } else {
-            FENCED_WITHIN
-        };
-
-        levels.push((
-            AlertLevel::Page,
-            by_plan(PLANNED_OFFLINE_MAX, kafka_may_help),
-        ));
-    }
+    let mut levels = partition_levels(brokers, partitions);
 
     let is_any_down = brokers
         .iter()
@@ -513,19 +464,16 @@ fn outage_levels(
         levels.push((AlertLevel::Page, PERSISTENT_AFTER));
     }
 
-    let down = incidents
+    let down_for = incidents
         .iter()
         .zip(brokers)
-        .filter(|(_, broker)| broker.recovery == Recovery::Down);
-    if let Some(down_for) = down
-        .map(|((_, incident), _)| {
-            snapshot
-                .taken_at
-                .since(state.failed_at(incident.finding.broker))
-        })
-        .max()
-    {
-        if by_plan(SHUT_DOWN_MAX, DOWN_MAX) <= down_for {
+        .filter(|(_, broker)| broker.recovery == Recovery::Down)
+        .map(|((_, incident), _)| state.failed_at(incident.finding.broker))
+        .map(|failed_at| snapshot.taken_at.since(failed_at))
+        .max();
+    if let Some(down_for) = down_for {
+        let down_max = if is_planned { SHUT_DOWN_MAX } else { DOWN_MAX };
+        if down_for >= down_max {
             levels.push((AlertLevel::Ticket, Duration::ZERO));
         }
 
@@ -548,15 +496,7 @@ fn outage_levels(
         levels.push((AlertLevel::Ticket, STUCK_MAX));
     }
 
-    let fails_often = |broker: &FailedBroker| match broker.recovery {
-        Recovery::Down | Recovery::CatchingUp => state
-            .incidents
-            .get(&broker.incident)
-            .is_some_and(|incident| incident.failure_count() > FAILURES_MAX),
-        Recovery::Pausing => true,
-        Recovery::InSync => false,
-    };
-    if brokers.iter().any(fails_often) {
+    if brokers.iter().any(|broker| fails_often(broker, state)) {
         levels.push((AlertLevel::Ticket, Duration::ZERO));
     }
 
@@ -569,13 +509,81 @@ fn outage_levels(
             .iter()
             .any(|broker| broker.recovery == Recovery::CatchingUp)
     {
-        levels.push((
-            AlertLevel::Information,
-            by_plan(PERSISTENT_AFTER, Duration::ZERO),
-        ));
+        let after = if is_planned {
+            PERSISTENT_AFTER
+        } else {
+            Duration::ZERO
+        };
+        levels.push((AlertLevel::Information, after));
     }
 
     levels
+}
+
+/// Returns the levels for the partitions that clients cannot use during an outage.
+fn partition_levels(
+    brokers: &[FailedBroker],
+    partitions: &AffectedPartitions,
+) -> Vec<(AlertLevel, Duration)> {
+    let is_planned = brokers.iter().all(was_shut_down);
+    let mut levels = Vec::new();
+
+    if !partitions.offline.is_empty() {
+        let after = if is_planned {
+            PLANNED_OFFLINE_MAX
+        } else {
+            FAILOVER_TIME
+        };
+        levels.push((AlertLevel::Page, after));
+    }
+
+    if !partitions.under_min_isr.is_empty() {
+        if is_planned {
+            levels.push((AlertLevel::Page, PLANNED_UNDER_MIN_ISR_MAX));
+            // Somebody must prevent that the next restart interrupts clients too.
+            levels.push((AlertLevel::Ticket, PERSISTENT_AFTER));
+        } else {
+            levels.push((AlertLevel::Page, FENCED_WITHIN));
+        }
+    }
+
+    if partitions.leader_unreachable > 0 {
+        let no_other_can_lead = brokers.iter().any(|failed| {
+            matches!(
+                failed.response,
+                Response::DoesNotAct(Inaction::NoPlan(NoPlan::NoEligibleReplica(_)))
+            )
+        });
+        let after = if is_planned {
+            PLANNED_OFFLINE_MAX
+        } else if no_other_can_lead {
+            FAILOVER_TIME
+        } else {
+            // Kafka may still elect other leaders.
+            FENCED_WITHIN
+        };
+        levels.push((AlertLevel::Page, after));
+    }
+
+    levels
+}
+
+fn was_shut_down(broker: &FailedBroker) -> bool {
+    matches!(
+        broker.kind,
+        FindingKind::BrokerShutDown | FindingKind::BrokerRecovering
+    )
+}
+
+fn fails_often(broker: &FailedBroker, state: &State) -> bool {
+    match broker.recovery {
+        Recovery::Down | Recovery::CatchingUp => state
+            .incidents
+            .get(&broker.incident)
+            .is_some_and(|incident| incident.failure_count() > FAILURES_MAX),
+        Recovery::Pausing => true,
+        Recovery::InSync => false,
+    }
 }
 
 /// Describes brokers that keep pausing, but never for long enough to open an incident.
@@ -626,8 +634,12 @@ pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<AlertProbl
 /// Returns the brokers that have no alert of their own and are not in maintenance.
 fn brokers_without_incident(snapshot: &Snapshot) -> impl Iterator<Item = BrokerId> {
     let maintenance = &snapshot.constraints.maintenance;
-    let brokers = snapshot.topology.brokers.keys().copied();
-    brokers.filter(|broker| !maintenance.contains(broker) && snapshot.outage(*broker).is_none())
+    snapshot
+        .topology
+        .brokers
+        .keys()
+        .copied()
+        .filter(|broker| !maintenance.contains(broker) && snapshot.outage(*broker).is_none())
 }
 
 /// Describes brokers to which new connections fail, although the ones that are open work.
@@ -638,27 +650,25 @@ pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProble
         reports,
         ..
     } = situation;
-    let is_in_maintenance = |broker: &BrokerId| snapshot.constraints.maintenance.contains(broker);
-    let brokers = || {
-        snapshot
-            .topology
-            .brokers
-            .keys()
-            .copied()
-            .filter(|broker| !is_in_maintenance(broker))
-    };
+    let brokers = snapshot
+        .topology
+        .brokers
+        .keys()
+        .copied()
+        .filter(|broker| !snapshot.constraints.maintenance.contains(broker));
 
-    let failing: BTreeMap<BrokerId, ProbeError> = brokers()
+    let failing: BTreeMap<BrokerId, ProbeError> = brokers
+        .clone()
         .filter_map(|broker| Some((broker, new_connection_error(broker, snapshot, policy)?)))
         .collect();
     if failing.is_empty() {
         return None;
     }
 
-    let works = |broker: &BrokerId| {
-        !failing.contains_key(broker) && !is_unreachable(*broker, snapshot, policy)
-    };
-    let concerns_all = failing.len() > 1 && !brokers().any(|broker| works(&broker));
+    let concerns_all = failing.len() > 1
+        && brokers
+            .filter(|broker| !failing.contains_key(broker))
+            .all(|broker| is_unreachable(broker, snapshot, policy));
     let login_failures = reports
         .values()
         .flat_map(|(_, report)| report.login_problems.failures.iter().cloned());
@@ -686,19 +696,21 @@ pub(super) fn controller_problem(situation: Situation<'_>) -> Option<AlertProble
         ..
     } = situation;
 
-    // A broker that is also a controller has an alert of its own, or is in maintenance.
-    let is_covered = |controller: &ControllerId| {
-        let broker = BrokerId(controller.0);
-        let constraints = &snapshot.constraints;
-        constraints.maintenance.contains(&broker) || snapshot.outage(broker).is_some()
-    };
     let silent = readings.silent_controllers();
     let working = readings.voters.len().minus(silent.len());
-    let has_spare = readings.voters.len() / 2 + 1 < working;
+    let has_spare = working > readings.voters.len() / 2 + 1;
+
+    // A broker that is also a controller has an alert of its own, or is in maintenance.
     let down: Vec<ControllerId> = silent
         .into_iter()
-        .filter(|controller| !is_covered(controller))
+        .filter(|controller| {
+            let broker = BrokerId(controller.0);
+            !snapshot.constraints.maintenance.contains(&broker) && snapshot.outage(broker).is_none()
+        })
         .collect();
+    if down.is_empty() {
+        return None;
+    }
 
     // After a loss of the majority, the alert stays until all controllers are back.
     let after = if state.alerts.contains_key(KAFKA_CONTROLLERS) {
@@ -707,5 +719,5 @@ pub(super) fn controller_problem(situation: Situation<'_>) -> Option<AlertProble
         DOWN_MAX
     };
     let text = controllers_down(&down, has_spare);
-    (!down.is_empty()).then(|| AlertProblem::ticket(KAFKA_CONTROLLERS, text, after))
+    Some(AlertProblem::ticket(KAFKA_CONTROLLERS, text, after))
 }

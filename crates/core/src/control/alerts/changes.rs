@@ -10,7 +10,6 @@ use tanist_model::change::effect::Worsening;
 use tanist_model::change::{Change, ChangeRequest, ChangeStatus};
 use tanist_model::ids::{Actor, PartitionId};
 use tanist_model::notification::AlertLevel;
-use tanist_model::topology::Partition;
 use tanist_text::render::alerts::{broken_rule, harmful_change, slow_copies, stopped_change};
 
 /// How long a throttle may be too low. Sizes are read every 30 s, and a peak of the traffic passes.
@@ -32,22 +31,23 @@ pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = 
             .effect
             .as_ref()
             .filter(|effect| !effect.worse.is_empty())?;
+
         let request = ChangeRequest::Undo { change: *id };
-        let has_failed = |undo: &Change| undo.has_ended() && undo.status != ChangeStatus::Done;
-        let has_begun =
-            |undo: &Change| !has_failed(undo) && (undo.by == Actor::Tanist || undo.steps_done > 0);
         let undo = state
             .changes
             .iter()
-            .rfind(|(_, other)| other.plan.request == request && has_begun(other));
-
+            .rfind(|(_, other)| other.plan.request == request && is_underway_or_done(other));
         let by_tanist = undo
             .filter(|(_, undo)| undo.by == Actor::Tanist)
             .map(|(id, _)| *id);
-        let is_in_sync = |partition: &Partition| partition.isr.len() == partition.replicas.len();
+
         let has_passed = !effect.worse.contains(&Worsening::BusierBroker)
-            && snapshot.topology.partitions.values().all(is_in_sync);
-        if has_passed || undo.is_some() && by_tanist.is_none() {
+            && snapshot
+                .topology
+                .partitions
+                .values()
+                .all(|partition| partition.isr.len() == partition.replicas.len());
+        if has_passed || (undo.is_some() && by_tanist.is_none()) {
             return None;
         }
 
@@ -65,6 +65,11 @@ pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = 
     })
 }
 
+fn is_underway_or_done(undo: &Change) -> bool {
+    let has_failed = undo.has_ended() && undo.status != ChangeStatus::Done;
+    !has_failed && (undo.by == Actor::Tanist || undo.steps_done > 0)
+}
+
 /// Returns the approved changes that have ended too early, unless somebody has requested them
 /// again.
 pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
@@ -76,35 +81,38 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
             change.status,
             ChangeStatus::Failed { .. } | ChangeStatus::OutOfDate { .. }
         );
-        let was_approved = usize::from(change.approvals_needed) <= change.approvals.len();
+        let was_approved = change.approvals.len() >= usize::from(change.approvals_needed);
         let is_recent = snapshot.taken_at.since(change.ended_at?) < HARMFUL_CHANGE_ALERT_TIME;
         let is_repeated = state
             .changes
             .iter()
-            .any(|(other, again)| id < other && again.plan.request == change.plan.request);
+            .any(|(other, again)| other > id && again.plan.request == change.plan.request);
 
-        let text = || stopped_change(*id, &change.status, &change.plan.request);
-        (has_stopped && was_approved && is_recent && !is_repeated)
-            .then(|| AlertProblem::ticket(id.to_string(), text(), Duration::ZERO))
+        if !has_stopped || !was_approved || !is_recent || is_repeated {
+            return None;
+        }
+
+        let text = stopped_change(*id, &change.status, &change.plan.request);
+        Some(AlertProblem::ticket(id.to_string(), text, Duration::ZERO))
     })
 }
 
 /// Returns the failovers that have broken a house rule, until their incident ends. The old leaders
 /// are back by then.
 pub(super) fn broken_rules(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
-    let has_acted = situation
+    situation
         .state
         .incidents
         .iter()
-        .filter(|(_, incident)| incident.last_plan.is_some());
-    has_acted.filter_map(|(id, incident)| {
-        let text = broken_rule(*id, incident.finding.broker, incident.broken_rule.as_ref()?);
-        Some(AlertProblem::ticket(
-            format!("rule-{id}"),
-            text,
-            Duration::ZERO,
-        ))
-    })
+        .filter(|(_, incident)| incident.last_plan.is_some())
+        .filter_map(|(id, incident)| {
+            let text = broken_rule(*id, incident.finding.broker, incident.broken_rule.as_ref()?);
+            Some(AlertProblem::ticket(
+                format!("rule-{id}"),
+                text,
+                Duration::ZERO,
+            ))
+        })
 }
 
 /// Describes replicas that will not catch up for a long time because of a throttle that somebody
@@ -118,11 +126,14 @@ pub(super) fn throttle_problem(situation: Situation<'_>) -> Option<AlertProblem>
     } = situation;
 
     // People have approved the limits of changes.
-    let limited = state.changes.values().filter(|change| change.needs_cleanup);
-    let planned: BTreeSet<PartitionId> = limited
+    let planned: BTreeSet<PartitionId> = state
+        .changes
+        .values()
+        .filter(|change| change.needs_cleanup)
         .flat_map(|change| change.plan.replica_changes())
         .map(|change| change.partition)
         .collect();
+
     let copies = throttled_copies(readings, |id| planned.contains(id))?;
     Some(AlertProblem::ticket(
         "throttle",

@@ -44,6 +44,7 @@ impl NotificationSender {
         } else {
             own.as_ref()
         };
+
         if self.published.as_ref() != alerts {
             self.published = alerts.cloned();
             let list = self

@@ -94,9 +94,9 @@ pub(super) fn responsible_alert(
 
     // If a broker works but does not copy from the leader, the failures of others are not the
     // reason.
-    let works = |broker: BrokerId| snapshot.topology.is_active(broker);
     if partition.availability == Availability::RefusesWrites
-        && stuck_followers_of(partition, situation).any(works)
+        && stuck_followers_of(partition, situation)
+            .any(|broker| snapshot.topology.is_active(broker))
     {
         return None;
     }
@@ -105,36 +105,39 @@ pub(super) fn responsible_alert(
     let failed: BTreeSet<&BrokerId> = lacking(partition)
         .filter(|broker| !maintenance.contains(broker))
         .collect();
-    let newest = state
+    state
         .incidents
         .iter()
         .rev()
-        .find(|(_, incident)| failed.contains(&incident.finding.broker));
-
-    newest.map(|(_, incident)| incident.alert)
+        .find(|(_, incident)| failed.contains(&incident.finding.broker))
+        .map(|(_, incident)| incident.alert)
 }
 
 pub(super) fn affected_partitions(unhealthy: &[&UnhealthyPartition]) -> AffectedPartitions {
-    let with = |availability: Availability| {
-        unhealthy
-            .iter()
-            .filter(move |partition| partition.availability == availability)
-            .map(|partition| partition.id)
-    };
     let offline = unhealthy
         .iter()
         .filter(|partition| partition.availability == Availability::NoLeader);
 
     AffectedPartitions {
-        offline: with(Availability::NoLeader).collect(),
+        offline: ids_with(unhealthy, Availability::NoLeader).collect(),
         last_copies: offline
             .flat_map(|partition| partition.copies.iter().copied())
             .collect(),
-        under_min_isr: with(Availability::RefusesWrites).collect(),
-        at_min_isr: with(Availability::AtMinIsr).collect(),
+        under_min_isr: ids_with(unhealthy, Availability::RefusesWrites).collect(),
+        at_min_isr: ids_with(unhealthy, Availability::AtMinIsr).collect(),
         reassigning: PartitionSet::default(),
-        leader_unreachable: with(Availability::LeaderUnreachable).count(),
+        leader_unreachable: ids_with(unhealthy, Availability::LeaderUnreachable).count(),
     }
+}
+
+fn ids_with(
+    unhealthy: &[&UnhealthyPartition],
+    availability: Availability,
+) -> impl Iterator<Item = PartitionId> {
+    unhealthy
+        .iter()
+        .filter(move |partition| partition.availability == availability)
+        .map(|partition| partition.id)
 }
 
 /// Describes partitions that do not work although no broker has an incident.
@@ -148,24 +151,15 @@ pub(super) fn cluster_problem(
     outages: &Outages<'_>,
 ) -> Option<AlertProblem> {
     let snapshot = situation.snapshot;
-    let error = snapshot.missing.iter().find_map(|missing| match missing {
-        MissingData::Probe(ProbeKind::Metadata, error) => Some(*error),
-        _ => None,
-    });
-
-    // While the last topology is recent enough, a failed request matters only if no broker has
-    // answered.
-    let is_blind = snapshot.missing.contains(&MissingData::Topology);
-    let error = error.filter(|error| is_blind || *error == ProbeError::NoAnswer);
-    let error = error.filter(|error| {
-        !matches!(error, ProbeError::LoginFailed(_)) || !has_login_failures(situation)
-    });
+    let error = metadata_error(situation);
     let wrong_address = situation
         .reports
         .values()
         .find_map(|(_, report)| report.login_problems.wrong_address.as_ref());
 
-    if let (Some(_), Some(problem)) = (error, wrong_address) {
+    if error.is_some()
+        && let Some(problem) = wrong_address
+    {
         return Some(AlertProblem::new(
             CLUSTER,
             wrong_advertised_address(problem),
@@ -188,21 +182,18 @@ pub(super) fn cluster_problem(
             .iter()
             .all(|broker| snapshot.topology.is_active(*broker));
 
-        // If the followers are still in the ISR, writes have waited for seconds already.
-        let waits = |partition: &&UnhealthyPartition| {
-            let isr = snapshot
-                .topology
-                .partitions
-                .get(&partition.id)
-                .map(|known| &known.isr);
-            isr.is_some_and(|isr| partition.missing.iter().any(|broker| isr.contains(broker)))
+        let after = if is_planned {
+            PLANNED_UNDER_MIN_ISR_MAX
+        } else if unexplained
+            .iter()
+            .any(|partition| has_missing_replica_in_isr(partition, &snapshot.topology))
+        {
+            // If the followers are still in the ISR, writes have waited for seconds already.
+            REPORTED_AFTER
+        } else {
+            FENCED_WITHIN
         };
-
-        levels.push(match is_planned {
-            true => (AlertLevel::Page, PLANNED_UNDER_MIN_ISR_MAX),
-            false if unexplained.iter().any(waits) => (AlertLevel::Page, REPORTED_AFTER),
-            false => (AlertLevel::Page, FENCED_WITHIN),
-        });
+        levels.push((AlertLevel::Page, after));
     }
 
     if outages.is_empty()
@@ -230,6 +221,36 @@ pub(super) fn cluster_problem(
     })
 }
 
+/// Returns why this node cannot read the metadata, if the cluster's alert should say so.
+fn metadata_error(situation: Situation<'_>) -> Option<ProbeError> {
+    let missing = &situation.snapshot.missing;
+    let error = missing.iter().find_map(|missing| match missing {
+        MissingData::Probe(ProbeKind::Metadata, error) => Some(*error),
+        _ => None,
+    })?;
+
+    // While the last topology is recent enough, a failed request matters only if no broker has
+    // answered.
+    if !missing.contains(&MissingData::Topology) && error != ProbeError::NoAnswer {
+        return None;
+    }
+    if matches!(error, ProbeError::LoginFailed(_)) && has_login_failures(situation) {
+        return None;
+    }
+
+    Some(error)
+}
+
+fn has_missing_replica_in_isr(partition: &UnhealthyPartition, topology: &Topology) -> bool {
+    let Some(known) = topology.partitions.get(&partition.id) else {
+        return false;
+    };
+    partition
+        .missing
+        .iter()
+        .any(|broker| known.isr.contains(broker))
+}
+
 /// Returns the followers that run but do not copy, so that partitions refuse writes, and their
 /// leaders. If either are the reason, returns only these.
 fn stuck_followers(
@@ -245,14 +266,9 @@ fn stuck_followers(
         stuck
             .followers
             .extend(stuck_followers_of(partition, situation));
-        stuck.leaders.extend(
-            situation
-                .snapshot
-                .topology
-                .partitions
-                .get(&partition.id)
-                .and_then(|known| known.leader),
-        );
+        if let Some(known) = situation.snapshot.topology.partitions.get(&partition.id) {
+            stuck.leaders.extend(known.leader);
+        }
     }
 
     let culprits = failures.culprits.clone();
@@ -284,14 +300,17 @@ fn stuck_followers_of<'a>(
     } = situation;
     let maintenance = &snapshot.constraints.maintenance;
 
-    // The incident stays open for minutes after the broker has recovered.
-    let has_recovered = move |broker| {
-        readings.is_stuck(&partition.id, broker)
-            && detect_broker(broker, snapshot, policy).is_none()
-    };
     partition.missing.iter().copied().filter(move |broker| {
-        !maintenance.contains(broker)
-            && (snapshot.outage(*broker).is_none() || has_recovered(*broker))
+        if maintenance.contains(broker) {
+            return false;
+        }
+        if snapshot.outage(*broker).is_none() {
+            return true;
+        }
+
+        // The incident stays open for minutes after the broker has recovered.
+        readings.is_stuck(&partition.id, *broker)
+            && detect_broker(*broker, snapshot, policy).is_none()
     })
 }
 
@@ -300,14 +319,18 @@ pub(super) fn spare_copy_problem(
     unexplained: &[&UnhealthyPartition],
     topology: &Topology,
 ) -> Option<AlertProblem> {
-    let at_min_isr = || {
-        unexplained
-            .iter()
-            .filter(|partition| partition.availability == Availability::AtMinIsr)
-    };
+    let at_min_isr: Vec<&UnhealthyPartition> = unexplained
+        .iter()
+        .copied()
+        .filter(|partition| partition.availability == Availability::AtMinIsr)
+        .collect();
+    if at_min_isr.is_empty() {
+        return None;
+    }
 
     // If all replicas are in sync, the settings are the reason, and waiting does not help.
-    let by_setting: Vec<PartitionId> = at_min_isr()
+    let by_setting: Vec<PartitionId> = at_min_isr
+        .iter()
         .filter(|partition| partition.missing.is_empty())
         .map(|partition| partition.id)
         .collect();
@@ -317,24 +340,23 @@ pub(super) fn spare_copy_problem(
         PERSISTENT_AFTER
     };
 
-    let all: Vec<PartitionId> = at_min_isr().map(|partition| partition.id).collect();
-    let out_of_sync = at_min_isr()
+    let all: Vec<PartitionId> = at_min_isr.iter().map(|partition| partition.id).collect();
+    let out_of_sync = at_min_isr
+        .iter()
         .flat_map(|partition| &partition.missing)
         .copied()
         .collect();
     let topics = topic_counts(topology, &all);
     let by_setting = topic_counts(topology, &by_setting);
-    let text = || {
-        no_copy_to_spare(
-            &all.iter().copied().collect(),
-            &topics,
-            &out_of_sync,
-            &by_setting,
-            topology,
-        )
-    };
+    let text = no_copy_to_spare(
+        &all.iter().copied().collect(),
+        &topics,
+        &out_of_sync,
+        &by_setting,
+        topology,
+    );
 
-    (!all.is_empty()).then(|| AlertProblem::ticket("no-copy-to-spare", text(), after))
+    Some(AlertProblem::ticket("no-copy-to-spare", text, after))
 }
 
 /// Describes partitions that have lost replicas. Tanist adds them again after a while, so there is
@@ -343,15 +365,13 @@ pub(super) fn lost_replicas_problem(
     lost: &BTreeMap<PartitionId, usize>,
     topology: &Topology,
 ) -> Option<AlertProblem> {
-    let replicas = |id: &PartitionId| {
-        topology
-            .partitions
-            .get(id)
-            .map_or(0, |partition| partition.replicas.len())
-    };
+    if lost.is_empty() {
+        return None;
+    }
+
     let last: PartitionSet = lost
         .keys()
-        .filter(|id| replicas(id) == 1)
+        .filter(|id| has_one_replica(id, topology))
         .copied()
         .collect();
 
@@ -372,7 +392,14 @@ pub(super) fn lost_replicas_problem(
             .push((AlertLevel::Page, ONE_REPLICA_LEFT_MAX));
     }
 
-    (!lost.is_empty()).then_some(problem)
+    Some(problem)
+}
+
+fn has_one_replica(id: &PartitionId, topology: &Topology) -> bool {
+    topology
+        .partitions
+        .get(id)
+        .is_some_and(|partition| partition.replicas.len() == 1)
 }
 
 /// Describes partitions that have lost their replica on a broker during an incident.
@@ -387,19 +414,15 @@ pub(super) fn broker_lost_replicas_problem(
         policy,
         ..
     } = situation;
-    let has_one_left = |id: &PartitionId| {
-        snapshot
-            .topology
-            .partitions
-            .get(id)
-            .is_some_and(|now| now.replicas.len() == 1)
-    };
 
     let incident = state.incident_of(broker);
     let loss = ReplicaLoss {
         broker,
         partitions: lost,
-        with_one_replica: lost.iter().filter(has_one_left).count(),
+        with_one_replica: lost
+            .iter()
+            .filter(|id| has_one_replica(id, &snapshot.topology))
+            .count(),
         switched_off: incident.is_some_and(|(_, incident)| incident.removed_replicas_at_once),
         mode: policy.mode,
     };
@@ -421,13 +444,15 @@ pub(super) fn broker_lost_replicas_problem(
 /// Describes partitions whose leader lacks acknowledged records.
 pub(super) fn lost_records_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let lost = &situation.readings.lost_records;
+    if lost.is_empty() {
+        return None;
+    }
+
     let text = lost_records(lost, &situation.snapshot.topology);
-    (!lost.is_empty()).then(|| {
-        AlertProblem::new(
-            LOST_RECORDS,
-            text,
-            AlertLevel::Page,
-            LOST_RECORDS_CONFIRMED_AFTER,
-        )
-    })
+    Some(AlertProblem::new(
+        LOST_RECORDS,
+        text,
+        AlertLevel::Page,
+        LOST_RECORDS_CONFIRMED_AFTER,
+    ))
 }

@@ -1,6 +1,6 @@
 //! Alerts about Tanist itself: what would keep it from handling the next failure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::brokers::controller_problem;
@@ -73,10 +73,11 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
         }));
     }
 
-    let denied = reports
+    let denied: BTreeSet<NodeId> = reports
         .iter()
-        .filter(|(_, (_, report))| report.changes_denied == ChangesDenied::Yes);
-    let denied: BTreeSet<NodeId> = denied.map(|(node, _)| *node).collect();
+        .filter(|(_, (_, report))| report.changes_denied == ChangesDenied::Yes)
+        .map(|(node, _)| *node)
+        .collect();
     if !denied.is_empty() && policy.mode != Mode::Observe {
         problems.push(AlertProblem::ticket(
             "rights",
@@ -111,22 +112,16 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
 /// A broker passes the question on, so a slow broker or a slow node looks the same as a missing
 /// controller. So only an unbroken series of failed requests counts. It must be long, unless the
 /// controller has answered before and other answers arrive in time.
-fn lost_controller(
-    Situation {
+fn lost_controller(situation: Situation<'_>) -> Option<AlertProblem> {
+    let Situation {
         snapshot,
         state,
         readings,
         now,
         ..
-    }: Situation<'_>,
-) -> Option<AlertProblem> {
+    } = situation;
     let (failing_since, _) = readings.probe_errors.get(&ProbeKind::Quorum)?;
-    let is_timely = |report: &Report| {
-        let seen = || report.brokers.values().map(|broker| broker.reachability);
-        // Dead brokers also lower the health of a node, and they can be the controllers.
-        seen().all(|one| one != Reachability::Late)
-            && (report.local_health == 0 || seen().any(Reachability::is_unreachable))
-    };
+
     let is_clear = readings.controller.is_some()
         && !snapshot.missing.contains(&MissingData::Topology)
         && snapshot
@@ -149,30 +144,54 @@ fn lost_controller(
     })
 }
 
+/// Returns whether a node gets its answers in time.
+fn is_timely(report: &Report) -> bool {
+    let mut seen = report.brokers.values().map(|broker| broker.reachability);
+    if seen.clone().any(|one| one == Reachability::Late) {
+        return false;
+    }
+
+    // Dead brokers also lower the health of a node, and they can be the controllers.
+    report.local_health == 0 || seen.any(Reachability::is_unreachable)
+}
+
 /// Returns the problems with logins to Kafka, one of each kind, because several nodes often have
 /// the same.
 pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
-    type Texts = fn(&LoginProblems) -> &Vec<String>;
-    type Describe = fn(&BTreeSet<NodeId>, BTreeSet<String>) -> AlertText;
-    let kinds: [(&str, Texts, Describe); 2] = [
-        (LOGIN, |problems| &problems.failures, login_failed),
-        (
-            "certificates",
-            |problems| &problems.expiring_certificates,
-            certificate_expires,
-        ),
-    ];
+    let failures = login_problem(
+        situation,
+        LOGIN,
+        |problems| &problems.failures,
+        login_failed,
+    );
+    let certificates = login_problem(
+        situation,
+        "certificates",
+        |problems| &problems.expiring_certificates,
+        certificate_expires,
+    );
+    failures.into_iter().chain(certificates)
+}
 
-    kinds.into_iter().filter_map(move |(key, texts, describe)| {
-        let reports = situation
-            .reports
-            .iter()
-            .map(|(node, (_, report))| (*node, texts(&report.login_problems)));
-        let affected: BTreeMap<NodeId, &Vec<String>> =
-            reports.filter(|(_, texts)| !texts.is_empty()).collect();
-        let texts = affected.values().copied().flatten().cloned().collect();
-        let nodes = affected.into_keys().collect::<BTreeSet<NodeId>>();
-        (!nodes.is_empty())
-            .then(|| AlertProblem::ticket(key, describe(&nodes, texts), PERSISTENT_AFTER))
-    })
+/// Joins what all nodes report about one kind of problem with logins.
+fn login_problem(
+    situation: Situation<'_>,
+    key: &str,
+    texts_of: fn(&LoginProblems) -> &Vec<String>,
+    describe: fn(&BTreeSet<NodeId>, BTreeSet<String>) -> AlertText,
+) -> Option<AlertProblem> {
+    let mut nodes = BTreeSet::new();
+    let mut texts = BTreeSet::new();
+    for (node, (_, report)) in situation.reports {
+        for text in texts_of(&report.login_problems) {
+            nodes.insert(*node);
+            texts.insert(text.clone());
+        }
+    }
+    if nodes.is_empty() {
+        return None;
+    }
+
+    let text = describe(&nodes, texts);
+    Some(AlertProblem::ticket(key, text, PERSISTENT_AFTER))
 }

@@ -12,8 +12,7 @@ use crate::control::context::Now;
 use crate::decide::partition_health::FreshFailures;
 use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::operator::impact::BrokerTrouble;
-use tanist_model::operator::view::BrokerView;
-use tanist_model::time::Timestamp;
+use tanist_model::time::{Timestamp, millis};
 use tanist_text::render::alerts::over;
 use tanist_text::render::groups::{GROUPS_RETENTION, GROUPS_STOPPED};
 
@@ -36,20 +35,30 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the failures that `status` shows, without those that no incident confirms: Tanist's own
 /// network may be the reason.
-fn confirmed_failures(
-    Situation {
-        snapshot, readings, ..
-    }: Situation<'_>,
-) -> FreshFailures {
-    let is_confirmed = |broker: &&BrokerView| {
-        let outage = snapshot.outage(broker.id);
+fn confirmed_failures(situation: Situation<'_>) -> FreshFailures {
+    let brokers = observed_brokers(situation.snapshot);
+    let confirmed = brokers.iter().filter(|broker| {
+        let outage = situation.snapshot.outage(broker.id);
         broker.trouble == Some(BrokerTrouble::DiskHangs)
             || outage.is_some_and(|outage| outage.cause.is_failure())
-    };
-    FreshFailures::of(
-        observed_brokers(snapshot).iter().filter(is_confirmed),
-        readings,
-    )
+    });
+    FreshFailures::of(confirmed, situation.readings)
+}
+
+/// Returns whether a problem will become a page if it lasts, but is not one yet.
+fn is_no_page_yet(
+    problem: &AlertProblem,
+    level: Option<AlertLevel>,
+    known: &BTreeMap<String, Notification>,
+) -> bool {
+    let can_become_page = problem
+        .levels
+        .iter()
+        .any(|(level, _)| *level == AlertLevel::Page);
+    let was_page = known
+        .get(&problem.key)
+        .is_some_and(|alert| alert.level == AlertLevel::Page);
+    can_become_page && level != Some(AlertLevel::Page) && !was_page
 }
 
 /// Remembers how long each problem has lasted.
@@ -74,7 +83,7 @@ struct AlertTimes {
 
 impl AlertTracker {
     pub(crate) fn is_check_due(&self, now: Timestamp) -> bool {
-        self.check_due_at <= now
+        now >= self.check_due_at
     }
 
     /// Returns the alerts that are active now. `known` are those that were active before.
@@ -91,21 +100,21 @@ impl AlertTracker {
             .partitions_that_wait()
             .map(|waiting| waiting.since)
             .min();
-        let failures = confirmed_failures(situation);
-        let is_current = |judged: &JudgedTopology| {
-            Arc::ptr_eq(&judged.topology, topology) && judged.failures == failures
-        };
 
-        let judged = self
-            .judged
-            .take()
-            .filter(is_current)
-            .unwrap_or_else(|| JudgedTopology {
+        let failures = confirmed_failures(situation);
+        let judged = match self.judged.take() {
+            Some(judged)
+                if Arc::ptr_eq(&judged.topology, topology) && judged.failures == failures =>
+            {
+                judged
+            }
+            _ => JudgedTopology {
                 topology: Arc::clone(topology),
                 unhealthy: failures.unhealthy_partitions(topology),
                 lost_replicas: unexplained_losses(situation.state, topology),
                 failures,
-            });
+            },
+        };
 
         let problems = problems(situation, &judged);
         self.judged = Some(judged);
@@ -121,6 +130,7 @@ impl AlertTracker {
         self.lasting
             .retain(|_, (_, last)| now.at.since(*last) < GAP_MAX);
         self.alerts.retain(|key, _| known.contains_key(key));
+
         let mut active = BTreeMap::new();
         let problems: Vec<_> = problems
             .into_iter()
@@ -129,17 +139,10 @@ impl AlertTracker {
 
         // If the reason for an outage changes, its page stays until the alert about the new reason
         // has become one.
-        let is_no_page_yet = |(level, problem): &(Option<AlertLevel>, AlertProblem)| {
-            let is_page = |alert: &Notification| alert.level == AlertLevel::Page;
-            problem
-                .levels
-                .iter()
-                .any(|(level, _)| *level == AlertLevel::Page)
-                && *level != Some(AlertLevel::Page)
-                && !known.get(&problem.key).is_some_and(is_page)
-        };
-
-        if problems.iter().any(is_no_page_yet) {
+        if problems
+            .iter()
+            .any(|(level, problem)| is_no_page_yet(problem, *level, known))
+        {
             let pages = known
                 .iter()
                 .filter(|(_, alert)| alert.level == AlertLevel::Page);
@@ -153,25 +156,13 @@ impl AlertTracker {
 
             let alert = match (known.get(&problem.key), level) {
                 (None, None) => None,
-                (None, Some(level)) => {
-                    self.alerts.insert(
-                        problem.key.clone(),
-                        AlertTimes {
-                            justified_at: now.at,
-                            changed_at: now.at,
-                        },
-                    );
-                    let since_wall_ms = self.began_wall_ms(now, &problem, level);
-                    let alert = Notification::new(&problem.key, level, "", since_wall_ms);
-                    Some(problem.text.written_into(Notification {
-                        incident: problem.incident,
-                        ..alert
-                    }))
-                }
+                (None, Some(level)) => Some(self.begin_alert(now, problem, level)),
                 (Some(alert), level) => self.changed(now, alert, problem, level),
             };
 
-            active.extend(alert.map(|alert| (alert.key.clone(), alert)));
+            if let Some(alert) = alert {
+                active.insert(alert.key.clone(), alert);
+            }
         }
 
         // A problem that has just disappeared may return.
@@ -179,8 +170,9 @@ impl AlertTracker {
             .values()
             .filter(|alert| !active.contains_key(&alert.key))
             .collect();
-        let is_new_leader =
-            now.at.since(*self.first_check_at.get_or_insert(now.at)) < GROUPS_JUDGED_WITHIN;
+
+        let first_check_at = *self.first_check_at.get_or_insert(now.at);
+        let is_new_leader = now.at.since(first_check_at) < GROUPS_JUDGED_WITHIN;
         for alert in gone {
             let is_inherited = !self.alerts.contains_key(&alert.key);
             if is_new_leader
@@ -191,36 +183,49 @@ impl AlertTracker {
                 continue;
             }
 
-            let key = alert.key.clone();
-            let incident = alert.incident;
             let over = AlertProblem {
-                key,
-                incident,
+                key: alert.key.clone(),
+                incident: alert.incident,
                 text: over(alert),
                 since_wall_ms: None,
                 levels: Vec::new(),
             };
 
-            active.extend(
-                self.changed(now, alert, over, None)
-                    .map(|alert| (alert.key.clone(), alert)),
-            );
+            if let Some(alert) = self.changed(now, alert, over, None) {
+                active.insert(alert.key.clone(), alert);
+            }
         }
 
         active
     }
 
+    fn begin_alert(&mut self, now: Now, problem: AlertProblem, level: AlertLevel) -> Notification {
+        let times = AlertTimes {
+            justified_at: now.at,
+            changed_at: now.at,
+        };
+        self.alerts.insert(problem.key.clone(), times);
+
+        let since_wall_ms = self.began_wall_ms(now, &problem, level);
+        let alert = Notification::new(&problem.key, level, "", since_wall_ms);
+        problem.text.written_into(Notification {
+            incident: problem.incident,
+            ..alert
+        })
+    }
+
     /// Returns the highest level that is justified for long enough.
     fn level(&mut self, now: Timestamp, problem: &AlertProblem) -> Option<AlertLevel> {
-        let mut highest = None;
+        let mut highest: Option<AlertLevel> = None;
         for (level, after) in &problem.levels {
-            let times = self
+            let (first, last) = self
                 .lasting
                 .entry((problem.key.clone(), *level, *after))
                 .or_insert((now, now));
-            times.1 = now;
-            if *after <= now.since(times.0) {
-                highest = highest.max(Some(*level));
+            *last = now;
+
+            if now.since(*first) >= *after && highest.is_none_or(|highest| *level > highest) {
+                highest = Some(*level);
             }
         }
         highest
@@ -231,11 +236,10 @@ impl AlertTracker {
     /// longer.
     fn began_wall_ms(&self, now: Now, problem: &AlertProblem, level: AlertLevel) -> u64 {
         let is_page = level == AlertLevel::Page;
-        let levels = problem
+        let times = problem
             .levels
             .iter()
-            .filter(|(other, _)| !is_page || *other == AlertLevel::Page);
-        let times = levels
+            .filter(|(other, _)| !is_page || *other == AlertLevel::Page)
             .filter_map(|(level, after)| self.lasting.get(&(problem.key.clone(), *level, *after)));
         let writes_wait_since = if is_page {
             self.writes_wait_since
@@ -247,14 +251,13 @@ impl AlertTracker {
             .map(|(first, _)| *first)
             .chain(writes_wait_since)
             .min();
-        let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or_default();
-        let noticed = now
-            .wall_ms
-            .saturating_sub(ms(now.at.since(first.unwrap_or(now.at))));
+        let lasted = now.at.since(first.unwrap_or(now.at));
+        let noticed = now.wall_ms.saturating_sub(millis(lasted));
+
         match problem.since_wall_ms {
             Some(since) if !is_page => since,
             // The incident began shortly before, so it is the same failure.
-            Some(since) if noticed.saturating_sub(since) < ms(NEW_FAILURE_AFTER) => {
+            Some(since) if noticed.saturating_sub(since) < millis(NEW_FAILURE_AFTER) => {
                 since.min(noticed)
             }
             _ => noticed,
@@ -264,11 +267,12 @@ impl AlertTracker {
     /// Returns the alert with its new text and level, or `None` if it is over.
     fn changed(
         &mut self,
-        time @ Now { at: now, .. }: Now,
+        time: Now,
         alert: &Notification,
         problem: AlertProblem,
         level: Option<AlertLevel>,
     ) -> Option<Notification> {
+        let now = time.at;
         let mut since_wall_ms = problem.since_wall_ms.unwrap_or(alert.since_wall_ms);
         if alert.level == AlertLevel::Page && level.is_none_or(|level| level == AlertLevel::Page) {
             since_wall_ms = alert.since_wall_ms;
@@ -293,9 +297,8 @@ impl AlertTracker {
             .filter(|(_, after)| *after <= END_AFTER)
             .map(|(level, _)| *level)
             .max();
-        let level = level
-            .max(soon.map(|soon| soon.min(alert.level)))
-            .unwrap_or(AlertLevel::Information);
+        let kept = soon.map_or(AlertLevel::Information, |soon| soon.min(alert.level));
+        let level = level.unwrap_or(AlertLevel::Information).max(kept);
         let new = problem.text.written_into(Notification {
             level,
             since_wall_ms,
@@ -303,7 +306,8 @@ impl AlertTracker {
         });
 
         let times = self.times(now, &alert.key);
-        if new == *alert || level <= alert.level && now.since(times.changed_at) < UPDATE_INTERVAL {
+        let must_wait = level <= alert.level && now.since(times.changed_at) < UPDATE_INTERVAL;
+        if new == *alert || must_wait {
             return Some(alert.clone());
         }
 

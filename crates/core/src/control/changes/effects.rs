@@ -10,9 +10,10 @@ use crate::decide::policy::Mode;
 use tanist_model::change::{
     Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStatus,
 };
-use tanist_model::ids::{Actor, RequestId};
+use tanist_model::ids::{Actor, BrokerId, RequestId};
 use tanist_model::plan::Risk;
 use tanist_model::record::Body;
+use tanist_model::snapshot::Snapshot;
 use tanist_model::time::LogTime;
 use tanist_model::topology::BrokerState;
 
@@ -57,20 +58,23 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
     let last = state
         .changes
         .iter()
-        .filter_map(|(id, change)| Some((change.began.as_ref()?, *id, change)));
-    let Some(((began_at, before), id, change)) = last.max_by_key(|((at, _), id, _)| (*at, *id))
-    else {
+        .filter_map(|(id, change)| Some((change.began.as_ref()?, *id, change)))
+        .max_by_key(|((at, _), id, _)| (*at, *id));
+    let Some(((began_at, before), id, change)) = last else {
         return;
     };
 
-    let (Some(ended_at), ChangeStatus::Done) = (change.ended_at, &change.status) else {
+    let Some(ended_at) = change.ended_at else {
         return;
     };
+    if change.status != ChangeStatus::Done {
+        return;
+    }
 
     let wait = policy.change.measure_after;
     let ended_ago = now.since(ended_at);
     let is_due = change.effect.is_none()
-        && wait <= ended_ago
+        && ended_ago >= wait
         && ended_ago < wait.saturating_add(MEASURED_WITHIN);
 
     // Other brokers are meant to be busier after a demotion.
@@ -104,6 +108,7 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
             effect: Box::new(effect),
         },
     );
+
     let constraints = &round.snapshot.constraints;
     let may_act = policy.mode == Mode::Auto && !constraints.paused;
     if is_worse
@@ -138,20 +143,13 @@ pub(super) fn start_own_change(
 
 /// Returns whether nothing but the change can be the reason for a difference.
 fn is_calm(round: &DecisionContext<'_, '_>) -> bool {
-    let has_replicas = |broker| {
-        round
-            .snapshot
-            .loads
-            .get(broker)
-            .is_some_and(|load| load.replicas > 0)
-    };
-    !round
+    let has_incident = round
         .step
         .state
         .incidents
         .values()
-        .any(|incident| has_replicas(&incident.finding.broker))
-        && is_idle(round)
+        .any(|incident| has_replicas(incident.finding.broker, round.snapshot));
+    !has_incident && is_idle(round)
 }
 
 /// Returns whether all brokers with replicas are active, and neither a plan nor a reassignment
@@ -159,19 +157,21 @@ fn is_calm(round: &DecisionContext<'_, '_>) -> bool {
 pub(super) fn is_idle(round: &DecisionContext<'_, '_>) -> bool {
     let state = round.step.state;
     let snapshot = round.snapshot;
-    let has_replicas = |broker| {
-        snapshot
-            .loads
-            .get(broker)
-            .is_some_and(|load| load.replicas > 0)
-    };
     let mut brokers = snapshot.topology.brokers.iter();
 
     state.intents.is_empty()
-        && !brokers.any(|(id, broker)| broker.state != BrokerState::Active && has_replicas(id))
+        && !brokers
+            .any(|(id, broker)| broker.state != BrokerState::Active && has_replicas(*id, snapshot))
         && !snapshot
             .topology
             .partitions
             .values()
             .any(|partition| partition.reassigning)
+}
+
+fn has_replicas(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    snapshot
+        .loads
+        .get(&broker)
+        .is_some_and(|load| load.replicas > 0)
 }

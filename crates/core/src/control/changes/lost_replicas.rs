@@ -15,12 +15,12 @@ use crate::control::state::State;
 use crate::decide::detect::is_reachable;
 use crate::decide::partition_health::partitions_with_lost_replicas;
 use crate::decide::tanist_settings::plan_tanist_change;
-use tanist_model::change::{Change, ChangeCommand, ChangeId, ChangeRequest, ChangeStatus};
+use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest, ChangeStatus};
 use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover};
 use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId, Person, RequestId, TopicId};
 use tanist_model::operator::{OperatorRequest, RequestBody};
 use tanist_model::time::Timestamp;
-use tanist_model::topology::{Partition, PartitionSet, Topology};
+use tanist_model::topology::{PartitionSet, Topology};
 
 /// How long replicas must be missing if no failure of their broker explains it. Another tool may be
 /// changing the topic step by step.
@@ -48,20 +48,10 @@ pub(crate) fn switch_off_fast_failover(
     records: &mut RecordWriter,
 ) -> bool {
     let state = context.state;
-    let is_switched_since = |incident: IncidentId| {
-        let own = state
-            .changes
-            .range(ChangeId(incident)..)
-            .filter(|(_, change)| change.by == Actor::Tanist);
-        own.filter_map(|(_, change)| change.plan.tanist_setting())
-            .any(|(name, ..)| name == FAST_FAILOVER)
-    };
-
-    let mut harmed = state
-        .incidents
-        .iter()
-        .filter(|(_, incident)| incident.removed_replicas_at_once);
-    let Some((incident, _)) = harmed.find(|(id, _)| !is_switched_since(**id)) else {
+    let harmed = state.incidents.iter().find(|(id, incident)| {
+        incident.removed_replicas_at_once && !is_switched_since(**id, state)
+    });
+    let Some((incident, _)) = harmed else {
         return false;
     };
 
@@ -88,6 +78,16 @@ pub(crate) fn switch_off_fast_failover(
         RequestId(incident.0),
     );
     true
+}
+
+/// Returns whether Tanist itself has changed `act.fast_failover` since an incident was opened.
+fn is_switched_since(incident: IncidentId, state: &State) -> bool {
+    state
+        .changes
+        .range(ChangeId(incident)..)
+        .filter(|(_, change)| change.by == Actor::Tanist)
+        .filter_map(|(_, change)| change.plan.tanist_setting())
+        .any(|(name, ..)| name == FAST_FAILOVER)
 }
 
 /// Remembers since when replicas have been missing.
@@ -136,21 +136,24 @@ impl LostReplicas {
             .into_keys()
             .map(|broker| (broker, self.brokers.get(&broker).copied().unwrap_or(now)))
             .collect();
-        let is_due = |(broker, since): &(&BrokerId, &Timestamp)| {
-            let is_healthy = snapshot.topology.is_active(**broker)
-                && is_reachable(**broker, snapshot, &round.step.options.policy)
-                && !found.contains(broker)
-                && !snapshot.constraints.maintenance.contains(broker);
-            is_healthy && (state.incident_of(**broker).is_some() || now.since(**since) >= LOST_FOR)
-        };
 
-        let due = self.brokers.iter().filter(is_due);
-        let mut requests = due.map(|(broker, _)| ChangeRequest::Return { broker: *broker });
         // A return after an earlier drain says nothing about this one.
         let since = ChangeId(*state.incidents.keys().next()?);
-        let request = requests.find(|request| may_request(request, since, RETURNS_MAX, round))?;
-        self.return_check_due_at = now.plus(PLANNING_TIME_MAX);
-        Some(request)
+        for (&broker, &lost_since) in &self.brokers {
+            let is_healthy = snapshot.topology.is_active(broker)
+                && is_reachable(broker, snapshot, &round.step.options.policy)
+                && !found.contains(&broker)
+                && !snapshot.constraints.maintenance.contains(&broker);
+            let is_due = state.incident_of(broker).is_some() || now.since(lost_since) >= LOST_FOR;
+
+            let request = ChangeRequest::Return { broker };
+            if is_healthy && is_due && may_request(&request, since, RETURNS_MAX, round) {
+                self.return_check_due_at = now.plus(PLANNING_TIME_MAX);
+                return Some(request);
+            }
+        }
+
+        None
     }
 
     /// Returns the request for the lost replicas of one topic, once all brokers work.
@@ -175,13 +178,12 @@ impl LostReplicas {
             self.topics.entry(*topic).or_insert(now);
         }
 
-        let is_due = |topic: &TopicId| {
-            self.topics
-                .get(topic)
-                .is_some_and(|since| now.since(*since) >= LOST_FOR)
-        };
         let (topic, request) = requests.into_iter().find(|(topic, request)| {
-            is_due(topic) && may_request(request, ChangeId(IncidentId(0)), 1, round)
+            let is_due = self
+                .topics
+                .get(topic)
+                .is_some_and(|since| now.since(*since) >= LOST_FOR);
+            is_due && may_request(request, ChangeId(IncidentId(0)), 1, round)
         })?;
 
         // If Tanist must not change this topic, the next one gets its turn.
@@ -202,24 +204,19 @@ fn may_request(
     round: &DecisionContext<'_, '_>,
 ) -> bool {
     let state = round.step.state;
-    let same = || {
-        state
-            .changes
-            .range(since..)
-            .map(|(_, change)| change)
-            .filter(|change| change.plan.request == *request)
-    };
-    let is_recent = |change: &&Change| {
-        change
-            .ended_at
-            .is_some_and(|at| round.step.log_time.since(at) < REPEAT_AFTER)
-    };
+    let mut same = state
+        .changes
+        .range(since..)
+        .map(|(_, change)| change)
+        .filter(|change| change.plan.request == *request);
 
-    let done = same()
+    let done = same
+        .clone()
         .filter(|change| change.status == ChangeStatus::Done)
-        .filter(is_recent)
+        .filter_map(|change| change.ended_at)
+        .filter(|ended_at| round.step.log_time.since(*ended_at) < REPEAT_AFTER)
         .count();
-    let is_known = same().next_back().is_some_and(|last| {
+    let is_known = same.next_back().is_some_and(|last| {
         !matches!(
             last.status,
             ChangeStatus::Done | ChangeStatus::OutOfDate { .. } | ChangeStatus::Expired
@@ -236,8 +233,8 @@ pub(crate) fn unexplained_losses(
     topology: &Topology,
 ) -> BTreeMap<PartitionId, usize> {
     let mut lost = partitions_with_lost_replicas(topology);
-    let known = state.lost_replicas(topology);
-    let known: BTreeSet<TopicId> = known
+    let known: BTreeSet<TopicId> = state
+        .lost_replicas(topology)
         .values()
         .flat_map(PartitionSet::iter)
         .map(|id| id.topic)
@@ -261,33 +258,38 @@ pub(crate) fn replica_requests(
     lost: &BTreeMap<PartitionId, usize>,
     topology: &Topology,
 ) -> ReplicaRequests {
-    let regular = |(id, partition): (PartitionId, &Partition)| {
-        lost.get(&id).copied().unwrap_or(partition.replicas.len())
-    };
+    let topics: BTreeSet<TopicId> = lost.keys().map(|id| id.topic).collect();
+
     let mut requests = ReplicaRequests::default();
-    for id in lost.keys().map(|id| id.topic).collect::<BTreeSet<_>>() {
-        let counts: BTreeSet<usize> = topology.partitions_of(id).map(regular).collect();
-        let request = topology.topics.get(&id).and_then(|topic| {
-            let count = u16::try_from(*counts.last()?).ok()?;
-            Some((
-                id,
-                ChangeRequest::Replicas {
-                    topic: topic.name.parse().ok()?,
-                    count,
-                    internal: topic.internal,
-                },
-            ))
-        });
+    for topic in topics {
+        let counts: BTreeSet<usize> = topology
+            .partitions_of(topic)
+            .map(|(id, partition)| lost.get(&id).copied().unwrap_or(partition.replicas.len()))
+            .collect();
+        let Some(request) = counts
+            .last()
+            .and_then(|count| replica_request(topic, *count, topology))
+        else {
+            continue;
+        };
 
         if counts.len() == 1 {
-            &mut requests.only_lost
+            requests.only_lost.insert(topic, request);
         } else {
-            &mut requests.more_than_lost
+            requests.more_than_lost.insert(topic, request);
         }
-        .extend(request);
     }
 
     requests
+}
+
+fn replica_request(topic: TopicId, count: usize, topology: &Topology) -> Option<ChangeRequest> {
+    let topic = topology.topics.get(&topic)?;
+    Some(ChangeRequest::Replicas {
+        topic: topic.name.parse().ok()?,
+        count: u16::try_from(count).ok()?,
+        internal: topic.internal,
+    })
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::is_stable;
 use tanist_model::change::{Change, ChangeRefusal, ChangeRequest, ChangeStatus};
 use tanist_model::ids::{BrokerId, RequestId};
+use tanist_model::time::LogTime;
 
 /// How long Tanist waits after a promotion has failed or was rejected, before it requests the next
 /// one.
@@ -20,6 +21,7 @@ const REPEAT_AFTER: Duration = Duration::from_mins(10);
 /// part of the demotion.
 pub(crate) fn promote_due_brokers(round: &mut DecisionContext<'_, '_>) {
     end_promotions_in_maintenance(round);
+
     let state = round.step.state;
     let brokers: BTreeSet<BrokerId> = state
         .demotions
@@ -51,24 +53,42 @@ fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
         .demotions
         .get(&broker)
         .and_then(|demotion| demotion.until)
-        .is_some_and(|until| until <= now);
+        .is_some_and(|until| now >= until);
 
-    let was_tried = |change: &Change| {
-        matches!(&change.plan.request, ChangeRequest::Promote { brokers } if brokers.contains(&broker))
-            && change.status != ChangeStatus::Done
-            && change
-                .ended_at
-                .is_none_or(|at| now.since(at) < REPEAT_AFTER)
-    };
-    is_over
-        && !constraints.maintenance.contains(&broker)
-        && !state.restart.as_ref().is_some_and(|restart| restart.works_on(broker))
-        && is_reachable(broker, snapshot, policy)
-        // After a failure, the broker has to be healthy for as long as before a failback.
-        && (snapshot.outage(broker).is_none() || is_stable(broker, snapshot, policy)) && !snapshot.may_lead(broker).is_suspected()
+    let is_worked_on = constraints.maintenance.contains(&broker)
+        || state
+            .restart
+            .as_ref()
+            .is_some_and(|restart| restart.works_on(broker));
+    if !is_over || is_worked_on || !is_reachable(broker, snapshot, policy) {
+        return false;
+    }
+
+    // After a failure, the broker has to be healthy for as long as before a failback.
+    if snapshot.outage(broker).is_some() && !is_stable(broker, snapshot, policy) {
+        return false;
+    }
+
+    !snapshot.may_lead(broker).is_suspected()
         && snapshot.topology.is_active(broker)
-        && !state.changes.values().any(was_tried)
+        && !state
+            .changes
+            .values()
+            .any(|change| is_recent_attempt(change, broker, now))
         && is_in_sync(broker, &snapshot.topology)
+}
+
+/// Returns whether a change is a promotion of this broker that is open or recently came to nothing.
+fn is_recent_attempt(change: &Change, broker: BrokerId, now: LogTime) -> bool {
+    let ChangeRequest::Promote { brokers } = &change.plan.request else {
+        return false;
+    };
+
+    brokers.contains(&broker)
+        && change.status != ChangeStatus::Done
+        && change
+            .ended_at
+            .is_none_or(|at| now.since(at) < REPEAT_AFTER)
 }
 
 /// Ends promotions of brokers whose maintenance has begun meanwhile. They would wait, and other

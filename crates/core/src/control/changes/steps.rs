@@ -29,6 +29,7 @@ use tanist_model::plan::{Origin, OriginalAssignment, Plan};
 use tanist_model::record::{Body, Inaction, NoPlan, StepRefusal};
 use tanist_model::review::{ProceedReason, ReviewOutcome};
 use tanist_model::ruling::{GuardRuling, Objection};
+use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{PartitionSet, Topology, has_same_brokers};
 
 /// How long a change waits after a broker has failed. By then, other brokers lead its partitions.
@@ -42,15 +43,18 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
     let state = round.step.state;
     let snapshot = round.snapshot;
     for (id, change) in &state.changes {
-        if matches!(change.status, ChangeStatus::AwaitingApproval { expires_at, .. } if expires_at <= snapshot.taken_at)
-        {
+        let ChangeStatus::AwaitingApproval { expires_at, .. } = change.status else {
+            continue;
+        };
+        if snapshot.taken_at >= expires_at {
             round.records.write_status(*id, ChangeStatus::Expired);
-        } else if matches!(change.status, ChangeStatus::AwaitingApproval { .. }) {
+        } else {
             review_first_step(round, *id, change);
         }
     }
 
     measure_after(round);
+
     let may_act = !snapshot.constraints.paused && round.step.options.policy.mode != Mode::Observe;
     if !may_act || !state.intents.is_empty() || round.predates_last_plan() {
         return;
@@ -59,13 +63,10 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
         return;
     }
 
-    let moves_nothing = |(_, change): &(&ChangeId, &Change)| {
-        change.is_active() && change.plan.partition_count() == 0
-    };
     let others = state
         .changes
         .iter()
-        .filter(moves_nothing)
+        .filter(|(_, change)| change.is_active() && change.plan.partition_count() == 0)
         .map(|(id, change)| (*id, change));
     for (id, change) in others.chain(state.queue().into_iter().take(1)) {
         if !is_backing_off(round, id) && continue_change(round, id, change) == NextRequest::Sent {
@@ -89,16 +90,18 @@ fn remove_left_rates(round: &mut DecisionContext<'_, '_>) -> NextRequest {
         return NextRequest::Waits;
     }
 
-    for (id, change) in state
-        .changes
-        .iter()
-        .filter(|(_, change)| !change.rates_left_on.is_empty())
-    {
-        let step = cleanup(change, round)
-            .filter(|step| step.is_not_empty() && !is_backing_off(round, *id));
-        if step.is_some_and(|step| {
-            send(round, *id, change, ChangeStage::Cleanup, step) == NextRequest::Sent
-        }) {
+    for (id, change) in &state.changes {
+        if change.rates_left_on.is_empty() {
+            continue;
+        }
+        let Some(step) = cleanup(change, round) else {
+            continue;
+        };
+
+        if step.is_not_empty()
+            && !is_backing_off(round, *id)
+            && send(round, *id, change, ChangeStage::Cleanup, step) == NextRequest::Sent
+        {
             return NextRequest::Sent;
         }
     }
@@ -113,12 +116,11 @@ fn cleanup(change: &Change, round: &DecisionContext<'_, '_>) -> Option<ChangeSte
     let policy = &round.step.options.policy;
     let mut step = change.cleanup()?;
     if let ChangeStep::ChangeSettings { settings } = &mut step {
-        let works = |broker| {
-            snapshot.topology.is_active(broker) && !is_unreachable(broker, snapshot, policy)
-        };
         settings.retain(|setting| match setting.owner.broker() {
             Some(broker) => {
-                works(broker) && (change.needs_cleanup || change.rates_left_on.contains(&broker))
+                let works = snapshot.topology.is_active(broker)
+                    && !is_unreachable(broker, snapshot, policy);
+                works && (change.needs_cleanup || change.rates_left_on.contains(&broker))
             }
             None => change.needs_cleanup,
         });
@@ -140,26 +142,12 @@ fn continue_change(
     change: &Change,
 ) -> NextRequest {
     let copies = watch_copies(round, id, change);
-    let is_recent = |incident: &&Incident| {
-        round
-            .snapshot
-            .taken_at
-            .since(round.step.state.failed_at(incident.finding.broker))
-            < WAIT_AFTER_FAILURE
-    };
-    let has_failed = |again: bool| {
-        failures(round.step.state)
-            .filter(is_recent)
-            .any(|incident| (incident.failure_count() > 1) == again)
+    let stop = if copies.must_stop {
+        StopCopies::All
+    } else {
+        stop_after_failures(round)
     };
 
-    let stop = if copies.must_stop || has_failed(false) {
-        StopCopies::All
-    } else if has_failed(true) {
-        StopCopies::OfFailedBrokers
-    } else {
-        StopCopies::None
-    };
     match next_part(change, round, stop) {
         NextPart::Send(ChangeStage::Step(_), ChangeStep::Reassign { .. })
             if copies.disturb_others =>
@@ -174,13 +162,8 @@ fn continue_change(
         NextPart::Copying => {
             if let Some(bytes_per_s) = copies.new_rate {
                 let step = set_throttle(&change.plan, bytes_per_s);
-                return send(
-                    round,
-                    id,
-                    change,
-                    ChangeStage::Throttle { bytes_per_s },
-                    step,
-                );
+                let stage = ChangeStage::Throttle { bytes_per_s };
+                return send(round, id, change, stage, step);
             }
         }
         NextPart::Wait => {}
@@ -188,6 +171,26 @@ fn continue_change(
     }
 
     NextRequest::Waits
+}
+
+/// Returns which copies must stop because brokers have just failed.
+fn stop_after_failures(round: &DecisionContext<'_, '_>) -> StopCopies {
+    let mut stop = StopCopies::None;
+    for incident in failures(round.step.state) {
+        if failed_ago(round, incident.finding.broker) >= WAIT_AFTER_FAILURE {
+            continue;
+        }
+        if incident.failure_count() <= 1 {
+            return StopCopies::All;
+        }
+        stop = StopCopies::OfFailedBrokers;
+    }
+    stop
+}
+
+fn failed_ago(round: &DecisionContext<'_, '_>, broker: BrokerId) -> Duration {
+    let failed_at = round.step.state.failed_at(broker);
+    round.snapshot.taken_at.since(failed_at)
 }
 
 /// Sends a batch without the partitions whose new brokers are down.
@@ -198,45 +201,42 @@ fn reassign(
     stage: ChangeStage,
     partitions: Vec<ReplicaChange>,
 ) -> NextRequest {
-    let broker_down = |change: &ReplicaChange| {
-        change
-            .added()
-            .find(|broker| !round.snapshot.topology.is_active(*broker))
-    };
-    let (waiting, possible): (Vec<ReplicaChange>, _) = partitions
-        .into_iter()
-        .partition(|change| broker_down(change).is_some());
-    let (Some(broker), []) = (waiting.first().and_then(broker_down), possible.as_slice()) else {
-        return send(
-            round,
-            id,
-            change,
-            stage,
-            ChangeStep::Reassign {
-                partitions: possible,
-            },
-        );
-    };
+    let topology = &round.snapshot.topology;
+    let mut possible = Vec::new();
+    let mut first_down = None;
+    for moved in partitions {
+        let down = moved.added().find(|broker| !topology.is_active(*broker));
+        if down.is_none() {
+            possible.push(moved);
+        } else if first_down.is_none() {
+            first_down = down;
+        }
+    }
 
-    let mut down = failures(round.step.state).filter(|incident| incident.finding.broker == broker);
-    if down.any(|incident| {
+    if possible.is_empty()
+        && let Some(broker) = first_down
+    {
+        wait_for_broker(round, id, broker);
+        return NextRequest::Waits;
+    }
+
+    let step = ChangeStep::Reassign {
+        partitions: possible,
+    };
+    send(round, id, change, stage, step)
+}
+
+/// Records that a change waits for a broker, or ends it if the broker has been down for too long.
+fn wait_for_broker(round: &mut DecisionContext<'_, '_>, id: ChangeId, broker: BrokerId) {
+    let has_failed = failures(round.step.state).any(|incident| incident.finding.broker == broker);
+    if has_failed && failed_ago(round, broker) >= WAIT_FOR_BROKER {
+        let why = ChangeRefusal::BrokerDown { broker };
         round
-            .snapshot
-            .taken_at
-            .since(round.step.state.failed_at(incident.finding.broker))
-            >= WAIT_FOR_BROKER
-    }) {
-        round.records.write_status(
-            id,
-            ChangeStatus::OutOfDate {
-                why: ChangeRefusal::BrokerDown { broker },
-            },
-        );
+            .records
+            .write_status(id, ChangeStatus::OutOfDate { why });
     } else {
         record_waiting(round, id.0, Inaction::BrokerDown(broker));
     }
-
-    NextRequest::Waits
 }
 
 fn failures(state: &State) -> impl Iterator<Item = &Incident> {
@@ -268,36 +268,44 @@ fn keeps_enough_replicas(
     let Some(partition) = topology.partitions.get(&change.partition) else {
         return false;
     };
-    let in_sync = || partition.isr.iter().filter(|broker| !dead.contains(broker));
-    let left = in_sync()
+
+    let in_sync = partition.isr.iter().filter(|broker| !dead.contains(broker));
+    let left = in_sync
+        .clone()
         .filter(|broker| change.from.contains(broker))
         .count();
-    left > 0 && (left == in_sync().count() || left == change.from.len())
+    left > 0 && (left == in_sync.count() || left == change.from.len())
 }
 
 /// Returns the partitions whose replicas have another order than before the change. Kafka puts them
 /// into the order of the new list and leaves it so when copying stops. Minutes later, it would
 /// elect other leaders.
 fn reordered(change: &Change, state: &State, topology: &Topology) -> Vec<ReplicaChange> {
-    let restore = |change: &ReplicaChange| {
-        let current = &topology.partitions.get(&change.partition)?.replicas;
-        let is_reordered = *current != change.from && has_same_brokers(current, &change.from);
-        // A failback will restore the order from before a failover.
-        let awaits_failback = state.original_orders.contains_key(&change.partition);
-        let restored = || ReplicaChange {
-            from: current.clone(),
-            to: change.from.clone(),
-            partition: change.partition,
-        };
-        (is_reordered && !awaits_failback).then(restored)
-    };
-
     // If Kafka refuses the old order, removing the throttle matters more.
     if change.failed_attempts > 0 {
         return Vec::new();
     }
 
-    change.plan.replica_changes().filter_map(restore).collect()
+    let mut restored = Vec::new();
+    for moved in change.plan.replica_changes() {
+        let Some(partition) = topology.partitions.get(&moved.partition) else {
+            continue;
+        };
+
+        let current = &partition.replicas;
+        let is_reordered = *current != moved.from && has_same_brokers(current, &moved.from);
+        // A failback will restore the order from before a failover.
+        let awaits_failback = state.original_orders.contains_key(&moved.partition);
+        if is_reordered && !awaits_failback {
+            restored.push(ReplicaChange {
+                from: current.clone(),
+                to: moved.from.clone(),
+                partition: moved.partition,
+            });
+        }
+    }
+
+    restored
 }
 
 enum NextPart {
@@ -309,96 +317,101 @@ enum NextPart {
 }
 
 fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies) -> NextPart {
-    let topology = &round.snapshot.topology;
-    let reassigning = &round.snapshot.reassigning;
-    let cleanup = || {
-        if change.needs_cleanup {
-            cleanup(change, round)
-        } else {
-            None
-        }
-    };
-
     if change.status != ChangeStatus::Running || stop != StopCopies::None {
-        let is_copied = |id: &PartitionId| {
-            reassigning.contains(id)
-                || topology
-                    .partitions
-                    .get(id)
-                    .is_some_and(|partition| partition.reassigning)
-        };
-        let dead: BTreeSet<BrokerId> = failures(round.step.state)
-            .map(|incident| incident.finding.broker)
-            .collect();
-
-        let must_stop = |moved: &ReplicaChange| {
-            let replicas = topology
-                .partitions
-                .get(&moved.partition)
-                .map(|partition| &partition.replicas);
-            let has_failed = replicas
-                .is_some_and(|replicas| replicas.iter().any(|broker| dead.contains(broker)));
-            stop != StopCopies::OfFailedBrokers
-                || change.status != ChangeStatus::Running
-                || has_failed
-        };
-
-        let copied = change
-            .plan
-            .replica_changes()
-            .filter(|moved| is_copied(&moved.partition));
-        let stopped = copied
-            .filter(|moved| must_stop(moved) && keeps_enough_replicas(moved, topology, &dead));
-        let partitions: PartitionSet = stopped.map(|moved| moved.partition).collect();
-        if !partitions.is_empty() {
-            return NextPart::Send(
-                ChangeStage::StopCopying,
-                ChangeStep::CancelReassignments { partitions },
-            );
-        }
-
-        // While a copy is kept because others are missing, its throttle must stay.
-        let is_copying = change
-            .plan
-            .replica_changes()
-            .any(|moved| is_copied(&moved.partition));
-        if change.status == ChangeStatus::Running || is_copying {
-            return NextPart::Wait;
-        }
-
-        let partitions = if dead.is_empty() {
-            reordered(change, round.step.state, topology)
-        } else {
-            Vec::new()
-        };
-        if !partitions.is_empty() {
-            return NextPart::Send(
-                ChangeStage::StopCopying,
-                ChangeStep::Reassign { partitions },
-            );
-        }
-
-        return cleanup().map_or(NextPart::Wait, |step| {
-            NextPart::Send(ChangeStage::Cleanup, step)
-        });
+        return next_part_of_stop(change, round, stop);
     }
 
-    match next_step(
+    let snapshot = round.snapshot;
+    let next = next_step(
         &change.plan,
         usize::from(change.steps_done),
-        topology,
-        reassigning,
-    ) {
+        &snapshot.topology,
+        &snapshot.reassigning,
+    );
+    match next {
         NextStep::Send { index, step } => NextPart::Send(
             ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX)),
             step,
         ),
         NextStep::Copying { .. } => NextPart::Copying,
-        NextStep::Done => match cleanup().filter(ChangeStep::is_not_empty) {
+        NextStep::Done if !change.needs_cleanup => NextPart::End,
+        NextStep::Done => match cleanup(change, round).filter(ChangeStep::is_not_empty) {
             Some(step) => NextPart::Send(ChangeStage::Cleanup, step),
             None => NextPart::End,
         },
     }
+}
+
+/// Cancels the copies of a change. If the change no longer runs, then restores the replica orders
+/// and removes the throttle.
+fn next_part_of_stop(
+    change: &Change,
+    round: &DecisionContext<'_, '_>,
+    stop: StopCopies,
+) -> NextPart {
+    let snapshot = round.snapshot;
+    let topology = &snapshot.topology;
+    let dead: BTreeSet<BrokerId> = failures(round.step.state)
+        .map(|incident| incident.finding.broker)
+        .collect();
+
+    let stops_all = stop != StopCopies::OfFailedBrokers || change.status != ChangeStatus::Running;
+    let partitions: PartitionSet = change
+        .plan
+        .replica_changes()
+        .filter(|moved| is_being_copied(&moved.partition, snapshot))
+        .filter(|moved| stops_all || has_replica_on(&moved.partition, &dead, topology))
+        .filter(|moved| keeps_enough_replicas(moved, topology, &dead))
+        .map(|moved| moved.partition)
+        .collect();
+    if !partitions.is_empty() {
+        let step = ChangeStep::CancelReassignments { partitions };
+        return NextPart::Send(ChangeStage::StopCopying, step);
+    }
+
+    // While a copy is kept because others are missing, its throttle must stay.
+    let is_copying = change
+        .plan
+        .replica_changes()
+        .any(|moved| is_being_copied(&moved.partition, snapshot));
+    if change.status == ChangeStatus::Running || is_copying {
+        return NextPart::Wait;
+    }
+
+    if dead.is_empty() {
+        let partitions = reordered(change, round.step.state, topology);
+        if !partitions.is_empty() {
+            let step = ChangeStep::Reassign { partitions };
+            return NextPart::Send(ChangeStage::StopCopying, step);
+        }
+    }
+
+    if change.needs_cleanup
+        && let Some(step) = cleanup(change, round)
+    {
+        return NextPart::Send(ChangeStage::Cleanup, step);
+    }
+
+    NextPart::Wait
+}
+
+fn is_being_copied(id: &PartitionId, snapshot: &Snapshot) -> bool {
+    snapshot.reassigning.contains(id)
+        || snapshot
+            .topology
+            .partitions
+            .get(id)
+            .is_some_and(|partition| partition.reassigning)
+}
+
+fn has_replica_on(id: &PartitionId, brokers: &BTreeSet<BrokerId>, topology: &Topology) -> bool {
+    let Some(partition) = topology.partitions.get(id) else {
+        return false;
+    };
+    partition
+        .replicas
+        .iter()
+        .any(|broker| brokers.contains(broker))
 }
 
 /// How the copies of a change affect other replicas.
@@ -416,22 +429,27 @@ fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Chan
     let topology = &round.snapshot.topology;
     let memory = round.incidents.entry(id.0).or_default();
     let copies_now = change.has_begun() && change.status == ChangeStatus::Running;
-    let (Some(planned), true) = (change.plan.preview.throttle_bytes_per_s, copies_now) else {
-        memory.throttle = None;
-        return Copies::default();
+    let planned = match change.plan.preview.throttle_bytes_per_s {
+        Some(planned) if copies_now => planned,
+        _ => {
+            memory.throttle = None;
+            return Copies::default();
+        }
     };
 
     // Replicas on a broker that keeps failing are behind for another reason.
-    let unstable = round
+    let unstable: BTreeSet<BrokerId> = round
         .step
         .state
         .incidents
         .values()
-        .filter(|incident| incident.failure_count() > 1);
-    let unstable: BTreeSet<BrokerId> = unstable.map(|incident| incident.finding.broker).collect();
+        .filter(|incident| incident.failure_count() > 1)
+        .map(|incident| incident.finding.broker)
+        .collect();
     let watch = memory
         .throttle
         .get_or_insert_with(|| ThrottleWatch::new(now, &change.plan, topology, &unstable));
+
     let current = change.throttle_bytes_per_s.unwrap_or(planned);
     let rate = watch.next_rate(now, &change.plan, topology, &unstable, current);
     Copies {
@@ -461,15 +479,12 @@ fn send(
         }
     }
 
-    let plan = match plan_of(
-        step,
-        Origin::Change {
-            change: id,
-            stage,
-            by: change.by.clone(),
-        },
-        round,
-    ) {
+    let origin = Origin::Change {
+        change: id,
+        stage,
+        by: change.by.clone(),
+    };
+    let plan = match plan_of(step, origin, round) {
         Ok(plan) => plan,
         Err(why) => {
             record_waiting(round, id.0, Inaction::NoPlan(why));
@@ -479,30 +494,7 @@ fn send(
 
     let proposal = Proposal::guarded(plan, snapshot, policy);
     if let Some(GuardRuling::Held(objections)) = proposal.ruling() {
-        let can_pass = |objection: &Objection| {
-            !matches!(
-                objection,
-                Objection::NamesUnregistered(_)
-                    | Objection::NamesCordoned(_)
-                    | Objection::MinIsr(_)
-            )
-        };
-        match stage {
-            ChangeStage::Step(step) if !objections.iter().all(can_pass) => {
-                let step = step.saturating_add(1);
-                let refusal = Some(StepRefusal::InvalidReplicas);
-                round.records.write_status(
-                    id,
-                    ChangeStatus::Failed {
-                        step,
-                        refusal,
-                        kafka_message: None,
-                    },
-                );
-            }
-            _ => record_waiting(round, id.0, Inaction::Held(objections.clone())),
-        }
-
+        record_objections(round, id, stage, objections);
         return NextRequest::Waits;
     }
 
@@ -536,17 +528,44 @@ fn send(
         }
     }
 
-    let verdict = act_verdict(policy, snapshot.taken_at);
+    let action = act_verdict(policy, snapshot.taken_at);
     if let ChangeStage::Step(_) = stage {
         measure_before(round, id, change);
     }
 
     let review = Some(ReviewOutcome::Proceed(ProceedReason::RequestedByPerson));
-    let decision = proposal.decision(snapshot, verdict, review, None);
+    let decision = proposal.decision(snapshot, action, review, None);
     round
         .records
         .write(IncidentRef::Open(id.0), Body::Decided(Box::new(decision)));
     NextRequest::Sent
+}
+
+/// Records that the guard holds a part of a change. The change fails if waiting cannot help.
+fn record_objections(
+    round: &mut DecisionContext<'_, '_>,
+    id: ChangeId,
+    stage: ChangeStage,
+    objections: &[Objection],
+) {
+    let is_final = objections.iter().any(|objection| {
+        matches!(
+            objection,
+            Objection::NamesUnregistered(_) | Objection::NamesCordoned(_) | Objection::MinIsr(_)
+        )
+    });
+
+    match stage {
+        ChangeStage::Step(step) if is_final => {
+            let status = ChangeStatus::Failed {
+                step: step.saturating_add(1),
+                refusal: Some(StepRefusal::InvalidReplicas),
+                kafka_message: None,
+            };
+            round.records.write_status(id, status);
+        }
+        _ => record_waiting(round, id.0, Inaction::Held(objections.to_vec())),
+    }
 }
 
 fn plan_of(
@@ -557,12 +576,15 @@ fn plan_of(
     let ChangeStep::MoveLeaders { partitions } = step else {
         return Ok(single_step(origin, step));
     };
-    let order = |change: ReplicaChange| OriginalAssignment {
-        partitions: [change.partition].into_iter().collect(),
-        leader: change.to.first().copied(),
-        replicas: change.to,
-    };
-    let orders: Vec<OriginalAssignment> = partitions.into_iter().map(order).collect();
+
+    let orders: Vec<OriginalAssignment> = partitions
+        .into_iter()
+        .map(|change| OriginalAssignment {
+            partitions: [change.partition].into_iter().collect(),
+            leader: change.to.first().copied(),
+            replicas: change.to,
+        })
+        .collect();
     plan_leader_moves(origin, &orders, round.snapshot, &round.step.options.policy)
 }
 
@@ -579,25 +601,22 @@ fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: 
     };
 
     let stage = ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX));
-    if let Ok(plan) = &plan_of(
-        step,
-        Origin::Change {
-            change: id,
-            stage,
-            by: change.by.clone(),
-        },
-        round,
-    ) {
-        let digest = plan_digest(plan);
-        let change = Some(change);
-        let subject = PlanContext {
-            incident: Some(id.0),
-            finding: None,
-            plan,
-            digest,
-            snapshot,
-            change,
-        };
-        request_review_once(round.step, round.incidents, subject);
-    }
+    let origin = Origin::Change {
+        change: id,
+        stage,
+        by: change.by.clone(),
+    };
+    let Ok(plan) = plan_of(step, origin, round) else {
+        return;
+    };
+
+    let subject = PlanContext {
+        incident: Some(id.0),
+        finding: None,
+        plan: &plan,
+        digest: plan_digest(&plan),
+        snapshot,
+        change: Some(change),
+    };
+    request_review_once(round.step, round.incidents, subject);
 }

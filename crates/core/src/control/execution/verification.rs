@@ -45,13 +45,10 @@ impl MissingEffects {
             (&other.refused, &self.refused),
         ] {
             for ((step, why), partitions) in first {
-                let is_confirmed = |id: &PartitionId| {
-                    second
-                        .get(&(*step, *why))
-                        .is_some_and(|set| set.contains(id))
-                };
+                let confirmed = second.get(&(*step, *why));
                 merged.add(*step, partitions.iter(), |id| {
-                    is_confirmed(id).then_some(*why)
+                    let is_confirmed = confirmed.is_some_and(|set| set.contains(id));
+                    is_confirmed.then_some(*why)
                 });
             }
         }
@@ -67,7 +64,10 @@ impl MissingEffects {
         refusal: impl Fn(&PartitionId) -> Option<StepRefusal>,
     ) {
         let mut by_refusal: BTreeMap<Option<StepRefusal>, Vec<PartitionId>> = BTreeMap::new();
-        partitions.for_each(|id| by_refusal.entry(refusal(&id)).or_default().push(id));
+        for id in partitions {
+            by_refusal.entry(refusal(&id)).or_default().push(id);
+        }
+
         for (refusal, partitions) in by_refusal {
             match refusal {
                 Some(why) => add_partitions(&mut self.refused, (step, why), partitions),
@@ -95,7 +95,7 @@ pub(super) fn missing_effects(
     sent: &[(&Step, &StepStatus)],
     topology: &Topology,
 ) -> MissingEffects {
-    let mut checked = BTreeSet::new();
+    let mut checked: BTreeSet<PartitionId> = BTreeSet::new();
     let mut missing = MissingEffects::default();
     for (step, status) in sent.iter().rev() {
         if let Action::Unregister { broker } = &step.action {
@@ -106,23 +106,19 @@ pub(super) fn missing_effects(
         }
 
         let (_, unchanged) = split_by_effect(step, topology);
-        let counts = |id: &PartitionId| match refusal_of(id, status) {
+        let lacking = unchanged.iter().filter(|id| match refusal_of(id, status) {
             None => !checked.contains(id),
             // It was left out, or its removal was cancelled.
             Some(StepRefusal::Stale) => false,
             Some(_) => lasting_difference(step, *id, topology) == Some(StepRefusal::ReplicaLost),
-        };
-        let unchanged = unchanged.iter().filter(counts);
-        missing.add(step.number, unchanged, |id| {
+        });
+        missing.add(step.number, lacking, |id| {
             lasting_difference(step, *id, topology)
         });
 
-        checked.extend(
-            step.action
-                .moves()
-                .iter()
-                .flat_map(|moved| moved.partitions.iter()),
-        );
+        for moved in step.action.moves() {
+            checked.extend(moved.partitions.iter());
+        }
     }
 
     missing
@@ -146,14 +142,20 @@ fn lasting_difference(step: &Step, id: PartitionId, topology: &Topology) -> Opti
         return None;
     }
 
-    let is_planned = |broker: &BrokerId| planned.new_replicas.contains(broker);
-    Some(match &step.action {
-        _ if !partition.replicas.iter().all(is_planned) => StepRefusal::Stale,
+    let has_unplanned_replica = partition
+        .replicas
+        .iter()
+        .any(|broker| !planned.new_replicas.contains(broker));
+    if has_unplanned_replica {
+        return Some(StepRefusal::Stale);
+    }
+
+    match &step.action {
         Action::RemoveFromIsr { broker, .. } if !partition.replicas.contains(broker) => {
-            StepRefusal::ReplicaLost
+            Some(StepRefusal::ReplicaLost)
         }
-        _ => StepRefusal::NotConfirmed,
-    })
+        _ => Some(StepRefusal::NotConfirmed),
+    }
 }
 
 fn refusal_of(id: &PartitionId, status: &StepStatus) -> Option<StepRefusal> {
@@ -203,17 +205,22 @@ fn split_by_effect(step: &Step, topology: &Topology) -> (PartitionSet, Partition
 fn has_new_order(step: &Step, moved: &Move, partition: &Partition) -> bool {
     let is_newer = match &step.action {
         // The request always raises the leader epoch.
-        Action::RemoveFromIsr { .. } => moved.leader_epoch < partition.leader_epoch,
+        Action::RemoveFromIsr { .. } => partition.leader_epoch > moved.leader_epoch,
         _ => moved.is_not_newer_than(partition),
     };
     is_newer && is_in_new_order(step, moved, partition)
 }
 
 fn is_in_new_order(step: &Step, moved: &Move, partition: &Partition) -> bool {
+    if partition.replicas == moved.new_replicas {
+        return true;
+    }
+
     // If the request was repeated, its second order counts.
-    let is_second = |broker| partition.replicas == second_order(&moved.new_replicas, broker);
-    partition.replicas == moved.new_replicas
-        || matches!(&step.action, Action::RemoveFromIsr { broker, .. } if is_second(*broker))
+    let Action::RemoveFromIsr { broker, .. } = &step.action else {
+        return false;
+    };
+    partition.replicas == second_order(&moved.new_replicas, *broker)
 }
 
 /// Returns whether a broker leads no partition and is in no ISR with other members.
@@ -339,16 +346,14 @@ fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
         | Action::ReorderAndElect { .. }
         | Action::ElectPreferred { .. } => {
             let (changed, unchanged) = split_by_effect(step, topology);
+
             // Only Tanist reorders replicas. Kafka's own failover elects the planned leaders by
             // chance.
-            let reorders = step
-                .action
-                .moves()
+            let moves = step.action.moves();
+            let reorders = moves
                 .iter()
                 .any(|moved| moved.old_replicas != moved.new_replicas);
-            let is_reordered = step
-                .action
-                .moves()
+            let is_reordered = moves
                 .iter()
                 .any(|moved| is_reordered(step, moved, topology));
 
@@ -365,14 +370,15 @@ fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
 }
 
 fn is_reordered(step: &Step, moved: &Move, topology: &Topology) -> bool {
-    let mut partitions = moved
+    moved
         .partitions
         .iter()
-        .filter_map(|id| topology.partitions.get(&id));
-    partitions.any(|partition| {
-        let is_new = partition.replicas != moved.old_replicas && moved.is_not_newer_than(partition);
-        is_new && is_in_new_order(step, moved, partition)
-    })
+        .filter_map(|id| topology.partitions.get(&id))
+        .any(|partition| {
+            let is_new =
+                partition.replicas != moved.old_replicas && moved.is_not_newer_than(partition);
+            is_new && is_in_new_order(step, moved, partition)
+        })
 }
 
 fn done_status(partitions: PartitionSet) -> StepStatus {

@@ -7,7 +7,7 @@ use super::incident::{InactionLog, InactionUpdate, IncidentMemories};
 use super::review::{PlanContext, awaited_outcome, review_outcome};
 use crate::control::context::StepContext;
 use crate::control::records::{IncidentRef, RecordWriter};
-use crate::control::state::State;
+use crate::control::state::{Incident, State};
 use crate::decide::detect::{has_failed_again, unreachable_for};
 use crate::decide::evaluate::{EvaluatedFinding, GuardedPlan, prune, prune_to_plan};
 use crate::decide::guard::guard;
@@ -75,35 +75,37 @@ impl Proposal {
 
     pub(crate) fn finding(&self) -> Option<&Finding> {
         match self {
-            Self::FromFinding(evaluation) => Some(&evaluation.finding),
+            Self::FromFinding(evaluated) => Some(&evaluated.finding),
             Self::Other(_) => None,
         }
     }
 
     pub(crate) fn plan(&self) -> Option<(&Plan, PlanDigest)> {
         match self {
-            Self::FromFinding(evaluation) => evaluation.remedy.plan(),
+            Self::FromFinding(evaluated) => evaluated.planned.plan(),
             Self::Other(guarded) => Some((&guarded.plan, guarded.digest)),
         }
     }
 
     pub(crate) fn ruling(&self) -> Option<&GuardRuling> {
         match self {
-            Self::FromFinding(evaluation) => evaluation.remedy.ruling(),
+            Self::FromFinding(evaluated) => evaluated.planned.ruling(),
             Self::Other(guarded) => Some(&guarded.ruling),
         }
     }
 
     /// Returns the plan with the guard's ruling, or the reason why there is no plan to run.
     pub(crate) fn executable_plan(&self) -> Result<(&Plan, PlanDigest, &GuardRuling), Inaction> {
-        if let Self::FromFinding(evaluation) = self
-            && let Some(why) = evaluation.remedy.inaction()
+        if let Self::FromFinding(evaluated) = self
+            && let Some(why) = evaluated.planned.inaction()
         {
             return Err(why);
         }
-        let plan = self.plan().zip(self.ruling());
-        plan.map(|((plan, digest), ruling)| (plan, digest, ruling))
-            .ok_or(Inaction::NoPlan(NoPlan::TopologyUnknown))
+
+        match (self.plan(), self.ruling()) {
+            (Some((plan, digest)), Some(ruling)) => Ok((plan, digest, ruling)),
+            _ => Err(Inaction::NoPlan(NoPlan::TopologyUnknown)),
+        }
     }
 
     /// Returns the decision for the audit log, with the part of the snapshot that it depends on.
@@ -117,9 +119,10 @@ impl Proposal {
         parent: Option<PlanDigest>,
     ) -> Decision {
         let pruned = match self {
-            Self::FromFinding(evaluation) => prune(snapshot, evaluation),
+            Self::FromFinding(evaluated) => prune(snapshot, evaluated),
             Self::Other(guarded) => prune_to_plan(snapshot, &guarded.plan),
         };
+
         Decision {
             finding: self.finding().cloned(),
             snapshot: Box::new(pruned),
@@ -151,15 +154,15 @@ pub(crate) struct DecisionContext<'a, 'b> {
 
 impl DecisionContext<'_, '_> {
     /// Opens an incident for a finding, or decides what to do about the open one.
-    pub(crate) fn handle_finding(&mut self, evaluation: &EvaluatedFinding) {
-        let finding = &evaluation.finding;
+    pub(crate) fn handle_finding(&mut self, evaluated: &EvaluatedFinding) {
+        let finding = &evaluated.finding;
         let state = self.step.state;
-        let proposal = || Proposal::FromFinding(evaluation.clone());
+
         let Some(outage) = state.outage(finding.broker) else {
             if self.opens_incident(finding) {
                 self.records
                     .write(IncidentRef::New, Body::IncidentOpened(finding.clone()));
-                self.decide(IncidentRef::New, &proposal());
+                self.decide_on_finding(IncidentRef::New, evaluated);
             }
             return;
         };
@@ -177,6 +180,7 @@ impl DecisionContext<'_, '_> {
         {
             self.records
                 .write(IncidentRef::Open(id), Body::FailedAgain(finding.clone()));
+
             // The new failure has attempts of its own, but only once it is recorded. Before that,
             // the planner also takes a broker that leads nothing for one that has returned to its
             // ISRs.
@@ -184,7 +188,7 @@ impl DecisionContext<'_, '_> {
                 && finding.leaders_to_replace() > 0
                 && !self.predates_last_plan()
             {
-                self.decide(IncidentRef::Open(id), &proposal());
+                self.decide_on_finding(IncidentRef::Open(id), evaluated);
             }
             return;
         }
@@ -201,8 +205,12 @@ impl DecisionContext<'_, '_> {
         }
 
         if !has_intent && !self.predates_last_plan() {
-            self.decide(IncidentRef::Open(id), &proposal());
+            self.decide_on_finding(IncidentRef::Open(id), evaluated);
         }
+    }
+
+    fn decide_on_finding(&mut self, incident: IncidentRef, evaluated: &EvaluatedFinding) {
+        self.decide(incident, &Proposal::FromFinding(evaluated.clone()));
     }
 
     /// Returns whether the topology was read before the last plan ended. A new plan would repeat
@@ -213,22 +221,20 @@ impl DecisionContext<'_, '_> {
     /// topology when the outcome is committed. It ends after `topology_age_max` at the latest: the
     /// guard then says that the topology is too old for any plan.
     pub(crate) fn predates_last_plan(&self) -> bool {
-        let age = self.snapshot.topology_age;
+        let Some(ended_at) = self.plan_ended_at else {
+            return false;
+        };
+
+        let ended_ago = self.step.now.at.since(ended_at);
         let topology_age_max = self.step.options.policy.limits.topology_age_max;
-        self.plan_ended_at
-            .map(|at| self.step.now.at.since(at))
-            .is_some_and(|ago| ago < age && ago < topology_age_max)
+        self.snapshot.topology_age > ended_ago && ended_ago < topology_age_max
     }
 
     fn opens_incident(&mut self, finding: &Finding) -> bool {
         // Operators know that a broker in maintenance is down. If it still is when the maintenance
         // ends, they must know.
-        if self
-            .snapshot
-            .constraints
-            .maintenance
-            .contains(&finding.broker)
-        {
+        let in_maintenance = &self.snapshot.constraints.maintenance;
+        if in_maintenance.contains(&finding.broker) {
             return false;
         }
 
@@ -244,27 +250,25 @@ impl DecisionContext<'_, '_> {
         };
 
         let now = self.step.now.at;
-        let kind = finding.kind;
-        let since = self
+        let (kind, since) = self
             .transient_findings
             .entry(finding.broker)
-            .or_insert((kind, now));
-        if since.0 != kind {
-            *since = (kind, now);
+            .or_insert((finding.kind, now));
+        if *kind != finding.kind {
+            *kind = finding.kind;
+            *since = now;
         }
 
-        grace <= now.since(since.1)
+        now.since(*since) >= grace
     }
 
     /// Decides about a plan and records the result, unless the same decision is already recorded.
     pub(crate) fn decide(&mut self, incident: IncidentRef, proposal: &Proposal) {
         let state = self.step.state;
         let snapshot = self.snapshot;
-        self.records.withdraw_superseded(
-            state,
-            incident,
-            proposal.plan().map(|(_, digest)| digest),
-        );
+        let proposed = proposal.plan().map(|(_, digest)| digest);
+        self.records.withdraw_superseded(state, incident, proposed);
+
         let (plan, digest, ruling) = match proposal.executable_plan() {
             Ok(executable) => executable,
             Err(why) => return self.record_inaction(incident, proposal, why),
@@ -300,87 +304,99 @@ impl DecisionContext<'_, '_> {
         ruling: &GuardRuling,
     ) -> Option<(DecidedAction, Option<ReviewOutcome>)> {
         let policy = &self.step.options.policy;
-        let incident = subject
-            .incident
-            .and_then(|id| self.step.state.incidents.get(&id));
-        match (policy.mode, ruling) {
-            (_, GuardRuling::Held(objections)) => Some((
-                DecidedAction::DoNothing(Inaction::Held(objections.clone())),
-                None,
-            )),
-            (Mode::Observe, GuardRuling::Allowed | GuardRuling::NeedsApproval { .. }) => {
-                let is_recorded =
-                    incident.is_some_and(|incident| incident.would_act == Some(subject.digest));
-                (!is_recorded && self.may_record_would_act(subject.incident)).then(|| {
-                    (
-                        DecidedAction::WouldAct,
-                        Some(review_outcome(self.step, self.incidents, subject)),
-                    )
-                })
+
+        match ruling {
+            GuardRuling::Held(objections) => {
+                let why = Inaction::Held(objections.clone());
+                Some((DecidedAction::DoNothing(why), None))
             }
-            (_, GuardRuling::NeedsApproval { .. }) if awaits_classification(subject, policy) => {
-                None
-            }
-            (
-                _,
-                GuardRuling::NeedsApproval {
-                    approvals_needed,
-                    expires_in,
-                    ..
-                },
-            ) => {
-                let verdict = self.approval_verdict(subject, *approvals_needed, *expires_in)?;
-                Some((
-                    verdict,
-                    Some(review_outcome(self.step, self.incidents, subject)),
-                ))
-            }
-            // It needed an approval because of a doubt that is gone by now. The person's answer
-            // still holds.
-            (_, GuardRuling::Allowed)
-                if incident
-                    .is_some_and(|incident| incident.rejected_plans.contains(&subject.digest)) =>
+            GuardRuling::Allowed | GuardRuling::NeedsApproval { .. }
+                if policy.mode == Mode::Observe =>
             {
-                None
-            }
-            (Mode::Approve | Mode::Auto, GuardRuling::Allowed) => {
-                let memory = subject.incident.and_then(|id| self.incidents.get(&id));
-                if memory.is_some_and(|memory| memory.is_backing_off(self.step.now.at)) {
+                let is_recorded = self
+                    .recorded_incident(subject)
+                    .is_some_and(|incident| incident.would_act == Some(subject.digest));
+                if is_recorded || !self.may_record_would_act(subject.incident) {
                     return None;
                 }
 
-                let isolates = subject.plan.isolated_broker().is_some();
-                if !isolates && has_no_attempts_left(self.step.state, subject.plan) {
-                    return Some((DecidedAction::DoNothing(Inaction::RetriesExhausted), None));
+                let outcome = review_outcome(self.step, self.incidents, subject);
+                Some((DecidedAction::WouldAct, Some(outcome)))
+            }
+            GuardRuling::NeedsApproval {
+                approvals_needed,
+                expires_in,
+                ..
+            } => {
+                if awaits_classification(subject, policy) {
+                    return None;
                 }
 
-                // A failback and an isolation wait for their review. During a failover, clients
-                // cannot use the partitions, so the plan runs even if the language model would have
-                // doubted it. The guard has allowed the plan, and safety does not depend on the
-                // model (invariant 4).
-                let can_wait = isolates || matches!(subject.plan.origin, Origin::Failback { .. });
-                let outcome = match can_wait {
-                    true => awaited_outcome(self.step, self.incidents, subject)?,
-                    false => review_outcome(self.step, self.incidents, subject),
-                };
-
-                let act = act_verdict(policy, self.snapshot.taken_at);
-                Some(match outcome {
-                    // A person decides about a plan that the language model doubts.
-                    ReviewOutcome::Hold(_) if can_wait => (
-                        self.approval_verdict(subject, 1, policy.act.approval_expires)?,
-                        Some(outcome),
-                    ),
-                    // The doubt is about an earlier attempt of this failover. It holds back the
-                    // failback instead.
-                    ReviewOutcome::Hold(_) => (
-                        act,
-                        Some(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)),
-                    ),
-                    ReviewOutcome::Proceed(_) => (act, Some(outcome)),
-                })
+                let action = self.approval_verdict(subject, *approvals_needed, *expires_in)?;
+                let outcome = review_outcome(self.step, self.incidents, subject);
+                Some((action, Some(outcome)))
             }
+            GuardRuling::Allowed => self.allowed_verdict(subject),
         }
+    }
+
+    /// Like [`Self::verdict`], for a plan that the guard allows, outside of `observe` mode.
+    fn allowed_verdict(
+        &mut self,
+        subject: PlanContext<'_>,
+    ) -> Option<(DecidedAction, Option<ReviewOutcome>)> {
+        // The plan needed an approval because of a doubt that is gone by now. The person's answer
+        // still holds.
+        if self.is_rejected(subject) {
+            return None;
+        }
+
+        let memory = subject.incident.and_then(|id| self.incidents.get(&id));
+        if memory.is_some_and(|memory| memory.is_backing_off(self.step.now.at)) {
+            return None;
+        }
+
+        let isolates = subject.plan.isolated_broker().is_some();
+        if !isolates && has_no_attempts_left(self.step.state, subject.plan) {
+            return Some((DecidedAction::DoNothing(Inaction::RetriesExhausted), None));
+        }
+
+        // A failback and an isolation wait for their review. During a failover, clients cannot use
+        // the partitions, so the plan runs even if the language model would have doubted it. The
+        // guard has allowed the plan, and safety does not depend on the model (invariant 4).
+        let can_wait = isolates || matches!(subject.plan.origin, Origin::Failback { .. });
+        let outcome = if can_wait {
+            awaited_outcome(self.step, self.incidents, subject)?
+        } else {
+            review_outcome(self.step, self.incidents, subject)
+        };
+
+        let policy = &self.step.options.policy;
+        let act = act_verdict(policy, self.snapshot.taken_at);
+        match outcome {
+            // A person decides about a plan that the language model doubts.
+            ReviewOutcome::Hold(_) if can_wait => {
+                let ask = self.approval_verdict(subject, 1, policy.act.approval_expires)?;
+                Some((ask, Some(outcome)))
+            }
+            // The doubt is about an earlier attempt of this failover. It holds back the failback
+            // instead.
+            ReviewOutcome::Hold(_) => {
+                let proceed = ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview);
+                Some((act, Some(proceed)))
+            }
+            ReviewOutcome::Proceed(_) => Some((act, Some(outcome))),
+        }
+    }
+
+    fn recorded_incident(&self, subject: PlanContext<'_>) -> Option<&Incident> {
+        self.step.state.incidents.get(&subject.incident?)
+    }
+
+    /// Returns whether a person has rejected this plan.
+    fn is_rejected(&self, subject: PlanContext<'_>) -> bool {
+        self.recorded_incident(subject)
+            .is_some_and(|incident| incident.rejected_plans.contains(&subject.digest))
     }
 
     /// Returns the verdict that asks for approval, unless the plan already waits for it or was
@@ -392,12 +408,10 @@ impl DecisionContext<'_, '_> {
         expires_in: Duration,
     ) -> Option<DecidedAction> {
         let state = self.step.state;
-        let incident = subject.incident.and_then(|id| state.incidents.get(&id));
-        let is_rejected =
-            incident.is_some_and(|incident| incident.rejected_plans.contains(&subject.digest));
-        if is_rejected || state.pending_approvals.contains_key(&subject.digest) {
+        if self.is_rejected(subject) || state.pending_approvals.contains_key(&subject.digest) {
             return None;
         }
+
         let expires_at = self.snapshot.taken_at.plus(expires_in);
         Some(DecidedAction::AwaitApproval {
             expires_at,
@@ -407,11 +421,13 @@ impl DecisionContext<'_, '_> {
 
     fn may_record_would_act(&mut self, incident: Option<IncidentId>) -> bool {
         let Some(id) = incident else { return true };
+
         let now = self.step.now.at;
         let last = &mut self.incidents.entry(id).or_default().would_act_at;
         if last.is_some_and(|last| now.since(last) < WOULD_ACT_INTERVAL) {
             return false;
         }
+
         *last = Some(now);
         true
     }
@@ -421,32 +437,19 @@ impl DecisionContext<'_, '_> {
         // The evidence is in the record of that plan. A copy for each broker of a rack would take
         // megabytes.
         if let Inaction::InPlanFor(_) = why {
-            return incident
-                .id()
-                .into_iter()
-                .for_each(|id| record_waiting(self, id, why.clone()));
+            if let Some(id) = incident.id() {
+                record_waiting(self, id, why);
+            }
+            return;
         }
 
         let state = self.step.state;
         let now = self.step.now.at;
-        let parent = proposal
-            .plan()
-            .and_then(|(_, digest)| parent_plan(state, incident.id(), digest));
-        let verdict = DecidedAction::DoNothing(why.clone());
-        let decision = || {
-            Body::Decided(Box::new(proposal.decision(
-                self.snapshot,
-                verdict,
-                None,
-                parent,
-            )))
+        let Some(id) = incident.id() else {
+            return self.write_inaction(incident, proposal, why);
         };
-
-        let Some((id, open)) = incident
-            .id()
-            .and_then(|id| Some((id, state.incidents.get(&id)?)))
-        else {
-            return self.records.write(incident, decision());
+        let Some(open) = state.incidents.get(&id) else {
+            return self.write_inaction(incident, proposal, why);
         };
 
         let inaction = &mut self.incidents.entry(id).or_default().inaction;
@@ -461,17 +464,29 @@ impl DecisionContext<'_, '_> {
             .is_some_and(|recorded| recorded.same_kind(&why));
         let log = inaction.get_or_insert_with(|| InactionLog::new(now, &why));
         match log.record_round(now, &why, is_recorded) {
-            InactionUpdate::New => self.records.write(incident, decision()),
-            InactionUpdate::Ongoing { rounds, lasted } => self.records.write(
-                incident,
-                Body::InactionRepeated {
-                    why: why.clone(),
+            InactionUpdate::New => self.write_inaction(incident, proposal, why),
+            InactionUpdate::Ongoing { rounds, lasted } => {
+                let body = Body::InactionRepeated {
+                    why,
                     rounds,
                     duration: lasted,
-                },
-            ),
+                };
+                self.records.write(incident, body);
+            }
             InactionUpdate::Nothing => {}
         }
+    }
+
+    /// Writes the decision not to act, with its evidence.
+    fn write_inaction(&mut self, incident: IncidentRef, proposal: &Proposal, why: Inaction) {
+        let parent = proposal
+            .plan()
+            .and_then(|(_, digest)| parent_plan(self.step.state, incident.id(), digest));
+        let action = DecidedAction::DoNothing(why);
+        let decision = proposal.decision(self.snapshot, action, None, parent);
+
+        self.records
+            .write(incident, Body::Decided(Box::new(decision)));
     }
 
     /// Closes an incident, unless a late request can still cost replicas. Tanist would forget where
@@ -487,13 +502,9 @@ impl DecisionContext<'_, '_> {
         broker: BrokerId,
         resolution: Resolution,
     ) {
-        if self
-            .step
-            .state
-            .brokers
-            .get(&broker)
-            .is_some_and(|record| !record.open_requests.is_empty())
-        {
+        let state = self.step.state;
+        let record = state.brokers.get(&broker);
+        if record.is_some_and(|record| !record.open_requests.is_empty()) {
             return;
         }
 
@@ -506,20 +517,14 @@ impl DecisionContext<'_, '_> {
             self.records.write(incident, body);
         }
 
-        for (plan, _) in self
-            .step
-            .state
-            .pending_approvals
-            .iter()
-            .filter(|(_, pending)| pending.incident == id)
-        {
-            self.records.write(
-                incident,
-                Body::Withdrawn {
+        for (plan, pending) in &state.pending_approvals {
+            if pending.incident == id {
+                let body = Body::Withdrawn {
                     plan: *plan,
                     why: Withdrawal::IncidentClosed,
-                },
-            );
+                };
+                self.records.write(incident, body);
+            }
         }
 
         self.records
@@ -541,12 +546,13 @@ fn has_no_attempts_left(state: &State, plan: &Plan) -> bool {
 }
 
 /// Returns whether a failover could run if the running plan gave way.
-pub(crate) fn waits_for_running_plan(evaluation: &EvaluatedFinding, state: &State) -> bool {
+pub(crate) fn waits_for_running_plan(evaluated: &EvaluatedFinding, state: &State) -> bool {
     let (Some((plan, digest)), Some(GuardRuling::Held(objections))) =
-        (evaluation.remedy.plan(), evaluation.remedy.ruling())
+        (evaluated.planned.plan(), evaluated.planned.ruling())
     else {
         return false;
     };
+
     objections.iter().all(Objection::is_temporary)
         && !state.pending_approvals.contains_key(&digest)
         && !has_no_attempts_left(state, plan)
@@ -569,22 +575,18 @@ pub(crate) fn parent_plan(
     digest: PlanDigest,
 ) -> Option<PlanDigest> {
     let incident = incident?;
-    let pending = state
+
+    let newest_pending = state
         .pending_approvals
         .iter()
-        .filter(|(plan, pending)| pending.incident == incident && **plan != digest);
-    let newest = pending
-        .max_by_key(|(plan, pending)| (pending.record, **plan))
-        .map(|(plan, _)| *plan);
-    let last = || {
-        state
-            .incidents
-            .get(&incident)?
-            .last_plan
-            .map(|(plan, _)| plan)
-    };
+        .filter(|(plan, pending)| pending.incident == incident && **plan != digest)
+        .max_by_key(|(plan, pending)| (pending.record, **plan));
+    if let Some((plan, _)) = newest_pending {
+        return Some(*plan);
+    }
 
-    newest.or_else(last).filter(|parent| *parent != digest)
+    let (last, _) = state.incidents.get(&incident)?.last_plan?;
+    (last != digest).then_some(last)
 }
 
 /// Returns whether a broker was removed: it is not registered, and no partition has a replica on
@@ -612,8 +614,8 @@ fn has_left_cluster(finding: &Finding, snapshot: &Snapshot) -> bool {
 ///
 /// This happens to topics that are a few seconds old, because the regular probe reads the log ends
 /// every 5 s.
-pub(crate) fn awaits_log_ends(evaluation: &EvaluatedFinding, snapshot: &Snapshot) -> bool {
-    let Some((plan, _)) = evaluation.remedy.plan() else {
+pub(crate) fn awaits_log_ends(evaluated: &EvaluatedFinding, snapshot: &Snapshot) -> bool {
+    let Some((plan, _)) = evaluated.planned.plan() else {
         return false;
     };
     let Some(own_report) = snapshot.reports.get(&snapshot.taken_by) else {
@@ -622,47 +624,54 @@ pub(crate) fn awaits_log_ends(evaluation: &EvaluatedFinding, snapshot: &Snapshot
 
     let brokers = &own_report.report.brokers;
     let has_just_failed = brokers
-        .get(&evaluation.finding.broker)
+        .get(&evaluated.finding.broker)
         .is_some_and(|broker| broker.unchanged_for < LOG_ENDS_TIMEOUT);
-    let is_reachable = |id| {
-        brokers
-            .get(&id)
-            .is_some_and(|broker| broker.reachability == Reachability::Reachable)
-    };
+    if !has_just_failed {
+        return false;
+    }
 
-    let mut candidates = plan.choices.iter().flat_map(|choice| &choice.candidates);
-    has_just_failed
-        && candidates.any(|candidate| {
+    plan.choices
+        .iter()
+        .flat_map(|choice| &choice.candidates)
+        .filter(|candidate| {
             candidate.result == CandidateResult::Ineligible(Ineligible::LogEndUnknown)
-                && is_reachable(candidate.broker)
         })
+        .filter_map(|candidate| brokers.get(&candidate.broker))
+        .any(|broker| broker.reachability == Reachability::Reachable)
 }
 
 /// Returns whether the failure will soon be classified. The plan then changes, and an approval of
 /// this one would be lost.
 fn awaits_classification(subject: PlanContext<'_>, policy: &Policy) -> bool {
-    let unclassified = subject
-        .finding
-        .filter(|finding| finding.kind == FindingKind::LeaderUnreachable);
-    unclassified.is_some_and(|finding| {
-        unreachable_for(finding.broker, subject.snapshot, policy) < CLASSIFICATION_TIMEOUT
-    })
+    let Some(finding) = subject.finding else {
+        return false;
+    };
+
+    finding.kind == FindingKind::LeaderUnreachable
+        && unreachable_for(finding.broker, subject.snapshot, policy) < CLASSIFICATION_TIMEOUT
 }
 
 /// Returns whether nodes abstain, and no node calls the broker unreachable.
 fn has_only_abstentions(finding: &Finding) -> bool {
-    let has_ballot = |ballot| finding.votes.values().any(|vote| vote.ballot == ballot);
-    has_ballot(Ballot::Abstained) && !has_ballot(Ballot::Unreachable)
+    has_ballot(finding, Ballot::Abstained) && !has_ballot(finding, Ballot::Unreachable)
 }
 
-pub(crate) fn single_step(origin: Origin, step: ChangeStep) -> Plan {
-    let before = |change: &ReplicaChange| OriginalAssignment {
+fn has_ballot(finding: &Finding, ballot: Ballot) -> bool {
+    finding.votes.values().any(|vote| vote.ballot == ballot)
+}
+
+fn assignment_before(change: &ReplicaChange) -> OriginalAssignment {
+    OriginalAssignment {
         partitions: [change.partition].into_iter().collect(),
         replicas: change.from.clone(),
         leader: None,
-    };
+    }
+}
+
+/// Returns a plan with only this step. Only a reassignment gets an undo.
+pub(crate) fn single_step(origin: Origin, step: ChangeStep) -> Plan {
     let undo = match &step {
-        ChangeStep::Reassign { partitions } => partitions.iter().map(before).collect(),
+        ChangeStep::Reassign { partitions } => partitions.iter().map(assignment_before).collect(),
         _ => Vec::new(),
     };
 
@@ -691,6 +700,7 @@ pub(crate) fn record_waiting(round: &mut DecisionContext<'_, '_>, id: IncidentId
     let now = round.step.now.at;
     let incident_ref = IncidentRef::Open(id);
     round.records.withdraw_superseded(state, incident_ref, None);
+
     let memory = round.incidents.entry(id).or_default();
     let log = memory
         .inaction

@@ -57,7 +57,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
     let is_in_sync = is_in_sync(broker, &snapshot.topology);
     // An operator's undo leaves out the partitions whose order is right already.
     if original.is_empty()
-        || incident.restored == Restored::ByOperator && is_all_restored(&original, snapshot)
+        || (incident.restored == Restored::ByOperator && is_all_restored(&original, snapshot))
     {
         // A broker that keeps pausing is not healthy yet.
         if is_in_sync && !keeps_pausing(broker, snapshot, policy) {
@@ -85,22 +85,19 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
             if !is_in_sync || awaits_lost_replicas(round, broker) => {}
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) => {
             // Kafka or an operator may have restored the leaders.
-            let mut partitions = original
+            let exists = original
                 .iter()
-                .flat_map(|original| original.partitions.iter());
-            let exists = partitions.any(|id| snapshot.topology.partitions.contains_key(&id));
+                .flat_map(|original| original.partitions.iter())
+                .any(|id| snapshot.topology.partitions.contains_key(&id));
             let is_failback =
                 incident.restored == Restored::No && exists && is_all_restored(&original, snapshot);
-            close_unless_suspected(
-                round,
-                id,
-                broker,
-                if is_failback {
-                    Resolution::FailedBack
-                } else {
-                    resolution
-                },
-            );
+            let resolution = if is_failback {
+                Resolution::FailedBack
+            } else {
+                resolution
+            };
+
+            close_unless_suspected(round, id, broker, resolution);
         }
         Err(why) => record_waiting(round, id, Inaction::NoPlan(why)),
     }
@@ -113,15 +110,13 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
 fn stalling_follower(plan: &Plan, round: &DecisionContext<'_, '_>) -> Option<NoPlan> {
     let snapshot = round.snapshot;
     let policy = &round.step.options.policy;
+
     let mut members = BTreeSet::new();
     for id in plan.partitions_in_undo() {
-        for member in snapshot
-            .topology
-            .partitions
-            .get(&id)
-            .into_iter()
-            .flat_map(|partition| &partition.isr)
-        {
+        let Some(partition) = snapshot.topology.partitions.get(&id) else {
+            continue;
+        };
+        for member in &partition.isr {
             if snapshot.throttle_would_stall(*member, &id) {
                 return Some(NoPlan::ThrottleExhausted(*member));
             }
@@ -129,18 +124,19 @@ fn stalling_follower(plan: &Plan, round: &DecisionContext<'_, '_>) -> Option<NoP
         }
     }
 
-    let does_not_copy = |member: &BrokerId| {
-        detect_broker(*member, snapshot, policy).is_some_and(|finding| {
-            matches!(
-                finding.kind,
-                FindingKind::MetadataLagging | FindingKind::DiskStalled | FindingKind::SlowFollower
-            )
-        })
-    };
-    members
-        .into_iter()
-        .find(does_not_copy)
-        .map(NoPlan::ReplicaDoesNotCopy)
+    for member in members {
+        let Some(finding) = detect_broker(member, snapshot, policy) else {
+            continue;
+        };
+        if matches!(
+            finding.kind,
+            FindingKind::MetadataLagging | FindingKind::DiskStalled | FindingKind::SlowFollower
+        ) {
+            return Some(NoPlan::ReplicaDoesNotCopy(member));
+        }
+    }
+
+    None
 }
 
 /// A failure that Tanist cannot judge is not over. Its incident and its alert stay until there is a
@@ -162,11 +158,8 @@ fn close_unless_suspected(
 /// then lasts, because Tanist would forget them. After a day without them, people are taken to want
 /// that.
 fn awaits_lost_replicas(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
+    let state = round.step.state;
     let is_recent = healthy_for(broker, round.snapshot)
         .is_none_or(|healthy_for| healthy_for < LOST_REPLICAS_REMEMBERED_FOR);
-    is_recent
-        && round
-            .step
-            .state
-            .has_lost_replicas_with(broker, &round.snapshot.topology)
+    is_recent && state.has_lost_replicas_with(broker, &round.snapshot.topology)
 }

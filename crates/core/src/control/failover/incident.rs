@@ -75,14 +75,14 @@ impl IncidentMemory {
 
     /// Sets the pause before the next plan, after a plan has ended.
     pub(crate) fn back_off_after(&mut self, now: Timestamp, origin: &Origin, outcome: &Outcome) {
-        let (min, max) = if matches!(origin, Origin::Failback { .. })
-            && outcome.status == OutcomeStatus::Unknown
-        {
+        let is_failback = matches!(origin, Origin::Failback { .. });
+        let is_change_or_undo = matches!(origin, Origin::Change { .. } | Origin::Undo { .. });
+        let has_progressed = !outcome.changed_nothing()
+            && (outcome.status == OutcomeStatus::Done || !is_change_or_undo);
+
+        let (min, max) = if is_failback && outcome.status == OutcomeStatus::Unknown {
             BACKOFF_UNKNOWN
-        } else if !outcome.changed_nothing()
-            && (outcome.status == OutcomeStatus::Done
-                || !matches!(origin, Origin::Change { .. } | Origin::Undo { .. }))
-        {
+        } else if has_progressed {
             self.backoff = None;
             return;
         } else if outcome.is_refused() {
@@ -91,9 +91,10 @@ impl IncidentMemory {
             BACKOFF
         };
 
-        let pause = self
-            .backoff
-            .map_or(min, |(_, last)| last.saturating_mul(2).clamp(min, max));
+        let pause = match self.backoff {
+            Some((_, last)) => last.saturating_mul(2).clamp(min, max),
+            None => min,
+        };
         self.backoff = Some((now.plus(pause), pause));
     }
 
@@ -164,6 +165,7 @@ impl InactionLog {
 
         self.rounds_unwritten = self.rounds_unwritten.saturating_add(1);
         self.last_round_at = now;
+
         let was_written = self
             .written_reasons
             .iter()
@@ -195,11 +197,12 @@ impl InactionLog {
         let written_after = self.written_at.since(self.changed_at);
         let next = REPEAT_AFTER
             .into_iter()
-            .find(|after| written_after < *after);
-        next.map_or_else(
-            || self.written_at.plus(REPEAT_INTERVAL),
-            |after| self.changed_at.plus(after),
-        )
+            .find(|after| *after > written_after);
+
+        match next {
+            Some(after) => self.changed_at.plus(after),
+            None => self.written_at.plus(REPEAT_INTERVAL),
+        }
     }
 
     /// Returns whether this reason was recorded last.
@@ -212,12 +215,15 @@ impl InactionLog {
     /// Returns the record for the rounds since the last one, when the incident is closed.
     pub(super) fn last_record(self) -> Option<Body> {
         let duration = self.last_round_at.since(self.written_at);
-        let record = Body::InactionRepeated {
+        if self.rounds_unwritten <= 1 || duration < UNWRITTEN_MIN {
+            return None;
+        }
+
+        Some(Body::InactionRepeated {
             why: self.reason,
             rounds: self.rounds_unwritten,
             duration,
-        };
-        (self.rounds_unwritten > 1 && duration >= UNWRITTEN_MIN).then_some(record)
+        })
     }
 }
 

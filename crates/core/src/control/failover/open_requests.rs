@@ -12,6 +12,7 @@ use std::time::Duration;
 use super::decision::{DecisionContext, Proposal, single_step};
 use crate::control::event::Effect;
 use crate::control::records::IncidentRef;
+use crate::control::state::State;
 use crate::decide::detect::{reaches_controller, seems_dead};
 use crate::kafka::timing::OPEN_REQUEST_MAX;
 use tanist_model::change::ChangeStep;
@@ -64,13 +65,8 @@ impl OpenRequests {
     pub(crate) fn watch(&mut self, round: &mut DecisionContext<'_, '_>) {
         let now = round.step.now.at;
         let state = round.step.state;
-        let is_open = |id: &IncidentId, request: &OpenRequest| {
-            state
-                .broker_of(*id)
-                .and_then(|broker| state.brokers.get(&broker))
-                .is_some_and(|record| record.open_requests.contains(request))
-        };
-        self.watches.retain(|(id, request), _| is_open(id, request));
+        self.watches
+            .retain(|(id, request), _| is_open(state, *id, request));
 
         for (broker, record) in &state.brokers {
             let Some(id) = record.outage.as_ref().map(|outage| &outage.incident) else {
@@ -78,32 +74,22 @@ impl OpenRequests {
             };
 
             for request in &record.open_requests {
+                let is_answered = self.take_answer(request);
                 let watch = self
                     .watches
                     .entry((*id, request.clone()))
                     .or_insert_with(|| Watch::new(request, now));
-                let answer = self
-                    .answered
-                    .iter()
-                    .position(|answered| answered == request);
-                watch.update(
-                    round,
-                    answer
-                        .map(|position| self.answered.remove(position))
-                        .is_some(),
-                );
+                watch.update(round, is_answered);
 
                 let removals = removals(*broker, request, round);
                 if !removals.is_empty() {
                     cancel(*id, &removals, round);
                 } else if let Some(why) = watch.visible_end(round) {
-                    round.records.write(
-                        IncidentRef::Open(*id),
-                        Body::RequestEnded {
-                            request: request.clone(),
-                            why,
-                        },
-                    );
+                    let body = Body::RequestEnded {
+                        request: request.clone(),
+                        why,
+                    };
+                    round.records.write(IncidentRef::Open(*id), body);
                 }
             }
         }
@@ -112,28 +98,44 @@ impl OpenRequests {
             self.answered.clear();
         }
 
-        if !self.watches.is_empty() && self.list_due_at <= now {
+        if !self.watches.is_empty() && now >= self.list_due_at {
             self.list_due_at = now.plus(LIST_INTERVAL);
-            let brokers = round.snapshot.topology.brokers.keys().copied();
-            let policy = &round.step.options.policy;
-            let mut excluded: BTreeSet<BrokerId> = brokers
-                .filter(|broker| !reaches_controller(*broker, round.snapshot, policy))
-                .collect();
-            if excluded.len() == round.snapshot.topology.brokers.len() {
-                excluded.clear();
-            }
-
-            // More requests would use up the brokers' rate limits, and the regular probes would
-            // starve.
-            self.lists = self.lists.wrapping_add(1);
-            round
-                .step
-                .effects
-                .push(Effect::Probe(ProbeRequest::Reassignments {
-                    excluded,
-                    turn: self.lists,
-                }));
+            self.list_reassignments(round);
         }
+    }
+
+    /// Returns whether Kafka has answered this request, and forgets the answer.
+    fn take_answer(&mut self, request: &OpenRequest) -> bool {
+        let Some(position) = self.answered.iter().position(|other| other == request) else {
+            return false;
+        };
+
+        self.answered.remove(position);
+        true
+    }
+
+    /// Asks the next broker for the reassignments, if possible one that reaches the controller.
+    fn list_reassignments(&mut self, round: &mut DecisionContext<'_, '_>) {
+        let snapshot = round.snapshot;
+        let brokers = &snapshot.topology.brokers;
+        let policy = &round.step.options.policy;
+
+        let mut excluded: BTreeSet<BrokerId> = brokers
+            .keys()
+            .copied()
+            .filter(|broker| !reaches_controller(*broker, snapshot, policy))
+            .collect();
+        if excluded.len() == brokers.len() {
+            excluded.clear();
+        }
+
+        // More requests would use up the brokers' rate limits, and the regular probes would starve.
+        self.lists = self.lists.wrapping_add(1);
+        let probe = ProbeRequest::Reassignments {
+            excluded,
+            turn: self.lists,
+        };
+        round.step.effects.push(Effect::Probe(probe));
     }
 }
 
@@ -144,13 +146,16 @@ impl Watch {
             .iter()
             .map(|broker| (*broker, None))
             .collect();
+        let ended = if request.held_by.is_empty() {
+            Some((now, RequestEnd::Answered))
+        } else {
+            None
+        };
+
         Self {
             since: now,
             held_by,
-            ended: request
-                .held_by
-                .is_empty()
-                .then_some((now, RequestEnd::Answered)),
+            ended,
         }
     }
 
@@ -158,27 +163,37 @@ impl Watch {
         let now = round.step.now.at;
         let snapshot = round.snapshot;
         let policy = &round.step.options.policy;
+
         self.held_by.retain(|broker, since| {
             // A firewall can make a live broker look dead, so that counts only after the same time.
             let holds_none_for_long = reaches_controller(*broker, snapshot, policy)
                 || seems_dead(*broker, snapshot, policy);
-            *since = holds_none_for_long.then(|| since.unwrap_or(now));
-            since.is_none_or(|since| now.since(since) < HELD_FOR_MAX)
+            if !holds_none_for_long {
+                *since = None;
+                return true;
+            }
+
+            let since = *since.get_or_insert(now);
+            now.since(since) < HELD_FOR_MAX
         });
 
         let end = if is_answered {
             Some(RequestEnd::Answered)
         } else if self.held_by.is_empty() {
             Some(RequestEnd::NoLongerHeld)
-        } else {
+        } else if now.since(self.since) >= OPEN_REQUEST_MAX {
             // A frozen broker can pass the request on at any later time, so no limit is safe. But
             // without a limit, a broker that never returns would block failbacks and reassignments
             // of these partitions for good. So the watch ends (decision 5). After that, only the
             // cancel behind the request protects the replicas.
-            (now.since(self.since) >= OPEN_REQUEST_MAX).then_some(RequestEnd::GivenUp)
+            Some(RequestEnd::GivenUp)
+        } else {
+            None
         };
 
-        self.ended = self.ended.or(end.map(|why| (now, why)));
+        if self.ended.is_none() {
+            self.ended = end.map(|why| (now, why));
+        }
     }
 
     /// Returns why the request has ended, once the reassignments and the metadata are newer than
@@ -192,8 +207,18 @@ impl Watch {
         let readings = round.step.observations.tracker.readings();
         let listed_at = readings.reassigning.as_ref()?.0;
         let read_at = readings.topology.as_ref()?.confirmed_at;
-        (ended_at.plus(VISIBLE_AFTER) <= listed_at.min(read_at)).then_some(why)
+
+        let visible_at = ended_at.plus(VISIBLE_AFTER);
+        (listed_at >= visible_at && read_at >= visible_at).then_some(why)
     }
+}
+
+/// Returns whether the replicated state still lists this request as open.
+fn is_open(state: &State, incident: IncidentId, request: &OpenRequest) -> bool {
+    state
+        .broker_of(incident)
+        .and_then(|broker| state.brokers.get(&broker))
+        .is_some_and(|record| record.open_requests.contains(request))
 }
 
 /// Returns the partitions of a request from which Kafka is removing the failed broker.
@@ -202,17 +227,14 @@ fn removals(
     request: &OpenRequest,
     round: &DecisionContext<'_, '_>,
 ) -> Vec<PartitionId> {
-    let ongoing = round
-        .step
-        .observations
-        .tracker
-        .readings()
-        .reassigning
+    let readings = round.step.observations.tracker.readings();
+    let Some((_, reassignments)) = &readings.reassigning else {
+        return Vec::new();
+    };
+
+    reassignments
         .iter()
-        .flat_map(|(_, ongoing)| ongoing);
-    let removals =
-        ongoing.filter(|(_, ongoing)| ongoing.only_removes() && ongoing.removing.contains(&failed));
-    removals
+        .filter(|(_, ongoing)| ongoing.only_removes() && ongoing.removing.contains(&failed))
         .map(|(id, _)| *id)
         .filter(|id| request.partitions.contains(id))
         .collect()
@@ -227,14 +249,12 @@ fn removals(
 /// broker is healthy.
 fn cancel(incident: IncidentId, removals: &[PartitionId], round: &mut DecisionContext<'_, '_>) {
     let snapshot = round.snapshot;
-    let has_isr = |id: &PartitionId| {
-        snapshot
-            .topology
-            .partitions
-            .get(id)
-            .is_some_and(|known| !known.isr.is_empty())
-    };
-    let partitions: PartitionSet = removals.iter().copied().filter(has_isr).collect();
+    let known = &snapshot.topology.partitions;
+    let partitions: PartitionSet = removals
+        .iter()
+        .copied()
+        .filter(|id| known.get(id).is_some_and(|known| !known.isr.is_empty()))
+        .collect();
     if partitions.is_empty() || round.predates_last_plan() {
         return;
     }

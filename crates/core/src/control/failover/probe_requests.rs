@@ -51,6 +51,7 @@ impl ProbeRequests {
         self.conflict_probed_at.retain(|broker, at| {
             brokers.contains(broker) && now.since(*at) < CONFLICT_PROBE_INTERVAL
         });
+
         for broker in brokers {
             if self.conflict_probed_at.contains_key(&broker) {
                 continue;
@@ -78,50 +79,32 @@ impl ProbeRequests {
         let now = context.now.at;
         let policy = &context.options.policy;
         let awaited = awaiting_topology(snapshot, policy);
-        let own_report = snapshot
-            .reports
-            .get(&context.options.me)
-            .map(|received| &received.report.brokers);
-        let unreachable_for_me = |broker: &BrokerId| {
-            own_report
-                .and_then(|brokers| brokers.get(broker))
-                .filter(|broker| broker.reachability.is_unreachable())
-        };
-
-        let requested_by_me = |broker: &BrokerId| {
-            // Metadata from before the failure does not help.
-            unreachable_for_me(broker).is_some_and(|observation| {
-                observation.unchanged_for < TOPOLOGY_REQUEST_INTERVAL
-                    && observation.unchanged_for <= unreachable_for(*broker, snapshot, policy)
-            })
-        };
         self.topology_requested_at
             .retain(|broker, _| awaited.contains(broker));
-        let is_recent = |at: &Timestamp| now.since(*at) < TOPOLOGY_REQUEST_INTERVAL;
 
-        if awaited.iter().all(|broker| {
-            requested_by_me(broker)
-                || self
-                    .topology_requested_at
-                    .get(broker)
-                    .is_some_and(is_recent)
-        }) {
+        let is_requested = awaited.iter().all(|broker| {
+            tracker_has_requested(*broker, context, snapshot)
+                || self.has_requested_recently(*broker, now)
+        });
+        if is_requested {
             return;
         }
 
         self.topology_retries = if self.topology_requested_at.is_empty() {
             // The request that this node sent when it saw the failure was the first.
-            usize::from(
-                awaited
-                    .iter()
-                    .any(|broker| unreachable_for_me(broker).is_some()),
-            )
+            let saw_failure = awaited
+                .iter()
+                .any(|broker| unreachable_for_me(*broker, context, snapshot).is_some());
+            usize::from(saw_failure)
         } else {
             self.topology_retries.saturating_add(1)
         };
 
-        let brokers = snapshot.topology.brokers.keys().copied();
-        let excluded: BTreeSet<BrokerId> = brokers
+        let excluded: BTreeSet<BrokerId> = snapshot
+            .topology
+            .brokers
+            .keys()
+            .copied()
             .filter(|broker| is_unreachable(*broker, snapshot, policy))
             .collect();
         self.topology_requested_at = awaited.into_iter().map(|broker| (broker, now)).collect();
@@ -130,4 +113,35 @@ impl ProbeRequests {
             attempt: self.topology_retries,
         }));
     }
+
+    fn has_requested_recently(&self, broker: BrokerId, now: Timestamp) -> bool {
+        self.topology_requested_at
+            .get(&broker)
+            .is_some_and(|at| now.since(*at) < TOPOLOGY_REQUEST_INTERVAL)
+    }
+}
+
+/// Returns whether this node has just requested metadata by itself, because it saw the broker fail.
+fn tracker_has_requested(broker: BrokerId, context: &StepContext<'_>, snapshot: &Snapshot) -> bool {
+    let Some(requested_ago) = unreachable_for_me(broker, context, snapshot) else {
+        return false;
+    };
+
+    // Metadata from before the failure does not help.
+    requested_ago < TOPOLOGY_REQUEST_INTERVAL
+        && requested_ago <= unreachable_for(broker, snapshot, &context.options.policy)
+}
+
+/// Returns for how long this node's view of a broker is unchanged, if it calls it unreachable.
+fn unreachable_for_me(
+    broker: BrokerId,
+    context: &StepContext<'_>,
+    snapshot: &Snapshot,
+) -> Option<Duration> {
+    let own_report = &snapshot.reports.get(&context.options.me)?.report;
+    let observation = own_report.brokers.get(&broker)?;
+    observation
+        .reachability
+        .is_unreachable()
+        .then_some(observation.unchanged_for)
 }

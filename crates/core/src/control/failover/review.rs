@@ -139,6 +139,13 @@ fn request_for<'a>(
         .get(&subject.digest)
 }
 
+fn arrived_review<'a>(
+    incidents: &'a IncidentMemories,
+    subject: PlanContext<'_>,
+) -> Option<&'a Review> {
+    request_for(incidents, subject)?.review.as_ref()
+}
+
 /// Returns what the review says about a plan, if it has arrived.
 pub(crate) fn review_outcome(
     context: &StepContext<'_>,
@@ -148,11 +155,11 @@ pub(crate) fn review_outcome(
     if context.options.llm_review == LlmReview::Off {
         return without_answer(context, subject, NoReview::Off);
     }
-    let review = request_for(incidents, subject).and_then(|request| request.review.as_ref());
-    review.map_or(
-        ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview),
-        Review::outcome,
-    )
+
+    match arrived_review(incidents, subject) {
+        Some(review) => review.outcome(),
+        None => ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview),
+    }
 }
 
 /// Lets a plan wait for its review that is not urgent and that no person has seen. Returns `None`
@@ -170,39 +177,39 @@ pub(crate) fn awaited_outcome(
     };
 
     request_review_once(context, incidents, subject);
-    let now = context.now.at;
-    let state = context.state;
-    let own = request_for(incidents, subject).and_then(|request| request.review.as_ref());
-    let reviews = subject
-        .change
-        .and_then(|change| change.review.as_deref())
-        .into_iter()
-        .chain(own);
 
-    let is_doubted = state
-        .incidents
-        .get(&incident)
-        .is_some_and(|incident| incident.doubted);
-    let doubt = reviews.map(Review::outcome).find(|outcome| outcome.holds());
-    if let Some(doubt) = doubt.or(is_doubted.then_some(ReviewOutcome::Hold(HoldReason::Vetoed))) {
-        return Some(doubt);
+    let of_change = subject.change.and_then(|change| change.review.as_deref());
+    let of_plan = arrived_review(incidents, subject);
+    for review in [of_change, of_plan].into_iter().flatten() {
+        let outcome = review.outcome();
+        if outcome.holds() {
+            return Some(outcome);
+        }
     }
 
-    let memory = incidents.entry(incident).or_default();
+    let open = context.state.incidents.get(&incident);
+    if open.is_some_and(|open| open.doubted) {
+        return Some(ReviewOutcome::Hold(HoldReason::Vetoed));
+    }
+
     // If the plan was not possible for a while, it waits again.
-    let since = memory
-        .awaits_review
-        .filter(|(_, last)| now.since(*last) < WAIT_GAP_MAX)
-        .map_or(now, |(since, _)| since);
+    let now = context.now.at;
+    let memory = incidents.entry(incident).or_default();
+    let since = match memory.awaits_review {
+        Some((since, last)) if now.since(last) < WAIT_GAP_MAX => since,
+        _ => now,
+    };
     memory.awaits_review = Some((since, now));
+
     let waits = memory
         .reviews
         .get(&subject.digest)
         .is_some_and(|request| request.review.is_none());
-
-    match waits {
-        true if now.since(since) < timeout => None,
-        true => Some(without_answer(context, subject, NoReview::Deadline)),
-        false => Some(review_outcome(context, incidents, subject)),
+    if !waits {
+        Some(review_outcome(context, incidents, subject))
+    } else if now.since(since) >= timeout {
+        Some(without_answer(context, subject, NoReview::Deadline))
+    } else {
+        None
     }
 }

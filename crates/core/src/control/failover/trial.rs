@@ -12,11 +12,11 @@ use crate::control::execution::VERIFY_INTERVAL;
 use crate::control::records::IncidentRef;
 use crate::decide::detect::{has_lost_followers, is_reachable};
 use crate::decide::plan::plan_undo;
-use crate::decide::readings::IDLE_AFTER;
+use crate::decide::readings::{IDLE_AFTER, Readings};
 use crate::decide::score::ineligible_broker;
 use crate::decide::timing::TRIAL_TIMEOUT;
 use tanist_model::broker_record::{BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial};
-use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId};
+use tanist_model::ids::{Actor, BrokerId, IncidentId, Offset, PartitionId};
 use tanist_model::observation::ProbeRequest;
 use tanist_model::plan::OriginalAssignment;
 use tanist_model::record::Body;
@@ -38,14 +38,16 @@ pub(crate) fn judge_brokers(round: &mut DecisionContext<'_, '_>, failing: &[Brok
         }
 
         if let Some(transition) = next_transition(round, *broker, record, outage, failing) {
-            round.records.write(
-                IncidentRef::Open(outage.incident),
-                Body::BrokerChanged {
-                    broker: *broker,
-                    transition,
-                },
-            );
-        } else if let Some(trial) = record.failed_trial().filter(|trial| !trial.is_taken_back) {
+            let body = Body::BrokerChanged {
+                broker: *broker,
+                transition,
+            };
+            round
+                .records
+                .write(IncidentRef::Open(outage.incident), body);
+        } else if let Some(trial) = record.failed_trial()
+            && !trial.is_taken_back
+        {
             take_back(round, *broker, outage.incident, trial);
         }
     }
@@ -67,16 +69,16 @@ fn next_transition(
 
     if matches!(outage.phase, Phase::Evacuated | Phase::Isolated) || record.isolation.is_some() {
         let incident = round.step.state.incidents.get(&outage.incident)?;
-        return (!has_lost_followers(&incident.finding, round.snapshot))
-            .then_some(Transition::Recovered);
+        if has_lost_followers(&incident.finding, round.snapshot) {
+            return None;
+        }
+        return Some(Transition::Recovered);
     }
 
     // A suspected broker can lead without a trial, for example if its failover never ran. That can
     // clear it too.
-    let suspected_for = round
-        .snapshot
-        .taken_at
-        .since(*record.suspicions.values().max()?);
+    let suspected_at = *record.suspicions.values().max()?;
+    let suspected_for = round.snapshot.taken_at.since(suspected_at);
     let since = round.step.now.at.minus(suspected_for);
     is_copied_from(round, broker, since, failing)
         .then_some(Transition::Cleared(Proof::FollowersCopied))
@@ -94,13 +96,8 @@ fn judge_trial(
     failing: &[BrokerId],
 ) -> Option<Transition> {
     let id = trial.partition;
-    let Some(partition) = round
-        .snapshot
-        .topology
-        .partitions
-        .get(&id)
-        .filter(|known| known.leader == Some(broker))
-    else {
+    let known = round.snapshot.topology.partitions.get(&id);
+    let Some(partition) = known.filter(|known| known.leader == Some(broker)) else {
         let may_still_lead = round.step.state.has_intent(incident) || round.predates_last_plan();
         return (!may_still_lead).then_some(Transition::TrialAbandoned);
     };
@@ -108,15 +105,13 @@ fn judge_trial(
     let now = round.step.now.at;
     let memory = round.incidents.entry(incident).or_default();
     let since = *memory.trial_watched_since.get_or_insert(now);
+
     let readings = round.step.observations.tracker.readings();
     let followers = working_followers(partition, failing);
-    let has_copied = |follower: &BrokerId| {
-        readings
-            .copied_by(*follower, since)
-            .any(|(copied, _)| copied == id)
-    };
-
-    if !followers.is_empty() && followers.iter().all(has_copied) {
+    let all_have_copied = followers
+        .iter()
+        .all(|follower| has_copied(readings, *follower, id, since));
+    if !followers.is_empty() && all_have_copied {
         return Some(Transition::Cleared(Proof::FollowersCopied));
     }
 
@@ -128,30 +123,44 @@ fn judge_trial(
     if !is_idle && now.since(since) < TRIAL_TIMEOUT {
         if now >= memory.trial_probe_due_at {
             memory.trial_probe_due_at = now.plus(VERIFY_INTERVAL);
-            let excluded = failing.iter().copied().collect();
-            round
-                .step
-                .effects
-                .push(Effect::Probe(ProbeRequest::Offsets {
-                    excluded,
-                    partitions: [id].into(),
-                }));
+            let probe = ProbeRequest::Offsets {
+                excluded: failing.iter().copied().collect(),
+                partitions: [id].into(),
+            };
+            round.step.effects.push(Effect::Probe(probe));
         }
         return None;
     }
 
-    let log_end = |replica: BrokerId| Some(readings.log_ends.get(&replica)?.get(&id)?.0.offset);
     let stays_behind = followers.iter().any(|follower| {
-        !has_copied(follower)
-            && log_end(*follower)
-                .zip(log_end(broker))
-                .is_some_and(|(own, leaders)| own < leaders)
+        !has_copied(readings, *follower, id, since) && is_behind(readings, *follower, broker, id)
     });
-    Some(if trial.needs_copy || stays_behind {
-        Transition::TrialFailed
+    if trial.needs_copy || stays_behind {
+        Some(Transition::TrialFailed)
     } else {
-        Transition::Cleared(Proof::NothingToCopy)
-    })
+        Some(Transition::Cleared(Proof::NothingToCopy))
+    }
+}
+
+fn has_copied(readings: &Readings, follower: BrokerId, id: PartitionId, since: Timestamp) -> bool {
+    readings
+        .copied_by(follower, since)
+        .any(|(copied, _)| copied == id)
+}
+
+/// Returns whether both log ends are known, and the follower's is lower.
+fn is_behind(readings: &Readings, follower: BrokerId, leader: BrokerId, id: PartitionId) -> bool {
+    let follower_end = log_end(readings, follower, id);
+    let leader_end = log_end(readings, leader, id);
+    match (follower_end, leader_end) {
+        (Some(follower_end), Some(leader_end)) => follower_end < leader_end,
+        _ => false,
+    }
+}
+
+fn log_end(readings: &Readings, replica: BrokerId, id: PartitionId) -> Option<Offset> {
+    let (end, _) = readings.log_ends.get(&replica)?.get(&id)?;
+    Some(end.offset)
 }
 
 /// A follower that has failed itself says nothing about its leader.
@@ -173,22 +182,18 @@ fn is_copied_from(
     failing: &[BrokerId],
 ) -> bool {
     let snapshot = round.snapshot;
-    if snapshot
-        .loads
-        .get(&leader)
-        .is_none_or(|load| load.partitions_led == 0)
-    {
+    let load = snapshot.loads.get(&leader);
+    if load.is_none_or(|load| load.partitions_led == 0) {
         return false;
     }
 
     let readings = round.step.observations.tracker.readings();
     let mut copied_by: BTreeMap<PartitionId, BTreeSet<BrokerId>> = BTreeMap::new();
     for follower in snapshot.topology.brokers.keys() {
-        for (id, _) in readings
-            .copied_by(*follower, since)
-            .filter(|(_, source)| *source == leader)
-        {
-            copied_by.entry(id).or_default().insert(*follower);
+        for (id, source) in readings.copied_by(*follower, since) {
+            if source == leader {
+                copied_by.entry(id).or_default().insert(*follower);
+            }
         }
     }
 
@@ -223,11 +228,12 @@ fn take_back(
         return;
     }
 
-    let can_lead = |replica: BrokerId| {
-        replica != broker
-            && partition.isr.contains(&replica)
-            && is_reachable(replica, snapshot, policy)
-    };
+    let candidates: BTreeSet<BrokerId> = partition
+        .isr
+        .iter()
+        .copied()
+        .filter(|replica| *replica != broker && is_reachable(*replica, snapshot, policy))
+        .collect();
 
     // Somebody may have changed the replicas during the trial.
     let mut replicas = partition.replicas.clone();
@@ -238,10 +244,10 @@ fn take_back(
             .iter()
             .position(|before| before == replica)
             .unwrap_or(usize::MAX);
-        (!can_lead(*replica), is_unfit, place_before)
+        (!candidates.contains(replica), is_unfit, place_before)
     });
 
-    let Some(leader) = replicas.first().copied().filter(|first| can_lead(*first)) else {
+    let Some(&leader) = replicas.first().filter(|first| candidates.contains(first)) else {
         return;
     };
 

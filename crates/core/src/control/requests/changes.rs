@@ -95,10 +95,10 @@ pub(crate) fn answer_with_preview(
     }
 
     let brief = change_brief(context, &change);
-    change.review = brief
-        .rule_check
-        .is_some()
-        .then(|| Box::new(skipped_review(&brief, NoReview::Off)));
+    if brief.rule_check.is_some() {
+        change.review = Some(Box::new(skipped_review(&brief, NoReview::Off)));
+    }
+
     show(context, None, change)
 }
 
@@ -113,12 +113,14 @@ pub(crate) fn answer_question(
 ) -> Option<OperatorResponse> {
     match command {
         ChangeCommand::List => {
-            let changes = context.state.changes.iter().rev();
-            Some(OperatorResponse::Changes(
-                changes
-                    .map(|(id, change)| summary(context, Some(*id), change))
-                    .collect(),
-            ))
+            let summaries = context
+                .state
+                .changes
+                .iter()
+                .rev()
+                .map(|(id, change)| summary(context, Some(*id), change))
+                .collect();
+            Some(OperatorResponse::Changes(summaries))
         }
         ChangeCommand::Show { change: id } => Some(match context.state.changes.get(id) {
             Some(change) => show(context, Some(*id), change.clone()),
@@ -139,17 +141,11 @@ pub(crate) fn answer_repeated(
         ) => Some(request),
         _ => None,
     };
-    let is_same = |change: &Change| {
+    let same = context.state.changes.iter().rev().find(|(_, change)| {
         change.by.person() == Some(&request.by) && Some(&change.plan.request) == wanted
-    };
+    });
 
-    match context
-        .state
-        .changes
-        .iter()
-        .rev()
-        .find(|(_, change)| is_same(change))
-    {
+    match same {
         Some((id, change)) => show(context, Some(*id), change.clone()),
         None => OperatorResponse::Done {
             record: None,
@@ -203,13 +199,16 @@ fn show(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> Oper
     let replaces = change
         .replaces
         .and_then(|old| Some((old, Arc::clone(&context.state.changes.get(&old)?.plan))));
+
     let plans = replaces.iter().map(|(_, plan)| plan).chain([&change.plan]);
     let mentioned: BTreeSet<TopicId> = plans
         .flat_map(|plan| &plan.steps)
         .flat_map(topics_of)
         .collect();
-    let topic = |id: TopicId| Some((id, context.topology()?.topics.get(&id)?.clone()));
-    let topics: BTreeMap<TopicId, Topic> = mentioned.into_iter().filter_map(topic).collect();
+    let topics: BTreeMap<TopicId, Topic> = mentioned
+        .into_iter()
+        .filter_map(|id| Some((id, context.topology()?.topics.get(&id)?.clone())))
+        .collect();
     let summary = summary(context, id, &change);
 
     let Change {
@@ -253,14 +252,11 @@ fn is_up_to_date(plan: &ChangePlan, context: &StepContext<'_>) -> bool {
     let expected = topology
         .map(|topology| expected_replicas(&queued, topology))
         .unwrap_or_default();
+
     plan.steps.iter().all(|step| match step {
         ChangeStep::ChangeTanist { name, from, .. } => {
-            context
-                .state
-                .settings
-                .get(name)
-                .map(|setting| &setting.value)
-                == from.as_ref()
+            let current = context.state.settings.get(name);
+            current.map(|setting| &setting.value) == from.as_ref()
         }
         step => topology.is_some_and(|topology| expects(step, topology, &expected)),
     })
@@ -272,18 +268,15 @@ fn expects(
     expected: &BTreeMap<PartitionId, &[BrokerId]>,
 ) -> bool {
     match step {
-        ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
-            let current = |id| {
-                topology
+        ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions
+            .iter()
+            .all(|change| match expected.get(&change.partition) {
+                Some(replicas) => *replicas == change.from.as_slice(),
+                None => topology
                     .partitions
-                    .get(id)
-                    .map(|partition| partition.replicas.as_slice())
-            };
-            let replicas = |id| expected.get(id).copied().or_else(|| current(id));
-            partitions
-                .iter()
-                .all(|change| replicas(&change.partition) == Some(&change.from))
-        }
+                    .get(&change.partition)
+                    .is_some_and(|partition| partition.replicas == change.from),
+            }),
         ChangeStep::AddPartitions {
             topic, existing, ..
         } => u32::try_from(topology.partitions_of(*topic).count()) == Ok(*existing),
@@ -300,100 +293,94 @@ fn expects(
 /// Returns whether the same request would now need more approvals, because the cluster has changed.
 fn needs_more_approvals(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
     new.as_ref()
-        .is_ok_and(|new| change.approvals_needed < new.approvals_needed)
+        .is_ok_and(|new| new.approvals_needed > change.approvals_needed)
 }
 
 /// Returns why the disks no longer have enough space for a change. They may have filled up since it
 /// was planned.
 fn lacks_space(new: &Result<Change, ChangeRefusal>) -> Option<ChangeRefusal> {
-    let fills = |why: &&ChangeRefusal| {
-        matches!(
-            why,
-            ChangeRefusal::DiskWouldFill { .. } | ChangeRefusal::TooLittleDisk { .. }
-        )
-    };
-    new.as_ref().err().filter(fills).cloned()
+    match new {
+        Err(why @ (ChangeRefusal::DiskWouldFill { .. } | ChangeRefusal::TooLittleDisk { .. })) => {
+            Some(why.clone())
+        }
+        _ => None,
+    }
 }
 
 impl RequestContext<'_, '_> {
     pub(super) fn carry_out_change(&mut self, command: &ChangeCommand) -> Answered {
         let by = self.request.by.clone();
-        let request = self.request.id;
-        let (id, status) = match command {
+        match command {
             ChangeCommand::Propose { request, reason } => {
                 let Some(new) = self.plan(request, 0) else {
                     return Answered::AfterPlanning;
                 };
-                return self.record_new_change(new.map(|new| Change {
+                self.record_new_change(new.map(|new| Change {
                     reason: reason.clone(),
                     ..new
-                }));
+                }))
             }
             ChangeCommand::Suggest { request, reason } => {
-                return self.suggest_change(request, reason.clone());
+                self.suggest_change(request, reason.clone())
             }
-            ChangeCommand::Withdraw { change: id } => {
-                let waits = |change: &Change| {
-                    matches!(change.status, ChangeStatus::AwaitingApproval { .. })
-                };
-                let is_own = |change: &&Change| {
-                    change.by_assistant && change.by.person() == Some(&by) && waits(change)
-                };
-                if self.step.state.changes.get(id).filter(is_own).is_none() {
-                    return Answered::Now(OperatorResponse::Refused(
-                        RequestRefusal::NotSuggested { change: *id },
-                    ));
-                }
-
-                (
-                    *id,
-                    ChangeStatus::Rejected {
-                        by: by.clone(),
-                        reason: "withdrawn by the assistant".to_owned(),
-                    },
-                )
+            ChangeCommand::Withdraw { change } => self.withdraw_suggestion(*change),
+            ChangeCommand::Approve { change } => self.approve_change(*change),
+            ChangeCommand::Reject { change, reason } => {
+                let reason = reason.text().to_owned();
+                self.set_change_status(*change, ChangeStatus::Rejected { by, reason })
             }
-            ChangeCommand::Approve { change } => return self.approve_change(*change),
-            ChangeCommand::Reject { change, reason } => (
-                *change,
-                ChangeStatus::Rejected {
-                    by: by.clone(),
-                    reason: reason.text().to_owned(),
-                },
-            ),
-            ChangeCommand::Pause { change, reason } => (
-                *change,
-                ChangeStatus::Paused {
-                    by: by.clone(),
-                    reason: reason.text().to_owned(),
-                },
-            ),
-            ChangeCommand::Resume { change } => (*change, ChangeStatus::Running),
+            ChangeCommand::Pause { change, reason } => {
+                let reason = reason.text().to_owned();
+                self.set_change_status(*change, ChangeStatus::Paused { by, reason })
+            }
+            ChangeCommand::Resume { change } => {
+                self.set_change_status(*change, ChangeStatus::Running)
+            }
             ChangeCommand::Preview { .. }
             | ChangeCommand::Advise
             | ChangeCommand::List
             | ChangeCommand::Show { .. } => {
                 let answer = answer_question(self.step, command);
                 debug_assert!(answer.is_some(), "each node answers {command:?} by itself");
-                return Answered::Now(
+                Answered::Now(
                     answer.unwrap_or(OperatorResponse::Refused(RequestRefusal::Unanswered)),
-                );
+                )
             }
-        };
+        }
+    }
 
+    /// Lets an assistant take back its own suggestion while that waits for approval.
+    fn withdraw_suggestion(&mut self, id: ChangeId) -> Answered {
+        let by = self.request.by.clone();
+        let may_withdraw = self.step.state.changes.get(&id).is_some_and(|change| {
+            change.by_assistant
+                && change.by.person() == Some(&by)
+                && matches!(change.status, ChangeStatus::AwaitingApproval { .. })
+        });
+        if !may_withdraw {
+            let why = RequestRefusal::NotSuggested { change: id };
+            return Answered::Now(OperatorResponse::Refused(why));
+        }
+
+        let reason = "withdrawn by the assistant".to_owned();
+        self.set_change_status(id, ChangeStatus::Rejected { by, reason })
+    }
+
+    /// Rejects, pauses or resumes a change. If its status does not allow that, only shows it.
+    fn set_change_status(&mut self, id: ChangeId, status: ChangeStatus) -> Answered {
         let state = self.step.state;
         let Some(change) = state.changes.get(&id) else {
             return Answered::Now(not_found(id));
         };
 
-        let is_resume = matches!(command, ChangeCommand::Resume { .. });
+        let is_resume = status == ChangeStatus::Running;
         if is_resume && self.step.options.policy.mode == Mode::Observe {
             return Answered::Now(OperatorResponse::Refused(RequestRefusal::ObserveOnly));
         }
 
-        let is_possible = match command {
-            ChangeCommand::Pause { .. } => change.status == ChangeStatus::Running,
-            ChangeCommand::Resume { .. } => matches!(change.status, ChangeStatus::Paused { .. }),
+        let is_possible = match status {
+            ChangeStatus::Paused { .. } => change.status == ChangeStatus::Running,
+            ChangeStatus::Running => matches!(change.status, ChangeStatus::Paused { .. }),
             _ => !change.has_ended(),
         };
         if !is_possible {
@@ -422,8 +409,8 @@ impl RequestContext<'_, '_> {
         );
         let record = ChangeRecord::StatusChanged {
             status,
-            by: Some(by),
-            request: Some(request),
+            by: Some(self.request.by.clone()),
+            request: Some(self.request.id),
         };
 
         self.record_and_answer(IncidentRef::Open(id.0), Body::Change(record), answer)
@@ -436,25 +423,25 @@ impl RequestContext<'_, '_> {
         request: &ChangeRequest,
         approvals_min: u8,
     ) -> Option<Result<Change, ChangeRefusal>> {
-        // Tanist's own settings need no search, so a request to stop Tanist does not wait for other
-        // plans.
-        let at_once = || plan_at_once(self.step, request);
-        let Some(plan) = self.plan.take().or_else(|| Some(at_once()?.map(Arc::new))) else {
-            self.step.order_plan(
-                self.sender,
-                self.request,
-                PlanningSubject::Change(request.clone()),
-            );
+        let plan = if let Some(plan) = self.plan.take() {
+            plan
+        } else if let Some(plan) = plan_at_once(self.step, request) {
+            // Tanist's own settings need no search, so a request to stop Tanist does not wait for
+            // other plans.
+            plan.map(Arc::new)
+        } else {
+            let subject = PlanningSubject::Change(request.clone());
+            self.step.order_plan(self.sender, self.request, subject);
             return None;
         };
 
-        Some(plan.and_then(|plan| {
-            if is_up_to_date(&plan, self.step) {
+        Some(match plan {
+            Ok(plan) if is_up_to_date(&plan, self.step) => {
                 Ok(new_change(self.step, plan, &self.actor(), approvals_min))
-            } else {
-                Err(ChangeRefusal::ClusterChanged)
             }
-        }))
+            Ok(_) => Err(ChangeRefusal::ClusterChanged),
+            Err(why) => Err(why),
+        })
     }
 
     /// Returns how many people must approve a change at least.
@@ -478,23 +465,18 @@ impl RequestContext<'_, '_> {
             return (self.step.options.policy.mode == Mode::Observe)
                 .then_some(RequestRefusal::ObserveOnly);
         }
+
         // The running plan ends under the settings with which it was made.
         (!self.step.state.intents.is_empty()).then_some(RequestRefusal::Busy)
     }
 
     /// Records the suggestion of an assistant. If the same one waits already, returns that.
     fn suggest_change(&mut self, request: &ChangeRequest, reason: Option<Reason>) -> Answered {
-        let is_same = |change: &Change| {
+        let same = self.step.state.changes.iter().find(|(_, change)| {
             matches!(change.status, ChangeStatus::AwaitingApproval { .. })
                 && change.plan.request == *request
-        };
-        if let Some((id, change)) = self
-            .step
-            .state
-            .changes
-            .iter()
-            .find(|(_, change)| is_same(change))
-        {
+        });
+        if let Some((id, change)) = same {
             return Answered::Now(show(self.step, Some(*id), change.clone()));
         }
 
@@ -506,13 +488,10 @@ impl RequestContext<'_, '_> {
         };
 
         // Any approver could start it, and so become an admin.
-        let new = new.and_then(|new| {
-            if new.plan.is_about_person() {
-                Err(ChangeRefusal::OnlyForAdmins)
-            } else {
-                Ok(new)
-            }
-        });
+        if new.as_ref().is_ok_and(|new| new.plan.is_about_person()) {
+            return Answered::Now(refused(ChangeRefusal::OnlyForAdmins));
+        }
+
         self.record_new_change(new.map(|new| Change {
             by_assistant: true,
             reason,
@@ -529,13 +508,14 @@ impl RequestContext<'_, '_> {
             return Answered::Now(OperatorResponse::Refused(why));
         }
 
-        let open = self
+        let partitions: usize = self
             .step
             .state
             .changes
             .values()
-            .filter(|other| !other.has_ended());
-        let partitions: usize = open.map(|other| other.plan.partition_count()).sum();
+            .filter(|other| !other.has_ended())
+            .map(|other| other.plan.partition_count())
+            .sum();
         if partitions > 0
             && partitions.saturating_add(change.plan.partition_count()) > OPEN_PARTITIONS_MAX
         {
@@ -582,7 +562,7 @@ impl RequestContext<'_, '_> {
         let old = self.step.state.changes.get(&id);
         let status = match old.map(|old| &old.status) {
             Some(ChangeStatus::AwaitingApproval { expires_at, .. })
-                if *expires_at <= self.step.log_time =>
+                if self.step.log_time >= *expires_at =>
             {
                 ChangeStatus::Expired
             }
@@ -592,6 +572,7 @@ impl RequestContext<'_, '_> {
         };
 
         self.records.write_status(id, status);
+
         // The approver has not requested the change, and may approve the new plan too.
         let by = old.map(|old| old.by.clone());
         let by_assistant = old.is_some_and(|old| old.by_assistant);
@@ -642,7 +623,7 @@ impl RequestContext<'_, '_> {
             return Answered::AfterPlanning;
         };
 
-        if expires_at <= self.step.log_time
+        if self.step.log_time >= expires_at
             || !is_up_to_date(&change.plan, self.step)
             || needs_more_approvals(change, &new)
         {
@@ -656,7 +637,7 @@ impl RequestContext<'_, '_> {
 
         let mut approved = change.clone();
         approved.approvals.insert(by.clone());
-        if usize::from(approved.approvals_needed) <= approved.approvals.len() {
+        if approved.approvals.len() >= usize::from(approved.approvals_needed) {
             approved.start();
         }
 

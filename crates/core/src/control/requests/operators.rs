@@ -104,9 +104,10 @@ impl<'b> RequestContext<'_, 'b> {
             } => self.begin_maintenance(brokers, *lasts, reason.text()),
             RequestBody::EndMaintenance { brokers } => self.end_maintenance(brokers),
             RequestBody::Change(command) => self.carry_out_change(command),
-            RequestBody::Restart(command) => self
-                .record_restart(command)
-                .map_or_else(refused, |()| Answered::AfterCommit),
+            RequestBody::Restart(command) => match self.record_restart(command) {
+                Ok(()) => Answered::AfterCommit,
+                Err(why) => refused(why),
+            },
             // These change nothing, and other parts of Tanist answer them.
             other => {
                 let answered_by = other.rule().answered_by;
@@ -226,13 +227,13 @@ impl<'b> RequestContext<'_, 'b> {
     /// Returns the answer if the cluster does not have one of these brokers.
     fn unknown_broker(&self, brokers: &BTreeSet<BrokerId>) -> Option<Answered> {
         // If the metadata is not known yet, trust the operator.
-        let known = &self
-            .step
-            .topology()
-            .filter(|topology| !topology.brokers.is_empty())?
-            .brokers;
-        let target =
-            FailureTarget::Broker(*brokers.iter().find(|broker| !known.contains_key(broker))?);
+        let known = &self.step.topology()?.brokers;
+        if known.is_empty() {
+            return None;
+        }
+
+        let unknown = brokers.iter().find(|broker| !known.contains_key(broker))?;
+        let target = FailureTarget::Broker(*unknown);
         let known = known.keys().copied().map(FailureTarget::Broker).collect();
         Some(Answered::Now(OperatorResponse::NotFound(
             NotFound::FailureTarget { target, known },
@@ -246,12 +247,10 @@ impl<'b> RequestContext<'_, 'b> {
         }
 
         all.retain(|broker, _| !brokers.contains(broker));
-        let by = self.request.by.clone();
-        let request = self.request.id;
         let body = Body::MaintenanceEnded {
             brokers: brokers.clone(),
-            by,
-            request,
+            by: self.request.by.clone(),
+            request: self.request.id,
         };
         self.record_and_answer(IncidentRef::None, body, OperatorResponse::Maintenance(all))
     }
@@ -261,13 +260,12 @@ impl<'b> RequestContext<'_, 'b> {
             Ok(found) => found,
             Err(answer) => return Answered::Now(answer),
         };
-        let by = self.request.by.clone();
-        let request = self.request.id;
+
         let body = Body::Rejected {
             plan,
-            by,
+            by: self.request.by.clone(),
             reason: reason.to_owned(),
-            request,
+            request: self.request.id,
         };
 
         self.record(IncidentRef::Open(pending.incident), body, Some(plan))
@@ -285,7 +283,7 @@ impl<'b> RequestContext<'_, 'b> {
             Ok(found) => found,
             Err(answer) => return Answered::Now(answer),
         };
-        if pending.expires_at <= self.step.log_time {
+        if self.step.log_time >= pending.expires_at {
             return refused(RequestRefusal::Expired { plan });
         }
         if pending.approvals.contains(by) {
@@ -323,6 +321,7 @@ impl<'b> RequestContext<'_, 'b> {
             by: by.clone(),
             request: self.request.id,
         };
+
         let approvals = u8::try_from(pending.approvals.len())
             .unwrap_or(u8::MAX)
             .saturating_add(1);
@@ -346,10 +345,9 @@ impl<'b> RequestContext<'_, 'b> {
     /// relevant has changed.
     fn plan_again(&self, pending: &PendingApproval, snapshot: &Snapshot) -> Option<Proposal> {
         let policy = &self.step.options.policy;
-        let original = self
-            .step
-            .state
-            .original_orders_of(self.step.state.broker_of(pending.incident)?);
+        let state = self.step.state;
+        let original = state.original_orders_of(state.broker_of(pending.incident)?);
+
         let plan = match &pending.plan.origin {
             Origin::Finding { broker, .. } => {
                 return evaluate_broker(*broker, snapshot, policy).map(Proposal::FromFinding);
@@ -359,9 +357,9 @@ impl<'b> RequestContext<'_, 'b> {
             }
             Origin::Undo { incident, by } => plan_undo(*incident, by, &original, snapshot, policy),
             Origin::Isolation { broker, .. } => {
-                return self
-                    .ongoing_incident(*broker, snapshot)
-                    .map(|_| Proposal::guarded(pending.plan.clone(), snapshot, policy));
+                // A broker that has recovered needs no isolation.
+                self.ongoing_incident(*broker, snapshot)?;
+                Ok(pending.plan.clone())
             }
             // A change is approved as a whole, before its first step.
             Origin::Change { .. } => return None,
@@ -459,19 +457,13 @@ impl<'b> RequestContext<'_, 'b> {
             return refused(RequestRefusal::AlreadyIsolated(broker));
         }
 
-        let plan = plan_isolation(
-            Origin::Isolation {
-                broker,
-                by: self.request.by.clone(),
-            },
+        let origin = Origin::Isolation {
             broker,
-            Vec::new(),
-        );
-        self.run_or_await_approval(
-            id,
-            &Proposal::guarded(plan, &snapshot, &options.policy),
-            &snapshot,
-        )
+            by: self.request.by.clone(),
+        };
+        let plan = plan_isolation(origin, broker, Vec::new());
+        let proposal = Proposal::guarded(plan, &snapshot, &options.policy);
+        self.run_or_await_approval(id, &proposal, &snapshot)
     }
 
     /// Returns the incident of a broker, unless it has recovered. Its incident then stays open
@@ -479,6 +471,7 @@ impl<'b> RequestContext<'_, 'b> {
     fn ongoing_incident(&self, broker: BrokerId, snapshot: &Snapshot) -> Option<IncidentId> {
         let (id, incident) = self.step.state.incident_of(broker)?;
         let found = detect_broker(broker, snapshot, &self.step.options.policy);
+
         // A broker whose disk hangs while no client writes only lags.
         let has_finding = found.is_some_and(|found| {
             found.kind.needs_failover() || found.kind == FindingKind::MetadataLagging
@@ -499,7 +492,7 @@ impl<'b> RequestContext<'_, 'b> {
             return Answered::Now(OperatorResponse::NotFound(NotFound::Incident(id)));
         };
 
-        let (verdict, answer) = match *ruling {
+        let (action, answer) = match *ruling {
             GuardRuling::Held(ref objections) => {
                 return refused(RequestRefusal::Held(objections.clone()));
             }
@@ -527,7 +520,7 @@ impl<'b> RequestContext<'_, 'b> {
             ),
         };
 
-        let decision = self.decision(id, proposal, snapshot, verdict);
+        let decision = self.decision(id, proposal, snapshot, action);
         self.record_and_answer(IncidentRef::Open(id), decision, answer)
     }
 
@@ -537,7 +530,7 @@ impl<'b> RequestContext<'_, 'b> {
         id: IncidentId,
         proposal: &Proposal,
         snapshot: &Snapshot,
-        verdict: DecidedAction,
+        action: DecidedAction,
     ) -> Body {
         let mut review = None;
         let mut parent = None;
@@ -564,7 +557,7 @@ impl<'b> RequestContext<'_, 'b> {
         }
 
         Body::Decided(Box::new(
-            proposal.decision(snapshot, verdict, review, parent),
+            proposal.decision(snapshot, action, review, parent),
         ))
     }
 
@@ -579,6 +572,7 @@ impl<'b> RequestContext<'_, 'b> {
             .iter()
             .filter(|(plan, _)| prefix.matches(plan))
             .collect();
+
         match found.as_slice() {
             [] => Err(self.explain_missing(prefix)),
             [(plan, pending)] => Ok((**plan, pending)),

@@ -40,8 +40,15 @@ impl RequestContext<'_, '_> {
             }
             _ => BTreeSet::new(),
         };
-        let demotion = (!chosen.is_empty()).then(|| self.demotion_for_work(chosen));
-        let demotion = demotion.transpose().map_err(RequestRefusal::Change)?;
+        let demotion = if chosen.is_empty() {
+            None
+        } else {
+            Some(
+                self.demotion_for_work(chosen)
+                    .map_err(RequestRefusal::Change)?,
+            )
+        };
+
         let body = Body::Restart {
             event,
             by: self.actor(),
@@ -67,25 +74,14 @@ fn event_for(
     context: &StepContext<'_>,
     command: &RestartCommand,
 ) -> Result<RestartEvent, RequestRefusal> {
-    let open = context
-        .state
-        .restart
-        .as_ref()
-        .filter(|restart| !restart.has_ended());
-    let open = open.ok_or(RequestRefusal::Restart(RestartRefusal::NotBegun));
-    let may_act = || match cannot_act(context) {
-        None => Ok(()),
-        Some(ChangeWait::ObserveOnly) => Err(RequestRefusal::ObserveOnly),
-        Some(_) => Err(RequestRefusal::Restart(RestartRefusal::Paused)),
-    };
-
+    let is_open = open_restart(context.state).is_some();
     match command {
         RestartCommand::Begin {
             call,
             processes,
             options,
         } => {
-            may_act()?;
+            check_may_act(context)?;
             check_last_restart(context).map_err(RequestRefusal::Restart)?;
             let processes = find_processes(context, processes.as_ref())?;
             Ok(RestartEvent::Began {
@@ -94,17 +90,36 @@ fn event_for(
                 options: *options,
             })
         }
+        RestartCommand::Resume { .. } | RestartCommand::Cancel if !is_open => {
+            Err(RequestRefusal::Restart(RestartRefusal::NotBegun))
+        }
         RestartCommand::Resume { call, options } => {
-            open.and(may_act()).map(|()| RestartEvent::Resumed {
+            check_may_act(context)?;
+            Ok(RestartEvent::Resumed {
                 call: *call,
                 options: *options,
             })
         }
-        RestartCommand::Cancel => open.map(|_| RestartEvent::Cancelled),
+        RestartCommand::Cancel => Ok(RestartEvent::Cancelled),
         RestartCommand::Advance { seen, step } if is_possible(context, *seen, step) => {
             Ok(RestartEvent::Step(step.clone()))
         }
         RestartCommand::Advance { .. } => Err(RequestRefusal::Restart(RestartRefusal::OutOfDate)),
+    }
+}
+
+fn open_restart(state: &State) -> Option<&Restart> {
+    state
+        .restart
+        .as_ref()
+        .filter(|restart| !restart.has_ended())
+}
+
+fn check_may_act(context: &StepContext<'_>) -> Result<(), RequestRefusal> {
+    match cannot_act(context) {
+        None => Ok(()),
+        Some(ChangeWait::ObserveOnly) => Err(RequestRefusal::ObserveOnly),
+        Some(_) => Err(RequestRefusal::Restart(RestartRefusal::Paused)),
     }
 }
 
@@ -130,12 +145,13 @@ fn check_last_restart(context: &StepContext<'_>) -> Result<(), RestartRefusal> {
         GOES_DOWN_WITHIN
     };
 
-    match last.in_phase(RestartPhase::may_go_down).first() {
-        Some(process) if context.log_time.since(last.last_record_at) < wait => {
-            Err(RestartRefusal::CommandMayRun(*process))
-        }
-        _ => Ok(()),
+    if context.log_time.since(last.last_record_at) < wait
+        && let Some(process) = last.in_phase(RestartPhase::may_go_down).first()
+    {
+        return Err(RestartRefusal::CommandMayRun(*process));
     }
+
+    Ok(())
 }
 
 /// Returns the processes with these IDs, or all of them. Brokers that are down and have no replicas
@@ -145,9 +161,13 @@ fn find_processes(
     wanted: Option<&BTreeSet<KafkaProcess>>,
 ) -> Result<BTreeSet<KafkaProcess>, RequestRefusal> {
     let readings = context.observations.tracker.readings();
-    let (Some(current), Some(_)) = (&readings.topology, readings.controller) else {
+    let current = readings
+        .topology
+        .as_ref()
+        .ok_or(RequestRefusal::NoMetadata)?;
+    if readings.controller.is_none() {
         return Err(RequestRefusal::NoMetadata);
-    };
+    }
 
     let brokers = current
         .loads
@@ -166,31 +186,27 @@ fn find_processes(
         return Ok(known);
     };
 
-    let find = |process: &KafkaProcess| {
-        let unknown = || RestartRefusal::UnknownProcess {
-            process: *process,
-            known: known.clone(),
+    let mut found = BTreeSet::new();
+    for &process in wanted {
+        let same = known.iter().find(|known| known.id() == process.id());
+        let Some(&same) = same else {
+            let why = RestartRefusal::UnknownProcess { process, known };
+            return Err(RequestRefusal::Restart(why));
         };
-        known
-            .iter()
-            .copied()
-            .find(|known| known.id() == process.id())
-            .ok_or_else(|| RequestRefusal::Restart(unknown()))
-    };
+        found.insert(same);
+    }
 
-    wanted.iter().map(find).collect()
+    Ok(found)
 }
 
 /// Returns whether nothing has happened since the sender decided on a step.
 fn is_possible(context: &StepContext<'_>, seen: RecordIndex, step: &RestartStep) -> bool {
-    let Some(restart) = context
-        .state
-        .restart
-        .as_ref()
-        .filter(|restart| restart.last_record == seen)
-    else {
+    let Some(restart) = &context.state.restart else {
         return false;
     };
+    if restart.last_record != seen {
+        return false;
+    }
 
     match step {
         RestartStep::Choose(_) | RestartStep::RunCommands(_) | RestartStep::Finish => {
@@ -206,27 +222,19 @@ fn is_possible(context: &StepContext<'_>, seen: RecordIndex, step: &RestartStep)
 
 /// Records that processes have gone down or are back, and stops the restart after a surprise.
 pub(crate) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
-    let Some(restart) = round
-        .step
-        .state
-        .restart
-        .as_ref()
-        .filter(|restart| !restart.has_ended())
-    else {
+    let Some(restart) = open_restart(round.step.state) else {
         return;
     };
 
-    let observe = |(process, phase): (&KafkaProcess, &RestartPhase)| match phase {
-        RestartPhase::CommandEnded { went_down: true } if is_back(round, *process) => {
-            Some(RestartStep::Returned(*process))
+    let mut steps = Vec::new();
+    for (&process, &phase) in &restart.processes {
+        let may_return = phase == RestartPhase::CommandEnded { went_down: true };
+        if may_return && is_back(round, process) {
+            steps.push(RestartStep::Returned(process));
+        } else if phase.may_go_down() && is_down(round, process) {
+            steps.push(RestartStep::WentDown(process));
         }
-        _ if phase.may_go_down() && is_down(round, *process) => {
-            Some(RestartStep::WentDown(*process))
-        }
-        _ => None,
-    };
-
-    let mut steps: Vec<RestartStep> = restart.processes.iter().filter_map(observe).collect();
+    }
     if restart.status == RestartStatus::Running {
         steps.extend(surprise(round.step, restart).map(RestartStep::Stop));
     }
@@ -264,15 +272,8 @@ fn is_back(round: &DecisionContext<'_, '_>, process: KafkaProcess) -> bool {
 }
 
 fn follows(round: &DecisionContext<'_, '_>, controller: ControllerId) -> bool {
-    let fetched_ago = round
-        .step
-        .observations
-        .tracker
-        .readings()
-        .voters
-        .get(&controller)
-        .copied()
-        .flatten();
+    let readings = round.step.observations.tracker.readings();
+    let fetched_ago = readings.voters.get(&controller).copied().flatten();
     fetched_ago.is_some_and(|ago| ago < CONTROLLER_DOWN_AFTER)
 }
 
@@ -285,7 +286,7 @@ fn surprise(context: &StepContext<'_>, restart: &Restart) -> Option<RestartStop>
     let restarting = restart.in_phase(RestartPhase::is_restarting);
     for (id, incident) in &context.state.incidents {
         let broker = incident.finding.broker;
-        let is_new = restart.last_record_at < context.state.failed_at(incident.finding.broker);
+        let is_new = context.state.failed_at(broker) > restart.last_record_at;
         if is_new
             && incident.finding.kind.has_stopped()
             && !restarting.contains(&KafkaProcess::Broker(broker))
@@ -303,15 +304,15 @@ fn surprise(context: &StepContext<'_>, restart: &Restart) -> Option<RestartStop>
 
     let waited = context.log_time.since(restart.last_record_at);
     let timeout = restart.options.timeout;
-    match restart
-        .in_phase(|phase| phase == RestartPhase::CommandEnded { went_down: false })
-        .first()
+    let still_up =
+        restart.in_phase(|phase| phase == RestartPhase::CommandEnded { went_down: false });
+    if waited >= GOES_DOWN_WITHIN.min(timeout)
+        && let Some(process) = still_up.first()
     {
-        Some(process) if GOES_DOWN_WITHIN.min(timeout) <= waited => {
-            Some(RestartStop::NotRestarted(*process))
-        }
-        _ => (waited >= timeout).then_some(RestartStop::TimedOut),
+        return Some(RestartStop::NotRestarted(*process));
     }
+
+    (waited >= timeout).then_some(RestartStop::TimedOut)
 }
 
 /// Returns the demotion of the chosen brokers if it has failed, has expired or was rejected.
@@ -320,8 +321,15 @@ fn failed_demotion(state: &State, restart: &Restart) -> Option<ChangeId> {
         .in_phase(|phase| phase == RestartPhase::Chosen)
         .first()?
         .broker()?;
-    let (id, change) = state.changes.iter().rev().find(|(_, change)| {
-        matches!(&change.plan.request, ChangeRequest::Demote { brokers, .. } if brokers.contains(&broker))
-    })?;
+    let (id, change) =
+        state
+            .changes
+            .iter()
+            .rev()
+            .find(|(_, change)| match &change.plan.request {
+                ChangeRequest::Demote { brokers, .. } => brokers.contains(&broker),
+                _ => false,
+            })?;
+
     (change.has_ended() && change.status != ChangeStatus::Done).then_some(*id)
 }

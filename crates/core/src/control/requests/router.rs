@@ -114,6 +114,8 @@ impl<C> Router<C> {
         })
     }
 
+    /// Call this when the role of this node changes. If there is a leader now, the next call of
+    /// [`Router::record_committed`] passes the unanswered requests to it.
     pub fn set_role(&mut self, role: NodeRole) {
         self.has_new_leader = !matches!(role, NodeRole::Leaderless(_));
     }
@@ -126,19 +128,20 @@ impl<C> Router<C> {
             return Vec::new();
         }
 
-        let is_forwarded =
-            |_: &u64, requester: &mut Requester<C>| matches!(requester, Requester::Forwarded(..));
-        let forwarded: Vec<_> = self.requesters.extract_if(.., is_forwarded).collect();
-        let requests = forwarded
-            .into_iter()
-            .filter_map(|(_, requester)| match requester {
-                Requester::Forwarded(client, request) => Some((client, request)),
-                Requester::Person(_) | Requester::Peer { .. } => None,
-            });
+        let forwarded: Vec<_> = self
+            .requesters
+            .extract_if(.., |_, requester| {
+                matches!(requester, Requester::Forwarded(..))
+            })
+            .collect();
 
-        requests
-            .map(|(client, request)| self.request(role, client, request))
-            .collect()
+        let mut routed = Vec::new();
+        for (_, requester) in forwarded {
+            if let Requester::Forwarded(client, request) = requester {
+                routed.push(self.request(role, client, request));
+            }
+        }
+        routed
     }
 
     /// Forgets the requests of people who have disconnected.

@@ -11,9 +11,9 @@ use crate::control::state::{Incident, PendingApproval};
 use crate::decide::detect::{current_kind, detect_broker, keeps_pausing};
 use crate::decide::plan::{healthy_for, is_all_restored};
 use tanist_model::broker_record::Eligibility;
-use tanist_model::canonical_json::{CanonicalError, to_canonical_bytes};
+use tanist_model::canonical_json::to_canonical_bytes;
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, TopicId};
-use tanist_model::maintenance::{Maintenance, Maintenances};
+use tanist_model::maintenance::Maintenances;
 use tanist_model::observation::{ProbeError, ProbeKind, Reachability};
 use tanist_model::operator::impact::PartitionsAtRisk;
 use tanist_model::operator::view::{
@@ -22,7 +22,7 @@ use tanist_model::operator::view::{
     UnavailableProbe,
 };
 use tanist_model::operator::{DigestPrefix, NotFound, OperatorResponse};
-use tanist_model::plan::{Plan, PlanDigest};
+use tanist_model::plan::Plan;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::snapshot::{MissingData, ReceivedReport, Snapshot};
 use tanist_model::topology::PartitionSet;
@@ -35,6 +35,7 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         NodeRole::Follower { leader, term } => (Some(leader), term),
         NodeRole::Leaderless(term) => (None, term),
     };
+
     StatusView {
         node: context.options.me,
         now_wall_ms: context.now.wall_ms,
@@ -59,7 +60,12 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         demotions: state.demotions.clone(),
         restart: state.restart.clone(),
         policy: state.policy.unwrap_or(context.policy_digest),
-        nodes: node_views(context),
+        nodes: context
+            .options
+            .voters
+            .iter()
+            .map(|id| node_view(context, *id))
+            .collect(),
         controller: snapshot.controller,
         brokers: broker_views(context, &snapshot),
         incidents: state
@@ -84,15 +90,13 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
 /// Returns the brokers in maintenance.
 pub(crate) fn maintenance(context: &StepContext<'_>) -> Maintenances {
     // A follower knows the log time only when it gets a record, so it also looks at its wall clock.
-    let is_active = |work: &Maintenance| {
-        context.log_time < work.until && context.now.wall_ms < work.until_wall_ms
-    };
-    let active = context
+    context
         .state
         .maintenance
         .iter()
-        .filter(|(_, maintenance)| is_active(maintenance));
-    active
+        .filter(|(_, work)| {
+            context.log_time < work.until && context.now.wall_ms < work.until_wall_ms
+        })
         .map(|(broker, maintenance)| (*broker, maintenance.clone()))
         .collect()
 }
@@ -118,15 +122,19 @@ fn unavailable_probes(
     context: &StepContext<'_>,
     own: Option<&ReceivedReport>,
 ) -> BTreeSet<UnavailableProbe> {
-    let pings = own.into_iter().flat_map(|own| own.report.brokers.iter());
-    let pings = pings.filter_map(|(broker, observation)| match observation.reachability {
-        Reachability::Unknown(error) if error != ProbeError::NotTried => Some(UnavailableProbe {
-            error,
-            probe: ProbeKind::Ping,
-            broker: Some(*broker),
-        }),
-        _ => None,
-    });
+    let pings = own
+        .into_iter()
+        .flat_map(|own| own.report.brokers.iter())
+        .filter_map(|(broker, observation)| match observation.reachability {
+            Reachability::Unknown(error) if error != ProbeError::NotTried => {
+                Some(UnavailableProbe {
+                    error,
+                    probe: ProbeKind::Ping,
+                    broker: Some(*broker),
+                })
+            }
+            _ => None,
+        });
 
     context
         .observations
@@ -138,64 +146,51 @@ fn unavailable_probes(
 }
 
 fn pause_view(context: &StepContext<'_>) -> Option<PauseView> {
-    let file = context
-        .observations
-        .paused_by_file(context.state)
-        .map(|(node, file)| match file {
+    if let Some((node, file)) = context.observations.paused_by_file(context.state) {
+        return Some(match file {
             PauseFile::Unreadable => PauseView::FileUnreadable { node },
             PauseFile::Present | PauseFile::Absent => PauseView::ByFile { node },
         });
-    let operator = context
-        .state
-        .operator_pause
-        .as_ref()
-        .map(|pause| PauseView::ByPerson {
-            by: pause.by.clone(),
-            reason: pause.reason.clone(),
-            since_wall_ms: pause.wall_ms,
-        });
+    }
 
-    file.or(operator)
+    let pause = context.state.operator_pause.as_ref()?;
+    Some(PauseView::ByPerson {
+        by: pause.by.clone(),
+        reason: pause.reason.clone(),
+        since_wall_ms: pause.wall_ms,
+    })
 }
 
-fn node_views(context: &StepContext<'_>) -> Vec<NodeView> {
-    let view = |id: &NodeId| {
-        let received = context.observations.reports.get(id);
-        let peer = received.map(|(_, peer)| peer);
-        let age = |at| {
-            if *id == context.options.me {
-                Duration::ZERO
-            } else {
-                context.now.at.since(at)
-            }
-        };
-
-        NodeView {
-            id: *id,
-            heard_ago: received.map(|(at, _)| age(*at)),
-            local_health: peer.map(|peer| peer.report.local_health),
-            reaches_controller: peer.map(|peer| peer.report.reaches_controller),
-            policy: peer.map(|peer| peer.policy),
+fn node_view(context: &StepContext<'_>, id: NodeId) -> NodeView {
+    let received = context.observations.reports.get(&id);
+    let peer = received.map(|(_, peer)| peer);
+    let heard_ago = received.map(|(at, _)| {
+        if id == context.options.me {
+            Duration::ZERO
+        } else {
+            context.now.at.since(*at)
         }
-    };
+    });
 
-    context.options.voters.iter().map(view).collect()
+    NodeView {
+        id,
+        heard_ago,
+        local_health: peer.map(|peer| peer.report.local_health),
+        reaches_controller: peer.map(|peer| peer.report.reaches_controller),
+        policy: peer.map(|peer| peer.policy),
+    }
 }
 
 fn broker_views(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<BrokerView> {
+    let tracker = &context.observations.tracker;
     let mut views = observed_brokers(snapshot);
     for view in &mut views {
-        view.failed_log_dirs = context
-            .observations
-            .tracker
+        view.failed_log_dirs = tracker
             .readings()
             .log_dirs
             .get(&view.id)
             .map(|dirs| dirs.failed_dirs());
-        view.detection = context
-            .observations
-            .tracker
-            .detection(view.id, context.now.at);
+        view.detection = tracker.detection(view.id, context.now.at);
     }
 
     views
@@ -219,6 +214,7 @@ fn incident_view(
     } else {
         failback_view(context, broker, snapshot)
     };
+
     IncidentView {
         id,
         kind,
@@ -273,12 +269,10 @@ fn failback_view(
         Some(FailbackDelay::LostReplicas)
     } else if keeps_pausing(broker, snapshot, policy) {
         Some(FailbackDelay::KeepsPausing)
+    } else if context.observations.tracker.was_late(broker) {
+        Some(FailbackDelay::AnsweredLate)
     } else {
-        context
-            .observations
-            .tracker
-            .was_late(broker)
-            .then_some(FailbackDelay::AnsweredLate)
+        None
     };
 
     Some(FailbackView {
@@ -299,33 +293,33 @@ fn latest_action(
         .intents
         .iter()
         .find(|(_, intent)| intent.incident == id);
-    let pending = context.state.pending_plan_for(id);
-    running
-        .map(|(plan, _)| IncidentState::InFlight(*plan))
-        // In mode `observe`, Kafka replaces the leaders later. Then there is nothing more to do,
-        // which explains nothing.
-        .or_else(|| {
-            let leads_nothing =
-                incident.inaction == Some(Inaction::NoPlan(NoPlan::NothingAffected));
-            if leads_nothing && incident.last_plan.is_none() {
-                incident.would_act.map(IncidentState::WouldAct)
-            } else {
-                None
-            }
-        })
-        // A decision to act removes the reason for not acting, so this reason is newer than the
-        // plans below.
-        .or_else(|| incident.inaction.clone().map(IncidentState::NoAction))
-        .or_else(|| pending.map(|(plan, _)| IncidentState::PendingApproval(*plan)))
-        .or_else(|| {
-            incident.last_plan.and_then(|(plan, status)| {
-                Some(IncidentState::Executed {
-                    plan,
-                    status: status?,
-                })
-            })
-        })
-        .or_else(|| incident.would_act.map(IncidentState::WouldAct))
+    if let Some((plan, _)) = running {
+        return Some(IncidentState::InFlight(*plan));
+    }
+
+    // In mode `observe`, Kafka replaces the leaders later. Then there is nothing more to do, which
+    // explains nothing.
+    let leads_nothing = incident.inaction == Some(Inaction::NoPlan(NoPlan::NothingAffected));
+    if leads_nothing
+        && incident.last_plan.is_none()
+        && let Some(plan) = incident.would_act
+    {
+        return Some(IncidentState::WouldAct(plan));
+    }
+
+    // A decision to act removes the reason for not acting, so this reason is newer than the plans
+    // below.
+    if let Some(why) = &incident.inaction {
+        return Some(IncidentState::NoAction(why.clone()));
+    }
+
+    if let Some((plan, _)) = context.state.pending_plan_for(id) {
+        return Some(IncidentState::PendingApproval(*plan));
+    }
+    if let Some((plan, Some(status))) = incident.last_plan {
+        return Some(IncidentState::Executed { plan, status });
+    }
+    incident.would_act.map(IncidentState::WouldAct)
 }
 
 fn plan_summaries(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<PlanSummary> {
@@ -355,43 +349,35 @@ fn plan_summaries(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<PlanSum
 /// Returns the plans that wait for approval or are running.
 pub(crate) fn plans(context: &mut StepContext<'_>) -> Vec<PlanView> {
     let snapshot = context.assemble();
-    let view = |digest: &PlanDigest, incident, decision_record, state, plan: &Plan| PlanView {
-        digest: *digest,
-        incident,
-        decision_record,
-        state,
-        topics: topics(plan, &snapshot),
-        plan: plan.clone(),
-        ruling: None,
-        review: None,
-    };
+    let mut views = Vec::new();
 
-    let pending = context
-        .state
-        .pending_approvals
-        .iter()
-        .map(|(digest, pending)| {
-            view(
-                digest,
-                pending.incident,
-                pending.record,
-                approval_state(pending, &snapshot),
-                &pending.plan,
-            )
+    for (digest, pending) in &context.state.pending_approvals {
+        views.push(PlanView {
+            digest: *digest,
+            incident: pending.incident,
+            decision_record: pending.record,
+            state: approval_state(pending, &snapshot),
+            topics: topics(&pending.plan, &snapshot),
+            plan: pending.plan.clone(),
+            ruling: None,
+            review: None,
         });
+    }
 
-    let running = context.state.intents.iter();
-    let running = running.map(|(digest, intent)| {
-        view(
-            digest,
-            intent.incident,
-            intent.record,
-            PlanState::InFlight,
-            &intent.plan,
-        )
-    });
+    for (digest, intent) in &context.state.intents {
+        views.push(PlanView {
+            digest: *digest,
+            incident: intent.incident,
+            decision_record: intent.record,
+            state: PlanState::InFlight,
+            topics: topics(&intent.plan, &snapshot),
+            plan: intent.plan.clone(),
+            ruling: None,
+            review: None,
+        });
+    }
 
-    pending.chain(running).collect()
+    views
 }
 
 pub(crate) fn show_plan(context: &mut StepContext<'_>, prefix: &DigestPrefix) -> OperatorResponse {
@@ -418,45 +404,44 @@ fn approval_state(pending: &PendingApproval, snapshot: &Snapshot) -> PlanState {
 
 /// Returns the names of the topics that a plan changes.
 fn topics(plan: &Plan, snapshot: &Snapshot) -> BTreeMap<TopicId, String> {
-    let partitions = plan.partitions_in_undo();
-    let named = partitions.filter_map(|partition| {
-        snapshot
-            .topology
-            .topics
-            .get(&partition.topic)
-            .map(|topic| (partition.topic, topic.name.clone()))
-    });
-    named.collect()
+    plan.partitions_in_undo()
+        .filter_map(|partition| {
+            snapshot
+                .topology
+                .topics
+                .get(&partition.topic)
+                .map(|topic| (partition.topic, topic.name.clone()))
+        })
+        .collect()
 }
 
 /// Returns the parts in which two plans differ, as canonical JSON.
 pub(super) fn differences(old: &Plan, new: Option<&Plan>) -> Vec<PlanDifference> {
-    let text = |json: Result<Vec<u8>, CanonicalError>| {
-        json.map_or_else(
-            |_| String::new(),
-            |json| String::from_utf8_lossy(&json).into_owned(),
-        )
-    };
-    let texts = |plan: &Plan| {
-        [
-            text(to_canonical_bytes(&plan.origin)),
-            text(to_canonical_bytes(&plan.risk)),
-            text(to_canonical_bytes(&plan.steps)),
-            text(to_canonical_bytes(&plan.undo)),
-        ]
+    let new = match new {
+        Some(new) => parts_as_json(new),
+        None => std::array::from_fn(|_| "no plan".to_owned()),
     };
 
-    let new = new.map_or_else(|| std::array::from_fn(|_| "no plan".to_owned()), texts);
-    let pairs = ["origin", "risk", "steps", "undo"]
+    ["origin", "risk", "steps", "undo"]
         .into_iter()
-        .zip(texts(old))
-        .zip(new);
-    let differences = pairs.filter(|((_, old), new)| old != new);
-    differences
+        .zip(parts_as_json(old))
+        .zip(new)
+        .filter(|((_, old), new)| old != new)
         .map(|((part, old), new)| PlanDifference {
             part: part.to_owned(),
             old,
             new,
         })
         .collect()
+}
+
+/// Returns the origin, risk, steps and undo of a plan. A part that cannot be encoded is empty.
+fn parts_as_json(plan: &Plan) -> [String; 4] {
+    let parts = [
+        to_canonical_bytes(&plan.origin),
+        to_canonical_bytes(&plan.risk),
+        to_canonical_bytes(&plan.steps),
+        to_canonical_bytes(&plan.undo),
+    ];
+    parts.map(|json| String::from_utf8_lossy(&json.unwrap_or_default()).into_owned())
 }

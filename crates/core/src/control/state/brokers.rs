@@ -19,6 +19,7 @@ use tanist_model::time::LogTime;
 use tanist_model::topology::Topology;
 
 impl State {
+    /// Returns the cause and the phase of a broker's failure. `None` if it has no open incident.
     pub fn outage(&self, broker: BrokerId) -> Option<&BrokerOutage> {
         self.brokers.get(&broker)?.outage.as_ref()
     }
@@ -52,8 +53,8 @@ impl State {
                 .push(*partition);
         }
 
-        let groups = groups.into_iter();
         groups
+            .into_iter()
             .map(|((replicas, leader), ids)| OriginalAssignment {
                 partitions: ids.into_iter().collect(),
                 replicas,
@@ -68,11 +69,10 @@ impl State {
         broker: BrokerId,
         topology: &Topology,
     ) -> bool {
-        let mut orders = self
-            .original_orders
+        self.original_orders
             .iter()
-            .filter(|(_, order)| order.moved_for.contains(&broker));
-        orders.any(|(partition, order)| has_only_some_of(&order.replicas, partition, topology))
+            .filter(|(_, order)| order.moved_for.contains(&broker))
+            .any(|(partition, order)| has_only_some_of(&order.replicas, partition, topology))
     }
 
     pub(super) fn begin_outage(&mut self, incident: IncidentId, finding: &Finding, at: LogTime) {
@@ -163,13 +163,15 @@ impl State {
 
     /// A decision can have a newer finding than the outage.
     pub(super) fn note_finding_of(&mut self, decision: &Decision, at: LogTime) {
-        if let Some(finding) = decision.finding.as_ref().filter(|finding| {
-            finding
-                .votes
-                .values()
-                .any(|vote| vote.gray_failure.is_some())
-        }) && let Some(record) = self.brokers.get_mut(&finding.broker)
-        {
+        let Some(finding) = &decision.finding else {
+            return;
+        };
+
+        let has_gray_evidence = finding
+            .votes
+            .values()
+            .any(|vote| vote.gray_failure.is_some());
+        if has_gray_evidence && let Some(record) = self.brokers.get_mut(&finding.broker) {
             suspect(record, finding, at);
         }
     }
@@ -215,6 +217,7 @@ impl State {
         let Some(outage) = &mut record.outage else {
             return;
         };
+
         if is_attempt(plan, outcome) {
             outage.attempts = outage.attempts.saturating_add(1);
         }
@@ -291,27 +294,24 @@ impl State {
     }
 
     fn remember_original_orders(&mut self, broker: BrokerId, plan: &Plan) {
-        for OriginalAssignment {
-            partitions,
-            replicas,
-            leader,
-        } in plan
-            .undo
-            .iter()
-            .filter(|order| order.replicas.contains(&broker))
-        {
-            for partition in partitions.iter() {
+        for order in &plan.undo {
+            if !order.replicas.contains(&broker) {
+                continue;
+            }
+
+            for partition in order.partitions.iter() {
                 let known = self.original_orders.entry(partition).or_default();
                 // It is new, or somebody has moved the partition to other brokers since its last
                 // failover. If it has only lost replicas, they are added again.
-                if !replicas
+                if !order
+                    .replicas
                     .iter()
                     .all(|replica| known.replicas.contains(replica))
                 {
                     *known = OriginalPartitionOrder {
                         moved_for: BTreeSet::new(),
-                        replicas: replicas.clone(),
-                        leader: *leader,
+                        replicas: order.replicas.clone(),
+                        leader: order.leader,
                     };
                 }
 

@@ -45,13 +45,10 @@ impl State {
     /// Returns the changes that move partitions, in the order in which they do it. Only the first
     /// one runs.
     pub(in crate::control) fn queue(&self) -> Vec<(ChangeId, &Change)> {
-        let moves = |(_, change): &(&ChangeId, &Change)| {
-            change.is_active() && change.plan.partition_count() > 0
-        };
         let mut queue: Vec<(ChangeId, &Change)> = self
             .changes
             .iter()
-            .filter(moves)
+            .filter(|(_, change)| change.is_active() && change.plan.partition_count() > 0)
             .map(|(id, change)| (*id, change))
             .collect();
         queue.sort_by_key(|(id, change)| (!change.has_begun(), *id));
@@ -60,21 +57,18 @@ impl State {
 
     /// Returns the plans that will have been carried out when a new change moves partitions.
     pub(in crate::control) fn queued_plans(&self) -> Vec<Arc<ChangePlan>> {
-        let running = self
-            .queue()
+        self.queue()
             .into_iter()
-            .filter(|(_, change)| change.status == ChangeStatus::Running);
-        running
+            .filter(|(_, change)| change.status == ChangeStatus::Running)
             .map(|(_, change)| Arc::clone(&change.plan))
             .collect()
     }
 
     /// Returns the plans of the changes that were carried out, or will be.
     pub(in crate::control) fn past_changes(&self) -> BTreeMap<ChangeId, Arc<ChangePlan>> {
-        let is_past =
-            |change: &Change| change.steps_done > 0 || change.status == ChangeStatus::Running;
-        let carried_out = self.changes.iter().filter(|(_, change)| is_past(change));
-        carried_out
+        self.changes
+            .iter()
+            .filter(|(_, change)| change.steps_done > 0 || change.status == ChangeStatus::Running)
             .map(|(id, change)| (*id, Arc::clone(&change.plan)))
             .collect()
     }
@@ -92,12 +86,18 @@ impl State {
             .values()
             .map(|incident| incident.opened_at)
             .min();
+
         for (broker, drain) in drains(self.past_changes().iter().map(|(id, plan)| (*id, plan))) {
-            if self
-                .changes
-                .get(&drain)
-                .is_some_and(|drain| drain.ended_at.is_none() || since <= drain.ended_at)
-            {
+            let Some(drain) = self.changes.get(&drain) else {
+                continue;
+            };
+
+            let ended_before_incidents = match (drain.ended_at, since) {
+                (Some(ended_at), Some(since)) => ended_at < since,
+                // The drain still runs, or no incident is open.
+                (None, _) | (_, None) => false,
+            };
+            if !ended_before_incidents {
                 lost.remove(&broker);
             }
         }
@@ -108,40 +108,44 @@ impl State {
     /// Returns whether assistants may suggest another change now. A plan can take a megabyte of the
     /// audit log, and an assistant in a loop would fill the disk.
     pub(in crate::control) fn may_suggest(&self, now: LogTime) -> bool {
-        self.suggested_at
+        let recent = self
+            .suggested_at
             .iter()
             .filter(|at| now.since(**at) < SUGGESTIONS_COUNT_FOR)
-            .count()
-            < SUGGESTIONS_MAX
+            .count();
+        recent < SUGGESTIONS_MAX
     }
 
     pub(super) fn apply_change(&mut self, record: &Record, change: &ChangeRecord) {
         let id = record.incident.map(ChangeId);
-        let is_done = |state: &Self| {
-            id.and_then(|id| state.changes.get(&id))
-                .is_some_and(|change| change.status == ChangeStatus::Done)
-        };
-        let was_done = is_done(self);
+        let was_done = self.is_change_done(id);
         self.update_changes(record, change);
+
+        let has_begun = matches!(change, ChangeRecord::Began { .. });
+        let has_finished = !was_done && self.is_change_done(id);
         if let Some(id) = id
-            && (matches!(change, ChangeRecord::Began { .. }) || !was_done && is_done(self))
+            && (has_begun || has_finished)
         {
             self.update_demotions(id, record);
             self.forget_replaced_orders(id);
         }
     }
 
+    fn is_change_done(&self, id: Option<ChangeId>) -> bool {
+        id.and_then(|id| self.changes.get(&id))
+            .is_some_and(|change| change.status == ChangeStatus::Done)
+    }
+
     /// Forgets the orders from before a failover of partitions that a finished change has moved to
     /// other brokers. If they return to the same brokers one day, a failback must not take back
     /// what people have requested since.
     fn forget_replaced_orders(&mut self, id: ChangeId) {
-        let Some(change) = self
-            .changes
-            .get(&id)
-            .filter(|change| change.status == ChangeStatus::Done)
-        else {
+        let Some(change) = self.changes.get(&id) else {
             return;
         };
+        if change.status != ChangeStatus::Done {
+            return;
+        }
 
         for moved in change
             .plan
@@ -196,7 +200,7 @@ impl State {
                 self.update_change(record, |change| {
                     change.approvals.insert(by.clone());
                     let is_waiting = matches!(change.status, ChangeStatus::AwaitingApproval { .. });
-                    if is_waiting && usize::from(change.approvals_needed) <= change.approvals.len()
+                    if is_waiting && change.approvals.len() >= usize::from(change.approvals_needed)
                     {
                         change.start();
                         change.ended_at = change.has_ended().then_some(record.at);
@@ -261,15 +265,18 @@ impl State {
 
     /// Uses the new value of a setting of Tanist, if the change is about one and has started.
     fn use_tanist_setting(&mut self, id: ChangeId, wall_ms: u64) {
-        let Some(change) = self
-            .changes
-            .get(&id)
-            .filter(|change| change.status == ChangeStatus::Done)
-        else {
+        let Some(change) = self.changes.get(&id) else {
             return;
         };
+        if change.status != ChangeStatus::Done {
+            return;
+        }
 
         let Some((name, _, to)) = change.plan.tanist_setting() else {
+            return;
+        };
+        let Some(value) = to else {
+            self.settings.remove(name);
             return;
         };
 
@@ -277,7 +284,7 @@ impl State {
             ChangeRequest::TanistSetting { reason, .. } => reason.clone(),
             _ => None,
         };
-        let setting = |value: &String| ChangedSetting {
+        let setting = ChangedSetting {
             value: value.clone(),
             change: id,
             by: change.by.clone(),
@@ -285,10 +292,7 @@ impl State {
             wall_ms,
         };
 
-        match to.as_ref().map(setting) {
-            Some(setting) => self.settings.insert(name.clone(), setting),
-            None => self.settings.remove(name),
-        };
+        self.settings.insert(name.clone(), setting);
     }
 
     fn update_change(&mut self, record: &Record, update: impl FnOnce(&mut Change)) {
@@ -322,21 +326,8 @@ impl State {
 
         match stage {
             ChangeStage::Throttle { bytes_per_s } => {
-                let planned = change
-                    .plan
-                    .preview
-                    .throttle_bytes_per_s
-                    .unwrap_or(bytes_per_s);
-                let before = change.throttle_bytes_per_s.unwrap_or(planned);
-
                 // The leader tries again if this has failed. It is no reason to end the change.
-                let now = match outcome.status {
-                    OutcomeStatus::Done => bytes_per_s,
-                    OutcomeStatus::NotDone => before,
-                    // Some brokers may have the lower value.
-                    _ => before.min(bytes_per_s),
-                };
-                change.throttle_bytes_per_s = Some(now).filter(|now| *now < planned);
+                note_throttle(change, bytes_per_s, outcome.status);
                 return;
             }
             ChangeStage::Step(index) => {
@@ -372,46 +363,8 @@ impl State {
 
         if outcome.status == OutcomeStatus::Done {
             change.failed_attempts = 0;
-            return;
-        }
-
-        change.failed_attempts = change.failed_attempts.saturating_add(1);
-        let attempts_max = if stage == ChangeStage::Cleanup {
-            CLEANUP_ATTEMPTS_MAX
         } else {
-            FAILED_ATTEMPTS_MAX
-        };
-        if change.failed_attempts < attempts_max {
-            return;
-        }
-
-        change.failed_attempts = 0;
-        match stage {
-            ChangeStage::Step(step) if change.status == ChangeStatus::Running => {
-                let refusal = outcome.steps.iter().find_map(|step| match &step.status {
-                    StepStatus::Refused(refusal) => Some(*refusal),
-                    StepStatus::Done { refused, .. } => {
-                        refused.first().map(|(refusal, _)| *refusal)
-                    }
-                    _ => None,
-                });
-                let kafka_message = outcome
-                    .steps
-                    .iter()
-                    .find_map(|step| step.kafka_message.clone());
-
-                change.status = ChangeStatus::Failed {
-                    step: step.saturating_add(1),
-                    refusal,
-                    kafka_message,
-                };
-                change.ended_at = Some(at);
-            }
-            // From now on, `tanist risks` reports the throttle.
-            ChangeStage::Cleanup => {
-                (change.needs_cleanup, change.rates_left_on) = (false, BTreeSet::new())
-            }
-            ChangeStage::Step(_) | ChangeStage::StopCopying | ChangeStage::Throttle { .. } => {}
+            note_failed_attempt(change, at, stage, outcome);
         }
     }
 
@@ -473,6 +426,65 @@ impl State {
         for id in forgotten {
             self.changes.remove(&id);
         }
+    }
+}
+
+/// Notes which limit applies after an attempt to change the throttle of a change.
+fn note_throttle(change: &mut Change, bytes_per_s: u64, status: OutcomeStatus) {
+    let planned = change
+        .plan
+        .preview
+        .throttle_bytes_per_s
+        .unwrap_or(bytes_per_s);
+    let before = change.throttle_bytes_per_s.unwrap_or(planned);
+
+    let now = match status {
+        OutcomeStatus::Done => bytes_per_s,
+        OutcomeStatus::NotDone => before,
+        // Some brokers may have the lower value.
+        _ => before.min(bytes_per_s),
+    };
+    change.throttle_bytes_per_s = (now < planned).then_some(now);
+}
+
+/// Counts a failed attempt, and gives up the step or the cleanup after too many in a row.
+fn note_failed_attempt(change: &mut Change, at: LogTime, stage: ChangeStage, outcome: &Outcome) {
+    change.failed_attempts = change.failed_attempts.saturating_add(1);
+    let attempts_max = if stage == ChangeStage::Cleanup {
+        CLEANUP_ATTEMPTS_MAX
+    } else {
+        FAILED_ATTEMPTS_MAX
+    };
+    if change.failed_attempts < attempts_max {
+        return;
+    }
+
+    change.failed_attempts = 0;
+    match stage {
+        ChangeStage::Step(step) if change.status == ChangeStatus::Running => {
+            let refusal = outcome.steps.iter().find_map(|step| match &step.status {
+                StepStatus::Refused(refusal) => Some(*refusal),
+                StepStatus::Done { refused, .. } => refused.first().map(|(refusal, _)| *refusal),
+                _ => None,
+            });
+            let kafka_message = outcome
+                .steps
+                .iter()
+                .find_map(|step| step.kafka_message.clone());
+
+            change.status = ChangeStatus::Failed {
+                step: step.saturating_add(1),
+                refusal,
+                kafka_message,
+            };
+            change.ended_at = Some(at);
+        }
+        // From now on, `tanist risks` reports the throttle.
+        ChangeStage::Cleanup => {
+            change.needs_cleanup = false;
+            change.rates_left_on.clear();
+        }
+        ChangeStage::Step(_) | ChangeStage::StopCopying | ChangeStage::Throttle { .. } => {}
     }
 }
 
@@ -615,11 +627,13 @@ mod tests {
 
     #[test]
     fn drain_is_forgotten_after_the_broker_is_returned() {
-        let (broker, drain) = (BrokerId(1), |broker| ChangeRequest::Drain { broker });
+        let broker = BrokerId(1);
         let requests = [
-            drain(broker),
+            ChangeRequest::Drain { broker },
             ChangeRequest::Return { broker },
-            drain(BrokerId(2)),
+            ChangeRequest::Drain {
+                broker: BrokerId(2),
+            },
         ];
         let later = (0..CARRIED_OUT_MAX).map(|_| reassign());
         let changes = requests

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::decide::change::{PlannedWork, moved_partitions};
 use tanist_model::broker_record::Eligibility;
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStatus};
-use tanist_model::demotion::{Demotion, DemotionEnd, with_demoted_last};
+use tanist_model::demotion::{Demotion, DemotionEnd, ReplicaOrders, with_demoted_last};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::record::Record;
 use tanist_model::time::{LogTime, millis};
@@ -23,14 +23,9 @@ impl State {
         topology: Option<&Topology>,
     ) -> PlannedWork {
         // If the preferred leader has failed, only its failback may give it the partition again.
-        let awaits_failback = |id: &PartitionId, order: &[BrokerId]| {
-            self.original_orders.contains_key(id)
-                && !order
-                    .first()
-                    .is_some_and(|first| self.demotions.contains_key(first))
-        };
         let mut orders_before_demotion = self.orders_before_demotion.clone();
-        orders_before_demotion.retain(|id, order| !awaits_failback(id, order));
+        orders_before_demotion.retain(|id, order| !self.awaits_failback(id, order));
+
         let mut demoted: BTreeSet<BrokerId> = self.demotions.keys().copied().collect();
 
         // A new change runs after these, and must not give leaders back to their brokers.
@@ -43,10 +38,15 @@ impl State {
         let lost_replicas = topology
             .map(|topology| self.replicas_to_return(topology))
             .unwrap_or_default();
-        let failed = self.brokers.iter().filter(|(_, record)| {
-            record.outage.is_some() && record.may_lead(now) != Eligibility::Yes
-        });
-        let recovering = failed.map(|(broker, _)| *broker).collect();
+        let recovering = self
+            .brokers
+            .iter()
+            .filter(|(_, record)| {
+                record.outage.is_some() && record.may_lead(now) != Eligibility::Yes
+            })
+            .map(|(broker, _)| *broker)
+            .collect();
+
         PlannedWork {
             maintenance: self.active_maintenance(now),
             demoted,
@@ -54,6 +54,13 @@ impl State {
             orders_before_demotion,
             lost_replicas,
         }
+    }
+
+    fn awaits_failback(&self, id: &PartitionId, order: &[BrokerId]) -> bool {
+        self.original_orders.contains_key(id)
+            && !order
+                .first()
+                .is_some_and(|first| self.demotions.contains_key(first))
     }
 
     /// Notes that a change begins or is done. A broker is demoted from the first step on, and
@@ -106,29 +113,19 @@ impl State {
     /// demoted broker.
     fn remember_orders(&mut self, plan: &ChangePlan) {
         let is_demoted = |broker: &BrokerId| self.demotions.contains_key(broker);
-        let mut remember = |id: PartitionId, order: &[BrokerId]| {
-            if !self
-                .orders_before_demotion
-                .get(&id)
-                .is_some_and(|known| has_same_brokers(known, order))
-            {
-                self.orders_before_demotion.insert(id, order.to_vec());
-            }
-        };
+        let orders = &mut self.orders_before_demotion;
 
         for (id, original) in &mut self.original_orders {
             if original.replicas.first().is_some_and(is_demoted) {
-                remember(*id, &original.replicas);
+                remember_order(orders, *id, &original.replicas);
                 original.replicas = with_demoted_last(&original.replicas, is_demoted);
             }
         }
 
         for moved in moved_partitions(plan) {
             let before_failover = self.original_orders.get(&moved.partition);
-            remember(
-                moved.partition,
-                before_failover.map_or(&moved.from, |original| &original.replicas),
-            );
+            let order = before_failover.map_or(&moved.from, |original| &original.replicas);
+            remember_order(orders, moved.partition, order);
         }
     }
 
@@ -136,14 +133,27 @@ impl State {
     /// before.
     fn end_demotions(&mut self, brokers: &BTreeSet<BrokerId>) {
         self.demotions.retain(|broker, _| !brokers.contains(broker));
+
         let is_demoted = |broker: &BrokerId| self.demotions.contains_key(broker);
         for (id, original) in &mut self.original_orders {
-            let order = self.orders_before_demotion.get(id);
-            if let Some(order) = order.filter(|order| has_same_brokers(order, &original.replicas)) {
+            if let Some(order) = self.orders_before_demotion.get(id)
+                && has_same_brokers(order, &original.replicas)
+            {
                 original.replicas = with_demoted_last(order, is_demoted);
             }
         }
+
         self.orders_before_demotion
             .retain(|_, order| order.iter().any(is_demoted));
+    }
+}
+
+/// Remembers a replica order, unless an earlier order of the same brokers is known.
+fn remember_order(orders: &mut ReplicaOrders, id: PartitionId, order: &[BrokerId]) {
+    let is_known = orders
+        .get(&id)
+        .is_some_and(|known| has_same_brokers(known, order));
+    if !is_known {
+        orders.insert(id, order.to_vec());
     }
 }

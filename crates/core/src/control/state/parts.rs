@@ -143,6 +143,7 @@ impl Incident {
         failures
     }
 
+    /// Returns the sum of [`Incident::failures`], which includes the current failure.
     pub fn failure_count(&self) -> u16 {
         self.failures().into_values().fold(0, u16::saturating_add)
     }

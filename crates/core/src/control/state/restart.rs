@@ -39,6 +39,7 @@ impl State {
         restart.last_record = self.head.index;
         restart.last_record_at = record.at;
         restart.last_record_wall_ms = record.wall_ms;
+
         match event {
             RestartEvent::Began { .. } => {}
             RestartEvent::Resumed { call, options } => {
@@ -47,9 +48,12 @@ impl State {
                 restart.options = *options;
                 restart.status = RestartStatus::Running;
                 forget_choice(restart);
+
                 // The new call never learns how the commands of the old one end. Only the processes
                 // can show it.
-                restart.processes.values_mut().for_each(end_command);
+                for phase in restart.processes.values_mut() {
+                    end_command(phase);
+                }
             }
             RestartEvent::Cancelled => restart.status = RestartStatus::Cancelled,
             RestartEvent::Step(step) => apply_step(restart, step),
@@ -61,22 +65,22 @@ fn apply_step(restart: &mut Restart, step: &RestartStep) {
     match step {
         RestartStep::Choose(processes) => {
             forget_choice(restart);
-            processes
-                .iter()
-                .for_each(|process| set_phase(restart, process, RestartPhase::Chosen));
+            for process in processes {
+                set_phase(restart, process, RestartPhase::Chosen);
+            }
         }
         RestartStep::RunCommands(processes) => {
             let phase = RestartPhase::CommandRuns { went_down: false };
-            processes
-                .iter()
-                .for_each(|process| set_phase(restart, process, phase));
+            for process in processes {
+                set_phase(restart, process, phase);
+            }
         }
         RestartStep::CommandSkipped(process) => set_phase(restart, process, RestartPhase::Waiting),
-        RestartStep::CommandSucceeded(process) => restart
-            .processes
-            .get_mut(process)
-            .into_iter()
-            .for_each(end_command),
+        RestartStep::CommandSucceeded(process) => {
+            if let Some(phase) = restart.processes.get_mut(process) {
+                end_command(phase);
+            }
+        }
         RestartStep::WentDown(process) => {
             if let Some(
                 RestartPhase::CommandRuns { went_down } | RestartPhase::CommandEnded { went_down },
@@ -93,6 +97,7 @@ fn apply_step(restart: &mut Restart, step: &RestartStep) {
             {
                 set_phase(restart, process, RestartPhase::Waiting);
             }
+
             // The first surprise explains most.
             if restart.status == RestartStatus::Running {
                 restart.status = RestartStatus::Stopped(why.clone());
@@ -103,10 +108,9 @@ fn apply_step(restart: &mut Restart, step: &RestartStep) {
 }
 
 fn set_phase(restart: &mut Restart, process: &KafkaProcess, phase: RestartPhase) {
-    restart
-        .processes
-        .entry(*process)
-        .and_modify(|known| *known = phase);
+    if let Some(known) = restart.processes.get_mut(process) {
+        *known = phase;
+    }
 }
 
 fn end_command(phase: &mut RestartPhase) {
@@ -117,11 +121,9 @@ fn end_command(phase: &mut RestartPhase) {
 
 /// Lets the chosen processes wait again. Their brokers then get their leadership back.
 fn forget_choice(restart: &mut Restart) {
-    for phase in restart
-        .processes
-        .values_mut()
-        .filter(|phase| **phase == RestartPhase::Chosen)
-    {
-        *phase = RestartPhase::Waiting;
+    for phase in restart.processes.values_mut() {
+        if *phase == RestartPhase::Chosen {
+            *phase = RestartPhase::Waiting;
+        }
     }
 }

@@ -475,9 +475,10 @@ fn approved_plan_runs() {
     world.request_body(1, approve(plan));
     assert!(world.sent.is_empty() && world.answers.is_empty());
     world.commit();
-    assert!(
-        matches!(world.answers[..], [(1, OperatorResponse::Done { record: Some(_), plan: Some(done), .. })] if done == plan)
-    );
+    assert!(matches!(
+        world.answers[..],
+        [(1, OperatorResponse::Done { record: Some(_), plan: Some(done), .. })] if done == plan
+    ));
     assert_eq!(world.sent.len(), 1);
     let kinds = world.kinds();
 

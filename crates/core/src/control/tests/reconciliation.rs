@@ -10,8 +10,8 @@ use tanist_model::record::StepStatus;
 /// Makes the plan for a fixture. Compares its outcome in a later topology with `expected`.
 fn check(fixture: &str, later: &str, expected: Expect) {
     let (snapshot, policy) = parse(fixture);
-    let remedy = evaluate(&snapshot, &policy).remove(0).remedy;
-    let (plan, digest) = remedy.plan().expect("a plan");
+    let planned = evaluate(&snapshot, &policy).remove(0).planned;
+    let (plan, digest) = planned.plan().expect("a plan");
     let outcome = reconciled_outcome(plan, digest, &parse(later).0.topology);
     let step = |status: &StepStatus| match status {
         StepStatus::Done { refused: not, .. } if not.is_empty() => "done".to_owned(),

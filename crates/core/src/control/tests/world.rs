@@ -481,7 +481,8 @@ impl World {
 
     /// Changes the reports of the other nodes.
     pub(super) fn peers_say(&mut self, lines: &'static str) {
-        (self.peers, self.peers_since) = (lines, self.ms);
+        self.peers = lines;
+        self.peers_since = self.ms;
         self.receive_reports();
     }
 

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::relieve::Step;
-use super::search::{Broker, Partition, Search, SmallLoads};
+use super::search::{Partition, Search, SmallLoads};
 use super::{Balance, BalanceInput, BalanceLimits, PlacedPartition, Placement, PlacementRefusal};
 use tanist_model::ids::{BrokerId, PartitionId};
 
@@ -48,9 +48,8 @@ pub fn place_replicas(
             partitions,
             replication_factor,
         } => {
-            let is_listed = |partition: &PlacedPartition| partitions.contains(&partition.id);
-            let listed = search
-                .positions_of(|position| cluster.partitions.get(position).is_some_and(is_listed))?;
+            let listed =
+                search.positions_of(|partition| partitions.contains(&partition.source.id))?;
             for partition in &listed {
                 search.remove_replicas(*partition, *replication_factor);
             }
@@ -74,25 +73,21 @@ impl Search<'_> {
     /// Returns the positions of the chosen partitions, or refuses if Kafka cannot move one of them.
     fn positions_of(
         &self,
-        is_chosen: impl Fn(usize) -> bool,
+        is_chosen: impl Fn(&Partition<'_>) -> bool,
     ) -> Result<Vec<usize>, PlacementRefusal> {
-        let chosen: Vec<usize> = (0..self.partitions.len())
-            .filter(|position| is_chosen(*position))
-            .collect();
-        let partition = |position: &usize| {
-            self.partitions
-                .get(*position)
-                .map(|partition| partition.source)
-        };
-        let fixed = chosen
-            .iter()
-            .filter_map(partition)
-            .filter(|partition| !partition.movable);
+        let mut chosen = Vec::new();
+        let mut fixed = Vec::new();
+        for (position, partition) in self.partitions.iter().enumerate() {
+            if !is_chosen(partition) {
+                continue;
+            }
+            chosen.push(position);
+            if !partition.source.movable {
+                fixed.push(partition.source.id);
+            }
+        }
 
-        refuse_if_any(
-            fixed.map(|partition| partition.id).collect(),
-            PlacementRefusal::NotMovable,
-        )?;
+        refuse_if_any(fixed, PlacementRefusal::NotMovable)?;
         Ok(chosen)
     }
 
@@ -105,23 +100,23 @@ impl Search<'_> {
             broker.may_lead = false;
         }
 
-        let partitions = self.positions_of(|position| {
-            self.partitions
-                .get(position)
-                .is_some_and(|partition| partition.replicas.contains(&drained))
-        })?;
+        let partitions = self.positions_of(|partition| partition.replicas.contains(&drained))?;
         let sizes: Vec<usize> = self
             .partitions
             .iter()
             .map(|partition| partition.original.len())
             .collect();
 
-        let size = |partition: usize| sizes.get(partition).copied().unwrap_or(0);
         for partition in &partitions {
             self.remove(*partition, drained);
         }
 
-        self.place(partitions.clone(), size, Spread::ByLoad)?;
+        self.place(
+            partitions.clone(),
+            |partition| sizes.get(partition).copied().unwrap_or(0),
+            Spread::ByLoad,
+        )?;
+
         for partition in partitions {
             if self
                 .partitions
@@ -143,26 +138,24 @@ impl Search<'_> {
         spread: Spread,
     ) -> Result<(), PlacementRefusal> {
         // Large partitions find a place more easily while all brokers have space.
-        let bytes = |partition: &usize| {
-            self.partitions
-                .get(*partition)
-                .map_or(0, |partition| partition.source.bytes)
-        };
-        partitions.sort_by_key(|partition| Reverse(bytes(partition)));
+        partitions.sort_by_key(|partition| {
+            let found = self.partitions.get(*partition);
+            Reverse(found.map_or(0, |found| found.source.bytes))
+        });
+
         let mut added = vec![0_usize; self.brokers.len()];
         let mut without_place = Vec::new();
-
         for partition in &partitions {
             let factor = replication_factor(*partition);
-            while let Some(found) = self
-                .partitions
-                .get(*partition)
-                .filter(|found| found.replicas.len() < factor)
+            while let Some(found) = self.partitions.get(*partition)
+                && found.replicas.len() < factor
             {
-                let could_host = |(host, broker): &(usize, &Broker)| {
-                    broker.usable || found.replicas.contains(host)
-                };
-                let brokers = self.brokers.iter().enumerate().filter(could_host).count();
+                let brokers = self
+                    .brokers
+                    .iter()
+                    .enumerate()
+                    .filter(|(host, broker)| broker.usable || found.replicas.contains(host))
+                    .count();
                 if brokers < factor {
                     let partition = found.source.id;
                     return Err(PlacementRefusal::TooFewBrokers {
@@ -186,33 +179,37 @@ impl Search<'_> {
         }
 
         refuse_if_any(without_place, PlacementRefusal::TooLittleDisk)?;
-        let loses_racks = |partition: &usize| {
-            let partition = self.partitions.get(*partition)?;
-            let racks = |replicas: &[usize]| self.racks(replicas).len();
-            let wanted = racks(&partition.original).min(partition.replicas.len());
-            (racks(&partition.replicas) < wanted).then_some(partition)
-        };
+        self.check_racks(&partitions)
+    }
 
-        // If brokers in another rack were usable, only their disks were too full.
-        let lacks_disk = |partition: &&Partition<'_>| {
+    /// Refuses if a partition has lost a rack although it has enough replicas to keep it.
+    fn check_racks(&self, partitions: &[usize]) -> Result<(), PlacementRefusal> {
+        let mut without_disk = Vec::new();
+        let mut without_rack = Vec::new();
+        for position in partitions {
+            let Some(partition) = self.partitions.get(*position) else {
+                continue;
+            };
             let used = self.racks(&partition.replicas);
-            self.brokers
-                .iter()
-                .any(|broker| broker.usable && !used.contains(&broker.rack))
-        };
-        let (full, without_rack): (Vec<_>, Vec<_>) = partitions
-            .iter()
-            .filter_map(loses_racks)
-            .partition(lacks_disk);
+            let racks_before = self.racks(&partition.original).len();
+            if used.len() >= racks_before.min(partition.replicas.len()) {
+                continue;
+            }
 
-        let ids = |partitions: Vec<&Partition<'_>>| {
-            partitions
+            // If brokers in another rack were usable, only their disks were too full.
+            let has_other_rack = self
+                .brokers
                 .iter()
-                .map(|partition| partition.source.id)
-                .collect()
-        };
-        refuse_if_any(ids(full), PlacementRefusal::TooLittleDisk)?;
-        refuse_if_any(ids(without_rack), PlacementRefusal::FewerRacks)
+                .any(|broker| broker.usable && !used.contains(&broker.rack));
+            if has_other_rack {
+                without_disk.push(partition.source.id);
+            } else {
+                without_rack.push(partition.source.id);
+            }
+        }
+
+        refuse_if_any(without_disk, PlacementRefusal::TooLittleDisk)?;
+        refuse_if_any(without_rack, PlacementRefusal::FewerRacks)
     }
 
     fn best_new_host(&self, partition: usize, added: &[usize], spread: Spread) -> Option<usize> {
@@ -220,31 +217,26 @@ impl Search<'_> {
         let is_first = found.replicas.is_empty();
         let used = self.racks(&found.replicas);
         let load = found.share(if is_first { 0 } else { 1 });
+
         let hosts = self
             .brokers
             .iter()
             .enumerate()
             .filter(|(host, _)| self.may_host(partition, *host));
-
-        let rate = |(host, broker): (usize, &Broker)| {
+        let (best, _) = hosts.min_by_key(|&(host, broker)| {
+            let cannot_lead = is_first && !broker.may_lead;
+            let shares_rack = used.contains(&broker.rack);
             let count = added.get(host).copied().unwrap_or(0);
-            let more = self.penalty(broker.load + load) - self.penalty(broker.load);
-            let first = if spread == Spread::OverBrokers {
+            let crowding = if spread == Spread::OverBrokers {
                 count
             } else {
                 0
             };
-            (
-                is_first && !broker.may_lead,
-                used.contains(&broker.rack),
-                first,
-                more,
-                count,
-                host,
-            )
-        };
+            let penalty = self.penalty(broker.load + load) - self.penalty(broker.load);
+            (cannot_lead, shares_rack, crowding, penalty, count, host)
+        })?;
 
-        hosts.map(rate).min().map(|(.., host)| host)
+        Some(best)
     }
 
     /// Lets all brokers lead about as many of these partitions.
@@ -269,28 +261,25 @@ impl Search<'_> {
             return;
         };
 
-        let rate = |(position, broker): (usize, &usize)| {
-            let leadership = found.leadership();
-            let load = if position == 0 {
-                self.load(*broker) - leadership
-            } else {
-                self.load(*broker)
-            };
-            let led = led.get(*broker).copied().unwrap_or(0);
-            (
-                led,
-                self.penalty(load + leadership) - self.penalty(load),
-                position,
-                *broker,
-            )
-        };
-
+        let leadership = found.leadership();
         let able = found
             .replicas
             .iter()
+            .copied()
             .enumerate()
-            .filter(|(_, broker)| self.may_lead(**broker));
-        if let Some((.., broker)) = able.map(rate).min() {
+            .filter(|(_, broker)| self.may_lead(*broker));
+        let best = able.min_by_key(|&(position, broker)| {
+            let load = if position == 0 {
+                self.load(broker) - leadership
+            } else {
+                self.load(broker)
+            };
+            let led = led.get(broker).copied().unwrap_or(0);
+            let penalty = self.penalty(load + leadership) - self.penalty(load);
+            (led, penalty, position)
+        });
+
+        if let Some((_, broker)) = best {
             self.take(broker, Step::Lead(partition), broker);
         }
     }
@@ -298,28 +287,17 @@ impl Search<'_> {
     /// Removes followers until the partition has no more than this many replicas. Keeps as many
     /// racks as possible, and relieves the fullest brokers.
     fn remove_replicas(&mut self, partition: usize, replication_factor: usize) {
-        while let Some(found) = self
-            .partitions
-            .get(partition)
-            .filter(|placed| replication_factor < placed.replicas.len())
+        while let Some(found) = self.partitions.get(partition)
+            && found.replicas.len() > replication_factor
         {
-            let rate = |follower: &usize| {
-                let shares_rack = found
-                    .replicas
-                    .iter()
-                    .filter(|other| self.rack(**other) == self.rack(*follower))
-                    .nth(1)
-                    .is_some();
-                let load = self.load(*follower);
-                (
-                    shares_rack,
-                    self.penalty(load) - self.penalty(load - found.share(1)),
-                    Reverse(*follower),
-                )
-            };
-
-            let Some((.., Reverse(follower))) = found.replicas.iter().skip(1).map(rate).max()
-            else {
+            let followers = found.replicas.iter().skip(1).copied();
+            let least_useful = followers.max_by_key(|&follower| {
+                let shares_rack = self.shares_rack(follower, &found.replicas);
+                let load = self.load(follower);
+                let relief = self.penalty(load) - self.penalty(load - found.share(1));
+                (shares_rack, relief, Reverse(follower))
+            });
+            let Some(follower) = least_useful else {
                 return;
             };
 
@@ -342,40 +320,30 @@ impl Search<'_> {
 
 /// Partitions without an expected load count as average ones.
 fn with_expected_load(new: &[PlacedPartition], cluster: &BalanceInput) -> Vec<PlacedPartition> {
-    let count = u64::try_from(cluster.partitions.len())
-        .unwrap_or(u64::MAX)
-        .max(1);
-    let mean = |value: fn(&PlacedPartition) -> u64| {
-        cluster
-            .partitions
-            .iter()
-            .fold(0, |sum: u64, placed| sum.saturating_add(value(placed)))
-            / count
-    };
+    let bytes = mean(&cluster.partitions, |placed| placed.bytes);
+    let bytes_in_per_sec = mean(&cluster.partitions, |placed| placed.bytes_in_per_sec);
 
-    let bytes = mean(|placed| placed.bytes);
-    let bytes_in_per_sec = mean(|placed| placed.bytes_in_per_sec);
-    let with_load = |partition: &PlacedPartition| {
+    let mut partitions = new.to_vec();
+    for partition in &mut partitions {
         if partition.bytes == 0 && partition.bytes_in_per_sec == 0 {
-            PlacedPartition {
-                bytes,
-                bytes_in_per_sec,
-                bytes_out_per_sec: None,
-                ..partition.clone()
-            }
-        } else {
-            partition.clone()
+            partition.bytes = bytes;
+            partition.bytes_in_per_sec = bytes_in_per_sec;
+            partition.bytes_out_per_sec = None;
         }
-    };
+    }
+    partitions
+}
 
-    new.iter().map(with_load).collect()
+fn mean(partitions: &[PlacedPartition], value: fn(&PlacedPartition) -> u64) -> u64 {
+    let count = u64::try_from(partitions.len()).unwrap_or(u64::MAX).max(1);
+    partitions.iter().map(value).fold(0, u64::saturating_add) / count
 }
 
 fn refuse_if_any(
-    mut partitions: Vec<PartitionId>,
+    partitions: Vec<PartitionId>,
     reason: fn(Vec<PartitionId>) -> PlacementRefusal,
 ) -> Result<(), PlacementRefusal> {
-    let distinct: BTreeSet<PartitionId> = partitions.drain(..).collect();
+    let distinct: BTreeSet<PartitionId> = partitions.into_iter().collect();
     if distinct.is_empty() {
         Ok(())
     } else {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::Goal;
-use super::search::{Broker, Load, MEAN, Search};
+use super::search::{Load, MEAN, Search};
 
 /// What the search may change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +47,7 @@ impl Search<'_> {
             .map(|broker| broker.load.highest(goals))
             .max()
             .unwrap_or(0);
+
         for _ in 0..ROUNDS_MAX {
             // The fullest brokers get closer to the limit together. So if the budget runs out, all
             // of them are better.
@@ -64,7 +65,7 @@ impl Search<'_> {
             }
 
             let after = self.excess_load(goals);
-            let is_stuck = is_last && before - before / 50 <= after;
+            let is_stuck = is_last && after >= before - before / 50;
             if after == 0 || (is_stuck && !self.exchange(scope)) {
                 break;
             }
@@ -73,23 +74,28 @@ impl Search<'_> {
 
     /// Returns the sum of what the brokers have above the limit.
     fn excess_load(&self, goals: &[Goal]) -> i64 {
-        let excess = |broker: &Broker| {
-            goals
-                .iter()
-                .map(|goal| (broker.load.of(*goal) - self.target).max(0))
-                .sum::<i64>()
-        };
-        self.brokers.iter().map(excess).sum()
+        let mut excess = 0;
+        for broker in &self.brokers {
+            for goal in goals {
+                excess += (broker.load.of(*goal) - self.target).max(0);
+            }
+        }
+        excess
+    }
+
+    /// Returns the brokers above this level, the fullest first.
+    fn brokers_above(&self, level: i64, goals: &[Goal]) -> Vec<usize> {
+        let mut full: Vec<usize> = (0..self.brokers.len())
+            .filter(|broker| self.load(*broker).highest(goals) > level)
+            .collect();
+        full.sort_by_key(|broker| Reverse(self.load(*broker).highest(goals)));
+        full
     }
 
     /// Returns the brokers above this level, the fullest first, with all steps that take load off
     /// them.
     fn steps(&self, level: i64, scope: Scope) -> Vec<(usize, Vec<Step>)> {
-        let load = |broker: &usize| self.load(*broker).highest(scope.goals());
-        let mut full: Vec<usize> = (0..self.brokers.len())
-            .filter(|broker| level < load(broker))
-            .collect();
-        full.sort_by_key(|broker| Reverse(load(broker)));
+        let full = self.brokers_above(level, scope.goals());
         let mut slots: Vec<Option<usize>> = vec![None; self.brokers.len()];
         for (slot, broker) in full.iter().enumerate() {
             if let Some(entry) = slots.get_mut(*broker) {
@@ -101,12 +107,11 @@ impl Search<'_> {
             .into_iter()
             .map(|broker| (broker, Vec::new()))
             .collect();
-        for (partition, found) in self
-            .partitions
-            .iter()
-            .enumerate()
-            .filter(|(_, placed)| placed.source.movable)
-        {
+        for (partition, found) in self.partitions.iter().enumerate() {
+            if !found.source.movable {
+                continue;
+            }
+
             let considered = if scope == Scope::Leaders {
                 1
             } else {
@@ -133,21 +138,20 @@ impl Search<'_> {
     /// come first.
     fn relieve(&mut self, broker: usize, steps: Vec<Step>, level: i64, scope: Scope) {
         let goals = scope.goals();
-        let rate = |step: Step| (self.effect(broker, step, level, goals), Reverse(step));
         let mut ranked: Vec<(i64, Reverse<Step>)> = steps
             .into_iter()
-            .map(rate)
+            .map(|step| (self.effect(broker, step, level, goals), Reverse(step)))
             .filter(|(effect, _)| *effect > 0)
             .collect();
         ranked.sort_unstable_by(|one, other| other.cmp(one));
-        let mut hosts = Vec::new();
 
+        let mut hosts = Vec::new();
         for (count, (_, Reverse(step))) in ranked.into_iter().enumerate() {
             let load = self.load(broker);
             let missed: Vec<Goal> = goals
                 .iter()
                 .copied()
-                .filter(|goal| level < load.of(*goal))
+                .filter(|goal| load.of(*goal) > level)
                 .collect();
             if missed.is_empty() {
                 return;
@@ -157,21 +161,21 @@ impl Search<'_> {
             }
 
             // The steps before this one may have solved what this one is for.
-            if self.effect(broker, step, level, goals) != 0 {
-                let best = self.choices(broker, step, &hosts).into_iter().max();
-                if let Some((_, Reverse(to))) = best.filter(|(gain, _)| *gain > 0) {
-                    self.take(broker, step, to);
-                }
+            if self.effect(broker, step, level, goals) != 0
+                && let Some((gain, Reverse(to))) = self.best_choice(broker, step, &hosts)
+                && gain > 0
+            {
+                self.take(broker, step, to);
             }
         }
     }
 
     /// Rates how much of the load above the level a step removes, relative to what else it moves.
     fn effect(&self, broker: usize, step: Step, level: i64, goals: &[Goal]) -> i64 {
-        let partition = self.partitions.get(step.partition());
-        let Some((partition, position)) =
-            partition.and_then(|found| Some((found, found.position(broker)?)))
-        else {
+        let Some(partition) = self.partitions.get(step.partition()) else {
+            return 0;
+        };
+        let Some(position) = partition.position(broker) else {
             return 0;
         };
 
@@ -183,24 +187,20 @@ impl Search<'_> {
                 partition.share(position).of(Goal::Disk),
             ),
         };
+
         let load = self.load(broker);
         let useful: i64 = goals
             .iter()
             .map(|goal| moved.of(*goal).min((load.of(*goal) - level).max(0)))
             .sum();
-
         let total: i64 = Goal::ALL.iter().map(|goal| moved.of(*goal)).sum();
+
         // The scale keeps small differences.
         useful.saturating_mul(1 << 20) / (copied + (total - useful) + COST_OF_A_CHANGE)
     }
 
     /// Returns the brokers that can take over, each with the gain.
-    pub(super) fn choices(
-        &self,
-        broker: usize,
-        step: Step,
-        hosts: &[usize],
-    ) -> Vec<(i64, Reverse<usize>)> {
+    fn choices(&self, broker: usize, step: Step, hosts: &[usize]) -> Vec<(i64, Reverse<usize>)> {
         let Some(found) = self.partitions.get(step.partition()) else {
             return Vec::new();
         };
@@ -208,26 +208,34 @@ impl Search<'_> {
             return Vec::new();
         };
 
-        let gain = |to: usize, load: Load| Some((self.gain(broker, to, load)?, Reverse(to)));
         match step {
             Step::Lead(_) if position != 0 => Vec::new(),
-            Step::Lead(_) => {
-                let followers = found
-                    .replicas
-                    .iter()
-                    .filter(|other| **other != broker && self.may_lead(**other));
-                followers
-                    .filter_map(|follower| gain(*follower, found.leadership()))
-                    .collect()
-            }
-            Step::Move(partition) => {
-                let able = hosts
-                    .iter()
-                    .filter(|host| self.may_take_over(partition, position, **host));
-                able.filter_map(|host| gain(*host, found.share(position)))
-                    .collect()
-            }
+            Step::Lead(_) => found
+                .replicas
+                .iter()
+                .filter(|other| **other != broker && self.may_lead(**other))
+                .filter_map(|follower| self.choice(broker, *follower, found.leadership()))
+                .collect(),
+            Step::Move(partition) => hosts
+                .iter()
+                .filter(|host| self.may_take_over(partition, position, **host))
+                .filter_map(|host| self.choice(broker, *host, found.share(position)))
+                .collect(),
         }
+    }
+
+    fn choice(&self, from: usize, to: usize, load: Load) -> Option<(i64, Reverse<usize>)> {
+        Some((self.gain(from, to, load)?, Reverse(to)))
+    }
+
+    /// Returns the choice with the highest gain. In a tie, the broker with the lowest ID wins.
+    pub(super) fn best_choice(
+        &self,
+        broker: usize,
+        step: Step,
+        hosts: &[usize],
+    ) -> Option<(i64, Reverse<usize>)> {
+        self.choices(broker, step, hosts).into_iter().max()
     }
 
     pub(super) fn take(&mut self, broker: usize, step: Step, to: usize) {
@@ -239,15 +247,19 @@ impl Search<'_> {
         match step {
             Step::Lead(_) => {
                 // The others keep their order.
-                let first = found
-                    .position(to)
-                    .and_then(|position| replicas.get_mut(..=position));
-                first.into_iter().for_each(|first| first.rotate_right(1));
+                if let Some(position) = found.position(to)
+                    && let Some(first) = replicas.get_mut(..=position)
+                {
+                    first.rotate_right(1);
+                }
             }
-            Step::Move(_) => replicas
-                .iter_mut()
-                .filter(|replica| **replica == broker)
-                .for_each(|replica| *replica = to),
+            Step::Move(_) => {
+                for replica in &mut replicas {
+                    if *replica == broker {
+                        *replica = to;
+                    }
+                }
+            }
         }
 
         self.set_replicas(step.partition(), replicas);
@@ -262,11 +274,9 @@ impl Search<'_> {
 
         let hosts: Vec<usize> = (0..self.brokers.len()).collect();
         let steps: BTreeMap<usize, Vec<Step>> = self.steps(-1, scope).into_iter().collect();
-        let mut full: Vec<usize> = hosts.clone();
-        full.retain(|broker| self.target < self.load(*broker).highest(scope.goals()));
-        full.sort_by_key(|broker| Reverse(self.load(*broker).highest(scope.goals())));
+
         let mut changed = false;
-        for broker in full {
+        for broker in self.brokers_above(self.target, scope.goals()) {
             let mut best: Option<(i64, Step, usize, Step, usize)> = None;
             for first in steps.get(&broker).into_iter().flatten() {
                 if self.tries_left == 0
@@ -282,6 +292,7 @@ impl Search<'_> {
                         .map(|found| found.replicas.clone());
                     let copied = self.copied(broker, *first, host);
                     self.take(broker, *first, host);
+
                     for second in steps.get(&host).into_iter().flatten() {
                         if second.partition() == first.partition() {
                             continue;
@@ -291,7 +302,7 @@ impl Search<'_> {
                             let cost =
                                 (copied + self.copied(host, *second, to)).max(0) + COST_OF_A_CHANGE;
                             let rate = (gain + more) / cost;
-                            if rate > 0 && best.is_none_or(|(other, ..)| other < rate) {
+                            if rate > 0 && best.is_none_or(|(other, ..)| rate > other) {
                                 best = Some((rate, *first, host, *second, to));
                             }
                         }
@@ -314,19 +325,22 @@ impl Search<'_> {
     /// Returns how much more Kafka has to copy after a step, relative to the mean disk usage of a
     /// broker.
     fn copied(&self, broker: usize, step: Step, to: usize) -> i64 {
-        match (step, self.partitions.get(step.partition())) {
-            (Step::Move(_), Some(found)) => {
-                let bytes = |broker: usize| {
-                    if found.original.contains(&broker) {
-                        0
-                    } else {
-                        found.share(1).of(Goal::Disk)
-                    }
-                };
-                bytes(to) - bytes(broker)
-            }
-            (Step::Lead(_), _) | (_, None) => 0,
+        let Step::Move(partition) = step else {
+            return 0;
+        };
+        let Some(found) = self.partitions.get(partition) else {
+            return 0;
+        };
+
+        let size = found.share(1).of(Goal::Disk);
+        let mut copied = 0;
+        if !found.original.contains(&to) {
+            copied += size;
         }
+        if !found.original.contains(&broker) {
+            copied -= size;
+        }
+        copied
     }
 
     /// Returns whether a broker can replace the one at this position. The partition keeps at least
@@ -339,28 +353,30 @@ impl Search<'_> {
             return false;
         };
 
-        let others = || {
-            found
-                .replicas
-                .iter()
-                .filter(|broker| *broker != source)
-                .map(|broker| self.rack(*broker))
-        };
+        let other_racks = found
+            .replicas
+            .iter()
+            .filter(|broker| *broker != source)
+            .map(|broker| self.rack(*broker));
         let old = self.rack(*source);
         let new = self.rack(host);
-        (new == old || !others().any(|rack| rack == new) || others().any(|rack| rack == old))
-            && (position != 0 || self.may_lead(host))
-            && self.may_host(partition, host)
+        let keeps_racks = new == old
+            || !other_racks.clone().any(|rack| rack == new)
+            || other_racks.clone().any(|rack| rack == old);
+
+        keeps_racks && (position != 0 || self.may_lead(host)) && self.may_host(partition, host)
     }
 
     /// Returns whether a broker can take a replica of this partition: it has none yet, and enough
     /// space.
     pub(super) fn may_host(&self, partition: usize, broker: usize) -> bool {
-        let (Some(partition), Some(capacity)) =
-            (self.partitions.get(partition), self.brokers.get(broker))
-        else {
+        let Some(partition) = self.partitions.get(partition) else {
             return false;
         };
+        let Some(capacity) = self.brokers.get(broker) else {
+            return false;
+        };
+
         let bytes = partition.source.bytes;
         let fits = bytes <= capacity.free_bytes && bytes <= self.budget_bytes;
         capacity.usable
@@ -371,26 +387,25 @@ impl Search<'_> {
     /// Returns the brokers of each rack that can take most: those with the least load, and those
     /// with the least load for the goals that a broker misses.
     fn hosts(&self, missed: &[Goal]) -> Vec<usize> {
-        let of_missed = |load: Load| missed.iter().map(|goal| load.of(*goal)).sum();
         let mut hosts = self.least_loaded(|load| self.penalty(load));
-        hosts.extend(self.least_loaded(of_missed));
+        hosts.extend(self.least_loaded(|load| missed.iter().map(|goal| load.of(*goal)).sum()));
         hosts.sort_unstable();
         hosts.dedup();
         hosts
     }
 
     fn least_loaded(&self, rate: impl Fn(Load) -> i64) -> Vec<usize> {
-        let receiving = self
+        let mut hosts: Vec<(usize, i64, usize)> = self
             .brokers
             .iter()
             .enumerate()
-            .filter(|(_, broker)| broker.usable);
-        let mut hosts: Vec<(usize, i64, usize)> = receiving
+            .filter(|(_, broker)| broker.usable)
             .map(|(host, broker)| (broker.rack, rate(broker.load), host))
             .collect();
         hosts.sort_unstable();
-        let racks = hosts.chunk_by(|(rack, ..), (next, ..)| rack == next);
-        racks
+
+        hosts
+            .chunk_by(|(rack, ..), (next, ..)| rack == next)
             .flat_map(|rack| rack.iter().take(HOSTS_PER_RACK))
             .map(|(.., host)| *host)
             .collect()

@@ -6,6 +6,7 @@ use std::collections::BinaryHeap;
 use super::relieve::cost;
 use super::search::{Load, Search};
 use super::{Balance, Goal, GoalProgress, OversizedPartition, ReplicaMove};
+use tanist_model::ids::BrokerId;
 
 /// A new list of replicas, with what it adds to each broker.
 struct NewReplicas {
@@ -16,7 +17,7 @@ struct NewReplicas {
 impl Search<'_> {
     /// Returns no moves if they would hardly improve the cluster and repair nothing.
     pub(super) fn into_improvement(self) -> Balance {
-        let balance = self.into_balance();
+        let mut balance = self.into_balance();
         let is_better = balance
             .goals
             .iter()
@@ -25,50 +26,46 @@ impl Search<'_> {
             return balance;
         }
 
-        let unchanged = |goal: GoalProgress| GoalProgress {
-            after_percent: goal.before_percent,
-            ..goal
-        };
-        Balance {
-            moves: Vec::new(),
-            goals: balance.goals.into_iter().map(unchanged).collect(),
-            ..balance
+        balance.moves = Vec::new();
+        for goal in &mut balance.goals {
+            goal.after_percent = goal.before_percent;
         }
+        balance
     }
 
     pub(super) fn into_balance(mut self) -> Balance {
         let end: Vec<Load> = self.brokers.iter().map(|broker| broker.load).collect();
-        let goals = Goal::ALL
-            .into_iter()
-            .filter(|goal| self.matters(*goal))
-            .filter_map(|goal| {
-                let after_percent = self.fullest_percent(goal, &end)?;
+        let mut goals = Vec::new();
+        for goal in Goal::ALL {
+            if self.matters(goal)
+                && let Some(after_percent) = self.fullest_percent(goal, &end)
+            {
                 let before_percent = self
                     .fullest_percent(goal, &self.start)
                     .unwrap_or(after_percent);
-                Some(GoalProgress {
+                goals.push(GoalProgress {
                     goal,
                     before_percent,
                     after_percent,
-                })
-            });
+                });
+            }
+        }
 
-        let goals = goals.collect();
-        let oversized = self.partitions.iter().flat_map(|partition| {
-            let of_goal = |goal| {
-                let percent = self.leader_percent(partition, goal)?;
-                Some(OversizedPartition {
-                    partition: partition.source.id,
-                    goal,
-                    percent,
-                })
-            };
-            Goal::ALL.into_iter().filter_map(of_goal)
-        });
+        let mut oversized = Vec::new();
+        for partition in &self.partitions {
+            for goal in Goal::ALL {
+                if let Some(percent) = self.leader_percent(partition, goal) {
+                    oversized.push(OversizedPartition {
+                        partition: partition.source.id,
+                        goal,
+                        percent,
+                    });
+                }
+            }
+        }
 
-        let oversized = oversized.collect();
         Balance {
-            moves: self.ordered_moves(),
+            moves: self.replay_moves_by_gain(),
             goals,
             oversized,
         }
@@ -76,24 +73,15 @@ impl Search<'_> {
 
     /// Gives partitions their old replicas back if no broker gets above the limit by that.
     pub(super) fn undo_needless(&mut self) {
-        let changes =
-            (0..self.partitions.len()).filter(|partition| !self.repaired.contains_key(partition));
-        let mut changes: Vec<(u64, usize, NewReplicas)> = changes
-            .filter_map(|partition| {
-                self.change(partition)
-                    .map(|change| (change.result.copied_bytes, partition, change))
-            })
+        let mut changes: Vec<(usize, NewReplicas)> = (0..self.partitions.len())
+            .filter(|partition| !self.repaired.contains_key(partition))
+            .filter_map(|partition| Some((partition, self.change(partition)?)))
             .collect();
-        changes.sort_by_key(|(copied_bytes, partition, _)| (Reverse(*copied_bytes), *partition));
+        changes
+            .sort_by_key(|(partition, change)| (Reverse(change.result.copied_bytes), *partition));
 
-        for (_, partition, change) in changes {
-            let stays_within_limit = |(broker, added): &(usize, Load)| {
-                let load = self.load(*broker);
-                Goal::ALL.iter().all(|goal| {
-                    added.of(*goal) >= 0 || load.of(*goal) - added.of(*goal) <= self.target
-                })
-            };
-            if change.effect.iter().all(stays_within_limit) {
+        for (partition, change) in changes {
+            if self.is_needless(&change) {
                 let original = self
                     .partitions
                     .get(partition)
@@ -103,8 +91,18 @@ impl Search<'_> {
         }
     }
 
+    /// Returns whether all brokers that the change relieves stay within the limit without it.
+    fn is_needless(&self, change: &NewReplicas) -> bool {
+        change.effect.iter().all(|(broker, added)| {
+            let load = self.load(*broker);
+            Goal::ALL
+                .iter()
+                .all(|goal| added.of(*goal) >= 0 || load.of(*goal) - added.of(*goal) <= self.target)
+        })
+    }
+
     /// Returns the repairs, and then the moves with the highest gain per copied byte.
-    fn ordered_moves(&mut self) -> Vec<ReplicaMove> {
+    fn replay_moves_by_gain(&mut self) -> Vec<ReplicaMove> {
         let changes: Vec<NewReplicas> = (0..self.partitions.len())
             .filter_map(|partition| self.change(partition))
             .collect();
@@ -112,22 +110,10 @@ impl Search<'_> {
             broker.load = *load;
         }
 
-        let rate = |search: &Self, change: &NewReplicas| {
-            let gain: i64 = change
-                .effect
-                .iter()
-                .map(|(broker, load)| search.drop_in_penalty(*broker, *load))
-                .sum();
-            (
-                change.result.repairs.is_some(),
-                rough(gain / cost(change.result.copied_bytes)),
-            )
-        };
-
         let mut waiting: BinaryHeap<((bool, i64), Reverse<usize>)> = changes
             .iter()
             .enumerate()
-            .map(|(position, change)| (rate(self, change), Reverse(position)))
+            .map(|(position, change)| (self.priority(change), Reverse(position)))
             .collect();
         let mut order = Vec::with_capacity(changes.len());
         while let Some((_, Reverse(position))) = waiting.pop() {
@@ -137,7 +123,7 @@ impl Search<'_> {
 
             // The moves before this one changed the loads. If another move is better now, this one
             // waits.
-            let now = (rate(self, change), Reverse(position));
+            let now = (self.priority(change), Reverse(position));
             if waiting.peek().is_some_and(|next| now < *next) {
                 waiting.push(now);
                 continue;
@@ -155,6 +141,17 @@ impl Search<'_> {
         order
     }
 
+    /// Returns whether the change is a repair, and its gain per copied byte at the present loads.
+    fn priority(&self, change: &NewReplicas) -> (bool, i64) {
+        let gain: i64 = change
+            .effect
+            .iter()
+            .map(|(broker, load)| self.drop_in_penalty(*broker, *load))
+            .sum();
+        let is_repair = change.result.repairs.is_some();
+        (is_repair, rough(gain / cost(change.result.copied_bytes)))
+    }
+
     fn drop_in_penalty(&self, broker: usize, added: Load) -> i64 {
         let load = self.load(broker);
         self.penalty(load) - self.penalty(load + added)
@@ -166,31 +163,23 @@ impl Search<'_> {
             return None;
         }
 
-        let ids = |replicas: &[usize]| {
-            replicas
-                .iter()
-                .filter_map(|broker| self.brokers.get(*broker))
-                .map(|broker| broker.id)
-                .collect()
-        };
         let copies = partition
             .replicas
             .iter()
             .filter(|broker| !partition.original.contains(broker))
             .count();
-
         let copies = if partition.original.is_empty() {
             0
         } else {
             u64::try_from(copies).unwrap_or(u64::MAX)
         };
+
         let mut before = partition.clone();
         before.replicas.clone_from(&partition.original);
         let lost = before
             .shares()
             .map(|(broker, load)| (broker, Load::default() - load));
         let mut effect: Vec<(usize, Load)> = Vec::with_capacity(4);
-
         for (broker, load) in partition.shares().chain(lost) {
             match effect.iter_mut().find(|(other, _)| *other == broker) {
                 Some((_, sum)) => *sum = *sum + load,
@@ -200,12 +189,20 @@ impl Search<'_> {
 
         let result = ReplicaMove {
             partition: partition.source.id,
-            old: ids(&partition.original),
-            new: ids(&partition.replicas),
+            old: self.broker_ids(&partition.original),
+            new: self.broker_ids(&partition.replicas),
             copied_bytes: partition.source.bytes.saturating_mul(copies),
             repairs: self.repaired.get(&position).copied(),
         };
         Some(NewReplicas { result, effect })
+    }
+
+    fn broker_ids(&self, replicas: &[usize]) -> Vec<BrokerId> {
+        replicas
+            .iter()
+            .filter_map(|broker| self.brokers.get(*broker))
+            .map(|broker| broker.id)
+            .collect()
     }
 }
 

@@ -101,6 +101,7 @@ impl<'a> Search<'a> {
     ) -> Self {
         let positions = positions(cluster);
         let mut brokers = brokers(cluster, &positions, limits);
+
         let mut partitions: Vec<Partition<'a>> =
             Vec::with_capacity(cluster.partitions.len() + new.len());
         let existing = cluster
@@ -137,14 +138,6 @@ impl<'a> Search<'a> {
             }
         }
 
-        let fullest = |goal: Goal| {
-            brokers
-                .iter()
-                .map(|broker| broker.load.of(goal))
-                .max()
-                .unwrap_or(0)
-                .max(LIMIT)
-        };
         Self {
             start: brokers.iter().map(|broker| broker.load).collect(),
             repaired: BTreeMap::new(),
@@ -153,10 +146,10 @@ impl<'a> Search<'a> {
             // Aim a little lower, so that small changes of the load do not cause the next plan.
             target: LIMIT - MEAN / 100,
             ceiling: Load {
-                bytes_in: fullest(Goal::BytesIn),
-                bytes_out: fullest(Goal::BytesOut),
-                disk: fullest(Goal::Disk),
-                leaders: fullest(Goal::Leaders),
+                bytes_in: ceiling(&brokers, Goal::BytesIn),
+                bytes_out: ceiling(&brokers, Goal::BytesOut),
+                disk: ceiling(&brokers, Goal::Disk),
+                leaders: ceiling(&brokers, Goal::Leaders),
             },
             brokers,
             partitions,
@@ -183,24 +176,20 @@ impl<'a> Search<'a> {
         }
 
         let bytes = partition.source.bytes;
-        let is_copy = |broker: &&usize| !partition.original.contains(broker);
-        for gone in before
-            .iter()
-            .filter(|broker| !partition.replicas.contains(broker))
-            .filter(is_copy)
-        {
+        for gone in &before {
+            if partition.replicas.contains(gone) || partition.original.contains(gone) {
+                continue;
+            }
             self.budget_bytes = self.budget_bytes.saturating_add(bytes);
             if let Some(broker) = self.brokers.get_mut(*gone) {
                 broker.free_bytes = broker.free_bytes.saturating_add(bytes);
             }
         }
 
-        for added in partition
-            .replicas
-            .iter()
-            .filter(|broker| !before.contains(broker))
-            .filter(is_copy)
-        {
+        for added in &partition.replicas {
+            if before.contains(added) || partition.original.contains(added) {
+                continue;
+            }
             self.budget_bytes = self.budget_bytes.saturating_sub(bytes);
             if let Some(broker) = self.brokers.get_mut(*added) {
                 broker.free_bytes = broker.free_bytes.saturating_sub(bytes);
@@ -214,21 +203,25 @@ impl<'a> Search<'a> {
         let from = self.brokers.get(from)?.load;
         let to = self.brokers.get(to)?.load;
         let then = to + load;
-        let too_full = |goal: &Goal| load.of(*goal) > 0 && self.ceiling.of(*goal) < then.of(*goal);
-        if Goal::ALL.iter().any(too_full) {
+        let is_too_full = Goal::ALL
+            .iter()
+            .any(|goal| load.of(*goal) > 0 && then.of(*goal) > self.ceiling.of(*goal));
+        if is_too_full {
             return None;
         }
+
         Some(self.penalty(from) + self.penalty(to) - self.penalty(from - load) - self.penalty(then))
     }
 
     /// Rates the load of a broker. The sum of all brokers falls with each move, so the search ends.
     pub(super) fn penalty(&self, load: Load) -> i64 {
-        let of_goal = |goal: Goal| {
+        let mut penalty = 0;
+        for goal in Goal::ALL {
             let load = load.of(goal).min(LOAD_MAX);
             let above = (load - self.target).clamp(0, ABOVE_LIMIT_MAX);
-            load * load + WEIGHT_ABOVE_LIMIT * above * above
-        };
-        Goal::ALL.into_iter().map(of_goal).sum()
+            penalty += load * load + WEIGHT_ABOVE_LIMIT * above * above;
+        }
+        penalty
     }
 
     pub(super) fn load(&self, broker: usize) -> Load {
@@ -255,21 +248,33 @@ impl<'a> Search<'a> {
             .collect()
     }
 
+    /// Returns whether more than one of these replicas is in the broker's rack.
+    pub(super) fn shares_rack(&self, broker: usize, replicas: &[usize]) -> bool {
+        let rack = self.rack(broker);
+        let in_rack = replicas.iter().filter(|other| self.rack(**other) == rack);
+        in_rack.count() > 1
+    }
+
     /// Returns whether a broker had enough load before the search to make a difference.
     pub(super) fn matters(&self, goal: Goal) -> bool {
         // Rounding can make the mean a little lower.
-        self.start.iter().any(|load| MEAN * 9 / 10 <= load.of(goal))
+        self.start.iter().any(|load| load.of(goal) >= MEAN * 9 / 10)
     }
 
     /// Returns the load of the fullest broker in percent of the mean. `None` if no broker has any
     /// load.
     pub(super) fn fullest_percent(&self, goal: Goal, loads: &[Load]) -> Option<u64> {
-        let may_have = |broker: &Broker| match goal {
-            Goal::BytesIn | Goal::Disk => broker.usable,
-            Goal::BytesOut | Goal::Leaders => broker.may_lead,
-        };
-        let counts = |(broker, load): &(&Broker, &Load)| load.of(goal) > 0 || may_have(broker);
-        let brokers = i128::try_from(self.brokers.iter().zip(loads).filter(counts).count()).ok()?;
+        let mut brokers = 0_i128;
+        for (broker, load) in self.brokers.iter().zip(loads) {
+            let may_have_load = match goal {
+                Goal::BytesIn | Goal::Disk => broker.usable,
+                Goal::BytesOut | Goal::Leaders => broker.may_lead,
+            };
+            if load.of(goal) > 0 || may_have_load {
+                brokers += 1;
+            }
+        }
+
         let total: i128 = loads.iter().map(|load| i128::from(load.of(goal))).sum();
         let fullest = i128::from(loads.iter().map(|load| load.of(goal)).max()?);
         u64::try_from((fullest * brokers * 100 + total / 2).checked_div(total)?).ok()
@@ -278,27 +283,20 @@ impl<'a> Search<'a> {
     /// Returns the share of a broker's mean load that a partition's leader has.
     pub(super) fn leader_percent(&self, partition: &Partition<'_>, goal: Goal) -> Option<u64> {
         let load = partition.shares().next()?.1.of(goal);
-        (self.target < load)
-            .then(|| u64::try_from(load * 100 / MEAN).ok())
-            .flatten()
+        if load <= self.target {
+            return None;
+        }
+        u64::try_from(load * 100 / MEAN).ok()
     }
 }
 
 impl Partition<'_> {
     /// Returns what the partition adds to each of its brokers.
     pub(super) fn shares(&self) -> impl Iterator<Item = (usize, Load)> + '_ {
-        let leader = self.leadership();
-        let share = move |(position, broker): (usize, &usize)| {
-            (
-                *broker,
-                if position == 0 {
-                    self.replica + leader
-                } else {
-                    self.replica
-                },
-            )
-        };
-        self.replicas.iter().enumerate().map(share)
+        self.replicas
+            .iter()
+            .enumerate()
+            .map(|(position, broker)| (*broker, self.share(position)))
     }
 
     /// Returns what a broker gets in addition if it leads the partition.
@@ -390,10 +388,15 @@ fn brokers(
         .map(|broker| broker.rack.as_ref())
         .collect();
     let racks: BTreeMap<Option<&Rack>, usize> = names.into_iter().zip(0..).collect();
-    let broker = |id: &BrokerId| {
+
+    let mut brokers = Vec::with_capacity(ids.len());
+    for id in ids.keys() {
         let known: Option<&BrokerCapacity> = cluster.brokers.get(id);
-        let usable = |disk: u64| disk / 100 * u64::from(limits.disk_percent_max);
-        Broker {
+        let free_bytes = match known.and_then(|broker| broker.disk_bytes) {
+            Some(disk_bytes) => disk_bytes / 100 * u64::from(limits.disk_percent_max),
+            None => u64::MAX,
+        };
+        brokers.push(Broker {
             id: *id,
             rack: known
                 .and_then(|broker| racks.get(&broker.rack.as_ref()).copied())
@@ -401,14 +404,20 @@ fn brokers(
             usable: known.is_some_and(|broker| broker.usable),
             may_lead: known.is_some_and(|broker| broker.usable && broker.may_lead),
             load: Load::default(),
-            free_bytes: known
-                .and_then(|broker| broker.disk_bytes)
-                .map_or(u64::MAX, usable),
+            free_bytes,
             excess_bytes: 0,
-        }
-    };
+        });
+    }
 
-    ids.keys().map(broker).collect()
+    brokers
+}
+
+/// Returns the load of the fullest broker, but at least the limit.
+fn ceiling(brokers: &[Broker], goal: Goal) -> i64 {
+    brokers
+        .iter()
+        .map(|broker| broker.load.of(goal))
+        .fold(LIMIT, i64::max)
 }
 
 /// What one byte or one leader is, relative to the load of an average broker.
@@ -425,9 +434,9 @@ impl Scales {
     fn new(brokers: &[Broker], partitions: &[Partition<'_>], small_loads: SmallLoads) -> Self {
         let mut used: BTreeSet<usize> = BTreeSet::new();
         let mut leading: BTreeSet<usize> = BTreeSet::new();
-        let mut bytes_in = 0;
-        let mut bytes_out = 0;
-        let mut disk = 0;
+        let mut bytes_in = 0_i128;
+        let mut bytes_out = 0_i128;
+        let mut disk = 0_i128;
         let mut leaders = 0;
         for partition in partitions {
             // A new partition counts as one that has a single replica.
@@ -443,55 +452,44 @@ impl Scales {
             leading.extend(partition.replicas.first());
         }
 
-        let count = |may_have: fn(&Broker) -> bool, has_load: &BTreeSet<usize>| {
-            let counted = brokers
-                .iter()
-                .enumerate()
-                .filter(|(at, broker)| may_have(broker) || has_load.contains(at));
-            i128::try_from(counted.count()).unwrap_or(i128::MAX)
-        };
-        let brokers_with_replicas = count(|broker| broker.usable, &used);
-        let leading_brokers = count(|broker| broker.may_lead, &leading);
-
-        let at_least = |total: i128, least: i128| {
-            if small_loads == SmallLoads::Ignore {
-                total.max(least)
-            } else {
-                total
+        let mut brokers_with_replicas = 0_i128;
+        let mut leading_brokers = 0_i128;
+        for (position, broker) in brokers.iter().enumerate() {
+            if broker.usable || used.contains(&position) {
+                brokers_with_replicas += 1;
             }
-        };
+            if broker.may_lead || leading.contains(&position) {
+                leading_brokers += 1;
+            }
+        }
+
+        if small_loads == SmallLoads::Ignore {
+            let negligible = i128::from(NEGLIGIBLE_BYTES_PER_SEC);
+            bytes_in = bytes_in.max(negligible * brokers_with_replicas);
+            bytes_out = bytes_out.max(negligible * leading_brokers);
+            disk = disk.max(NEGLIGIBLE_DISK_BYTES * brokers_with_replicas);
+        }
+
         Self {
             brokers: brokers_with_replicas,
             leading_brokers,
-            bytes_in: at_least(
-                bytes_in,
-                i128::from(NEGLIGIBLE_BYTES_PER_SEC) * brokers_with_replicas,
-            ),
-            bytes_out: at_least(
-                bytes_out,
-                i128::from(NEGLIGIBLE_BYTES_PER_SEC) * leading_brokers,
-            ),
-            disk: at_least(disk, NEGLIGIBLE_DISK_BYTES * brokers_with_replicas),
+            bytes_in,
+            bytes_out,
+            disk,
             leaders,
         }
     }
 
     fn apply(&self, partition: &mut Partition<'_>) {
-        let relative = |value: i128, brokers: i128, total: i128| {
-            let scaled = value
-                .saturating_mul(i128::from(MEAN))
-                .saturating_mul(brokers);
-            i64::try_from((scaled + total / 2).checked_div(total).unwrap_or(0)).unwrap_or(LOAD_MAX)
-        };
         let source = partition.source;
         let bytes_in = i128::from(source.bytes_in_per_sec);
         let none = Load::default();
+
         partition.replica = Load {
             bytes_in: relative(bytes_in, self.brokers, self.bytes_in),
             disk: relative(source.bytes.into(), self.brokers, self.disk),
             ..none
         };
-
         partition.leader = Load {
             bytes_out: relative(consumed(source), self.leading_brokers, self.bytes_out),
             leaders: relative(1, self.leading_brokers, self.leaders),
@@ -509,4 +507,12 @@ fn consumed(partition: &PlacedPartition) -> i128 {
         .bytes_out_per_sec
         .unwrap_or(partition.bytes_in_per_sec)
         .into()
+}
+
+/// Scales a value so that an even share of `total` on this many brokers is [`MEAN`].
+fn relative(value: i128, brokers: i128, total: i128) -> i64 {
+    let scaled = value
+        .saturating_mul(i128::from(MEAN))
+        .saturating_mul(brokers);
+    i64::try_from((scaled + total / 2).checked_div(total).unwrap_or(0)).unwrap_or(LOAD_MAX)
 }

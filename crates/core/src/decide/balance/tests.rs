@@ -430,36 +430,81 @@ fn clusters() -> impl Strategy<Value = BalanceInput> {
 
 proptest! {
     #[test]
-    fn balanced_clusters_keep_all_rules(cluster in clusters(), max_gib in prop_oneof![Just(u64::MAX), 0_u64..2000]) {
-        let limits = BalanceLimits { copied_bytes_max: max_gib.saturating_mul(GIB), ..BalanceLimits::default() };
+    fn balanced_clusters_keep_all_rules(
+        cluster in clusters(),
+        max_gib in prop_oneof![Just(u64::MAX), 0_u64..2000]
+    ) {
+        let limits = BalanceLimits {
+            copied_bytes_max: max_gib.saturating_mul(GIB),
+            ..BalanceLimits::default()
+        };
         let leaders = balance_leaders(&cluster, &limits);
         prop_assert_eq!(leaders.copied_bytes(), 0);
         for balance in [leaders, balance_replicas(&cluster, &limits)] {
             check_moves(&cluster, &balance, &limits, false);
             for goal in &balance.goals {
-                prop_assert!(goal.after_percent <= goal.before_percent.max(111), "{:?} gets worse", goal);
+                prop_assert!(
+                    goal.after_percent <= goal.before_percent.max(111),
+                    "{:?} gets worse",
+                    goal
+                );
             }
         }
-        prop_assert_eq!(balance_replicas(&cluster, &limits), balance_replicas(&cluster, &limits));
+        prop_assert_eq!(
+            balance_replicas(&cluster, &limits),
+            balance_replicas(&cluster, &limits)
+        );
     }
 
     #[test]
-    fn placed_replicas_keep_all_rules(cluster in clusters(), drained in 0_i32..8, factor in 1_usize..4) {
+    fn placed_replicas_keep_all_rules(
+        cluster in clusters(),
+        drained in 0_i32..8,
+        factor in 1_usize..4
+    ) {
         let limits = BalanceLimits::default();
-        let partitions: BTreeSet<PartitionId> = cluster.partitions.iter().map(|partition| partition.id).collect();
-        let resize = Placement::ReplicationFactor { partitions, replication_factor: factor };
+        let partitions: BTreeSet<PartitionId> = cluster
+            .partitions
+            .iter()
+            .map(|partition| partition.id)
+            .collect();
+        let resize = Placement::ReplicationFactor {
+            partitions,
+            replication_factor: factor,
+        };
         if let Ok(balance) = place_replicas(&cluster, &resize, &limits) {
             check_moves(&cluster, &balance, &limits, true);
-            let changed = |id: PartitionId| balance.moves.iter().find(|moved| moved.partition == id).map(|moved| moved.new.len());
-            let sizes = cluster.partitions.iter().map(|old| changed(old.id).unwrap_or(old.replicas.len()));
+            let changed = |id: PartitionId| {
+                balance
+                    .moves
+                    .iter()
+                    .find(|moved| moved.partition == id)
+                    .map(|moved| moved.new.len())
+            };
+            let sizes = cluster
+                .partitions
+                .iter()
+                .map(|old| changed(old.id).unwrap_or(old.replicas.len()));
             prop_assert!(sizes.into_iter().all(|size| size == factor));
         }
+
         let drained = BrokerId(drained);
-        if let Ok(balance) = place_replicas(&cluster, &Placement::Drain { broker: drained }, &limits) {
+        if let Ok(balance) =
+            place_replicas(&cluster, &Placement::Drain { broker: drained }, &limits)
+        {
             check_moves(&cluster, &balance, &limits, false);
-            let held = cluster.partitions.iter().filter(|partition| partition.replicas.contains(&drained)).count();
+            let held = cluster
+                .partitions
+                .iter()
+                .filter(|partition| partition.replicas.contains(&drained))
+                .count();
             prop_assert_eq!(balance.moves.len(), held);
-            prop_assert!(balance.moves.iter().all(|moved| !moved.new.contains(&drained)));
+            prop_assert!(
+                balance
+                    .moves
+                    .iter()
+                    .all(|moved| !moved.new.contains(&drained))
+            );
         }
     }
 
@@ -469,10 +514,22 @@ proptest! {
         for (number, [bytes, bytes_in_per_sec, bytes_out]) in (0..).zip(loads) {
             let replicas = vec![BrokerId(number % 4), BrokerId((number + 1) % 4)];
             let bytes_out_per_sec = Some(bytes_out);
-            cluster.partitions.push(PlacedPartition { id: id(number), replicas, bytes, bytes_in_per_sec, bytes_out_per_sec, movable: true });
+            cluster.partitions.push(PlacedPartition {
+                id: id(number),
+                replicas,
+                bytes,
+                bytes_in_per_sec,
+                bytes_out_per_sec,
+                movable: true,
+            });
         }
         let balance = balance_replicas(&cluster, &BalanceLimits::default());
-        prop_assert!(balance.goals.iter().all(|goal| goal.after_percent <= goal.before_percent.max(111)));
+        prop_assert!(
+            balance
+                .goals
+                .iter()
+                .all(|goal| goal.after_percent <= goal.before_percent.max(111))
+        );
     }
 }
 

@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::replicas::replicas_request;
 use super::{Cluster, PlannedWork, Planner, count, factor, min_isr, plan_change};
 use crate::decide::balance::{
     Balance, BrokenRule, Goal, GoalProgress, balance_leaders, balance_replicas,
@@ -48,43 +49,31 @@ pub fn advise(
         policy,
         replicas_min,
     };
+
     let (load, unchecked) = advisor.spread_load()?;
     let weak = advisor.weak_topics();
     let unclean = advisor.unclean_topics();
     let unconfirmed = advisor.unconfirmed_topics();
+
     let mut advice = Vec::new();
-
-    advice.extend(
-        unclean
-            .iter()
-            .take(TOPICS_MAX)
-            .filter_map(|(topic, partitions)| advisor.clean(topic, *partitions)),
-    );
-    advice.extend(
-        weak.iter()
-            .take(TOPICS_MAX)
-            .filter_map(|topic| advisor.strengthen(topic)),
-    );
-
-    advice.extend(
-        unconfirmed
-            .iter()
-            .take(TOPICS_MAX)
-            .filter_map(|(topic, replicas)| advisor.confirm(topic, *replicas)),
-    );
+    for (topic, partitions) in unclean.iter().take(TOPICS_MAX) {
+        advice.extend(advisor.clean(topic, *partitions));
+    }
+    for topic in weak.iter().take(TOPICS_MAX) {
+        advice.extend(advisor.strengthen(topic));
+    }
+    for (topic, replicas) in unconfirmed.iter().take(TOPICS_MAX) {
+        advice.extend(advisor.confirm(topic, *replicas));
+    }
     advice.extend(load);
-    let left_out: BTreeSet<&String> = weak
-        .iter()
-        .map(|weak| &weak.topic.name)
-        .skip(TOPICS_MAX)
-        .chain(
-            unclean
-                .iter()
-                .chain(&unconfirmed)
-                .map(|(topic, _)| &topic.name)
-                .skip(2 * TOPICS_MAX),
-        )
-        .collect();
+
+    let mut left_out = BTreeSet::new();
+    for weak in weak.iter().skip(TOPICS_MAX) {
+        left_out.insert(&weak.topic.name);
+    }
+    for (topic, _) in unclean.iter().chain(&unconfirmed).skip(2 * TOPICS_MAX) {
+        left_out.insert(&topic.name);
+    }
 
     Ok(AdviceView {
         advice,
@@ -116,6 +105,16 @@ impl WeakTopic<'_> {
     fn failures(&self) -> u16 {
         self.replicas.saturating_sub(min_isr(self.topic))
     }
+
+    fn problem(&self, topic: TopicName, failures_after: u16) -> Problem {
+        Problem::FewReplicas {
+            topic,
+            partitions: self.partitions,
+            replicas: self.replicas,
+            failures_before: self.failures(),
+            failures_after,
+        }
+    }
 }
 
 impl<'a> Advisor<'a> {
@@ -130,8 +129,9 @@ impl<'a> Advisor<'a> {
     }
 
     fn spread_load(&self) -> Result<(Vec<Advice>, Option<UncheckedLoad>), ChangeRefusal> {
-        let brokers = self.cluster.topology.brokers.iter();
+        let brokers = &self.cluster.topology.brokers;
         let down: BTreeSet<_> = brokers
+            .iter()
             .filter(|(_, broker)| broker.state != BrokerState::Active)
             .map(|(id, _)| *id)
             .collect();
@@ -141,30 +141,25 @@ impl<'a> Advisor<'a> {
 
         let input = self.cluster.balance_input(self.policy);
         let limits = Cluster::limits(u64::MAX);
+
         let leaders = balance_leaders(&input, &limits);
         let reached = leaders.goals.clone();
         let hot = self.hot_partitions(&leaders);
         let problem = uneven_load(&leaders.goals, |goal| goal.before_percent);
         let move_leaders = self.balance(problem, BalanceGoal::Leaders, leaders)?;
-        let replicas = balance_replicas(&input, &limits);
 
-        // Copying data is only worth it if new leaders alone are not enough.
-        let with_leaders = |goal: &GoalProgress| {
-            let same = reached.iter().find(|other| other.goal == goal.goal);
-            same.map_or(goal.before_percent, |other| other.after_percent)
-        };
-        let problem = self
-            .shared_racks(&replicas)
-            .or_else(|| uneven_load(&replicas.goals, with_leaders));
+        let replicas = balance_replicas(&input, &limits);
+        let problem = self.shared_racks(&replicas).or_else(|| {
+            // Copying data is only worth it if new leaders alone are not enough.
+            uneven_load(&replicas.goals, |goal| percent_reached(goal, &reached))
+        });
         let move_replicas = self.balance(problem, BalanceGoal::Replicas, replicas)?;
 
-        Ok((
-            [move_leaders, move_replicas, hot]
-                .into_iter()
-                .flatten()
-                .collect(),
-            None,
-        ))
+        let advice = [move_leaders, move_replicas, hot]
+            .into_iter()
+            .flatten()
+            .collect();
+        Ok((advice, None))
     }
 
     fn balance(
@@ -195,31 +190,33 @@ impl<'a> Advisor<'a> {
 
     /// Counts the partitions that the moves spread over more racks.
     fn shared_racks(&self, found: &Balance) -> Option<Problem> {
-        let repaired = || {
-            found
-                .moves
-                .iter()
-                .filter(|moved| moved.repairs == Some(BrokenRule::SharedRack))
-        };
-        let partitions = count(repaired().count());
-        let one_rack = repaired()
-            .filter(|moved| self.cluster.racks(moved.old.iter().copied()) == 1)
-            .count();
-        (partitions > 0).then(|| Problem::SharedRack {
+        let mut partitions = 0;
+        let mut one_rack = 0;
+        for moved in &found.moves {
+            if moved.repairs != Some(BrokenRule::SharedRack) {
+                continue;
+            }
+            partitions += 1;
+            if self.cluster.racks(moved.old.iter().copied()) == 1 {
+                one_rack += 1;
+            }
+        }
+
+        (partitions > 0).then_some(Problem::SharedRack {
             partitions,
-            one_rack: count(one_rack),
+            one_rack,
         })
     }
 
     fn hot_partitions(&self, found: &Balance) -> Option<Advice> {
         let mut worst: BTreeMap<PartitionId, (u64, Goal)> = BTreeMap::new();
-        // If there are fewer partitions than brokers, each has more than a fair share of the
-        // leaders.
-        for large in found
-            .oversized
-            .iter()
-            .filter(|large| large.goal != Goal::Leaders)
-        {
+        for large in &found.oversized {
+            // If there are fewer partitions than brokers, each has more than a fair share of the
+            // leaders.
+            if large.goal == Goal::Leaders {
+                continue;
+            }
+
             let share = worst
                 .entry(large.partition)
                 .or_insert((large.percent, large.goal));
@@ -228,19 +225,18 @@ impl<'a> Advisor<'a> {
 
         let mut worst: Vec<_> = worst.into_iter().collect();
         worst.sort_by_key(|(id, (percent, _))| (Reverse(*percent), *id));
-        let hot = |(id, (percent, goal)): (PartitionId, (u64, Goal))| {
-            let topic = self.cluster.topology.topics.get(&id.topic)?.name.clone();
-            Some(HotPartition {
-                topic,
-                number: id.number,
-                goal,
-                percent,
-            })
-        };
 
         let partitions: Vec<HotPartition> = worst
             .into_iter()
-            .filter_map(hot)
+            .filter_map(|(id, (percent, goal))| {
+                let topic = self.cluster.topology.topics.get(&id.topic)?.name.clone();
+                Some(HotPartition {
+                    topic,
+                    number: id.number,
+                    goal,
+                    percent,
+                })
+            })
             .take(HOT_PARTITIONS_MAX)
             .collect();
         (!partitions.is_empty()).then_some(Advice {
@@ -289,28 +285,11 @@ impl<'a> Advisor<'a> {
         let topic: TopicName = weak.topic.name.parse().ok()?;
         let internal = weak.topic.internal;
         let min_isr = min_isr(weak.topic);
-        let problem = |failures_after| Problem::FewReplicas {
-            topic: topic.clone(),
-            partitions: weak.partitions,
-            replicas: weak.replicas,
-            failures_before: weak.failures(),
-            failures_after,
-        };
 
-        if self.replicas_min.max(REPLICAS_FOR_LOWER_MIN_ISR) <= weak.replicas {
-            return self.change_setting(
-                problem(1),
-                weak.topic,
-                MIN_ISR,
-                &weak.replicas.saturating_sub(1).to_string(),
-            );
+        if weak.replicas >= self.replicas_min.max(REPLICAS_FOR_LOWER_MIN_ISR) {
+            let value = weak.replicas.saturating_sub(1).to_string();
+            return self.change_setting(weak.problem(topic, 1), weak.topic, MIN_ISR, &value);
         }
-
-        let request = |count| ChangeRequest::Replicas {
-            topic: topic.clone(),
-            count,
-            internal,
-        };
 
         // Other partitions of the topic may have more replicas, and must not lose them.
         let most = self
@@ -319,45 +298,48 @@ impl<'a> Advisor<'a> {
             .map(|(_, partition)| partition.replicas.len())
             .max()?;
         let most = factor(most);
-        let mut wanted = self.replicas_min.max(min_isr.saturating_add(1)).max(most);
-        let mut plan = self.plan(&request(wanted));
 
+        let mut wanted = self.replicas_min.max(min_isr.saturating_add(1)).max(most);
+        let mut plan = self.plan(&replicas_request(&topic, wanted, internal));
         if let Err(ChangeRefusal::TooFewBrokers { available, .. }) = plan
-            && min_isr.max(most) < available
+            && available > min_isr.max(most)
         {
             wanted = available;
-            plan = self.plan(&request(wanted));
+            plan = self.plan(&replicas_request(&topic, wanted, internal));
         }
 
-        advice(
-            problem(wanted.saturating_sub(min_isr)),
-            request(wanted),
-            plan,
-        )
+        let request = replicas_request(&topic, wanted, internal);
+        let problem = weak.problem(topic, wanted.saturating_sub(min_isr));
+        advice(problem, request, plan)
     }
 
     /// Returns the topics for which Kafka may elect a leader that lacks records, with their
     /// partitions.
     fn unclean_topics(&self) -> Vec<(&'a Topic, u32)> {
         let topology = self.cluster.topology;
-        let settings = self.cluster.readings.topic_settings.iter();
-        let allows = settings.filter(|(_, values)| {
-            values
+        let mut unclean: Vec<(&Topic, u32)> = Vec::new();
+        for (id, values) in self.cluster.readings.topic_settings.iter() {
+            let is_allowed = values
                 .get(UNCLEAN_ELECTIONS)
-                .is_some_and(|value| value == "true")
-        });
-        let with_partitions = allows.filter_map(|(id, _)| {
+                .is_some_and(|value| value == "true");
+            if !is_allowed {
+                continue;
+            }
+            let Some(topic) = topology.topics.get(id) else {
+                continue;
+            };
+
             // A partition with one replica has no other one that could lead.
             let replicated = self
                 .cluster
                 .partitions_of(*id)
-                .filter(|(_, partition)| partition.replicas.len() > 1);
-            Some((topology.topics.get(id)?, count(replicated.count())))
-        });
+                .filter(|(_, partition)| partition.replicas.len() > 1)
+                .count();
+            if replicated > 0 {
+                unclean.push((topic, count(replicated)));
+            }
+        }
 
-        let mut unclean: Vec<(&Topic, u32)> = with_partitions
-            .filter(|(_, partitions)| *partitions > 0)
-            .collect();
         unclean.sort_by_key(|(topic, partitions)| {
             (!topic.internal, Reverse(*partitions), &topic.name)
         });
@@ -374,17 +356,17 @@ impl<'a> Advisor<'a> {
             else {
                 continue;
             };
-            let found = fewest
+
+            let (_, replicas) = fewest
                 .entry(id.topic)
                 .or_insert((topic, partition.replicas.len()));
-            found.1 = found.1.min(partition.replicas.len());
+            *replicas = partition.replicas.len().min(*replicas);
         }
 
         let enough = usize::from(REPLICAS_FOR_LOWER_MIN_ISR);
-        let found = fewest
+        let mut found: Vec<(&Topic, u32)> = fewest
             .into_values()
-            .filter(|(_, replicas)| enough <= *replicas);
-        let mut found: Vec<(&Topic, u32)> = found
+            .filter(|(_, replicas)| *replicas >= enough)
             .map(|(topic, replicas)| (topic, count(replicas)))
             .collect();
         found.sort_by_key(|(topic, _)| &topic.name);
@@ -393,15 +375,11 @@ impl<'a> Advisor<'a> {
 
     /// Advises that two replicas confirm each write.
     fn confirm(&self, topic: &Topic, replicas: u32) -> Option<Advice> {
-        self.change_setting(
-            Problem::OneConfirmation {
-                topic: topic.name.parse().ok()?,
-                replicas,
-            },
-            topic,
-            MIN_ISR,
-            "2",
-        )
+        let problem = Problem::OneConfirmation {
+            topic: topic.name.parse().ok()?,
+            replicas,
+        };
+        self.change_setting(problem, topic, MIN_ISR, "2")
     }
 
     fn clean(&self, topic: &Topic, partitions: u32) -> Option<Advice> {
@@ -419,14 +397,11 @@ impl<'a> Advisor<'a> {
         name: &str,
         value: &str,
     ) -> Option<Advice> {
-        let name = name.to_owned();
-        let value = Some(value.to_owned());
-        let internal = topic.internal;
         let request = ChangeRequest::Setting {
             topic: topic.name.parse().ok()?,
-            name,
-            value,
-            internal,
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+            internal: topic.internal,
         };
         let plan = self.plan(&request);
         advice(problem, request, plan)
@@ -457,25 +432,25 @@ fn uneven_load(
     goals: &[GoalProgress],
     otherwise: impl Fn(&GoalProgress) -> u64,
 ) -> Option<Problem> {
-    let helps = |goal: &&GoalProgress| {
-        goal.after_percent.saturating_mul(10) < otherwise(goal).saturating_mul(9)
-    };
-    let gain = |goal: &&GoalProgress| {
-        (
-            otherwise(goal).saturating_sub(goal.after_percent),
-            Reverse(goal.goal),
-        )
-    };
+    let best = goals
+        .iter()
+        .filter(|goal| goal.after_percent.saturating_mul(10) < otherwise(goal).saturating_mul(9))
+        .max_by_key(|goal| {
+            let gain = otherwise(goal).saturating_sub(goal.after_percent);
+            (gain, Reverse(goal.goal))
+        })?;
 
-    let best = goals.iter().filter(helps).max_by_key(gain)?;
-    let GoalProgress {
-        goal,
-        before_percent,
-        after_percent,
-    } = *best;
     Some(Problem::UnevenLoad {
-        goal,
-        before_percent,
-        after_percent,
+        goal: best.goal,
+        before_percent: best.before_percent,
+        after_percent: best.after_percent,
     })
+}
+
+/// Returns the fullest broker's share for this goal after the moves that lead to `reached`.
+fn percent_reached(goal: &GoalProgress, reached: &[GoalProgress]) -> u64 {
+    reached
+        .iter()
+        .find(|other| other.goal == goal.goal)
+        .map_or(goal.before_percent, |other| other.after_percent)
 }

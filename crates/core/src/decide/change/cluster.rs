@@ -27,6 +27,16 @@ pub(super) fn takes_small_copy(volume: Volume) -> bool {
     volume.free() >= SMALL_COPY_BYTES.saturating_mul(10)
 }
 
+fn has_usable_disk(known: &BrokerLogDirs) -> bool {
+    let dirs = known.dirs();
+    !known.all_cordoned() && (dirs.is_empty() || dirs.iter().any(|dir| !dir.offline))
+}
+
+/// Returns the size of a disk that can take this many bytes. Only a share of it may be used.
+fn disk_bytes_for(replica_bytes: u64) -> u64 {
+    replica_bytes / u64::from(DISK_PERCENT_MAX) * 100 + 100
+}
+
 impl<'a> Cluster<'a> {
     /// `past` are the changes that were carried out.
     pub(super) fn new(
@@ -68,8 +78,9 @@ impl<'a> Cluster<'a> {
     }
 
     pub(super) fn topic(&self, name: &TopicName) -> Result<(TopicId, &Topic), ChangeRefusal> {
-        let mut topics = self.topology.topics.iter();
-        topics
+        self.topology
+            .topics
+            .iter()
             .find(|(_, topic)| topic.name == name.text())
             .map(|(id, topic)| (*id, topic))
             .ok_or_else(|| ChangeRefusal::UnknownTopic {
@@ -112,10 +123,6 @@ impl<'a> Cluster<'a> {
 
     /// Returns whether the broker can take replicas.
     fn is_usable(&self, broker: BrokerId) -> bool {
-        let has_disk = |known: &BrokerLogDirs| {
-            let dirs = known.dirs();
-            !known.all_cordoned() && (dirs.is_empty() || dirs.iter().any(|dir| !dir.offline))
-        };
         self.topology.is_active(broker)
             && !self.excluded.drained.contains(&broker)
             && !self.excluded.maintenance.contains(&broker)
@@ -123,7 +130,7 @@ impl<'a> Cluster<'a> {
                 .readings
                 .log_dirs
                 .get(&broker)
-                .is_none_or(|known| has_disk(known))
+                .is_none_or(|known| has_usable_disk(known))
     }
 
     fn rack(&self, broker: BrokerId) -> Option<&Rack> {
@@ -156,8 +163,10 @@ impl<'a> Cluster<'a> {
 
     /// Returns the size of the partition's largest replica.
     pub(super) fn bytes(&self, id: &PartitionId) -> Option<u64> {
-        let replicas = self.topology.partitions.get(id)?.replicas.iter();
-        replicas
+        let partition = self.topology.partitions.get(id)?;
+        partition
+            .replicas
+            .iter()
             .filter_map(|broker| self.readings.log_dirs.get(broker)?.replica_bytes(id))
             .max()
     }
@@ -176,45 +185,43 @@ impl<'a> Cluster<'a> {
     /// Returns the cluster as the optimiser needs it.
     pub(super) fn balance_input(&self, policy: &Policy) -> BalanceInput {
         let replica_bytes = self.mean_replica_bytes();
-        let broker = |id: &BrokerId| {
-            let rack = self.rack(*id).cloned();
-            let disk_bytes = self.kafka_disk_bytes(*id, replica_bytes);
-            let may_lead = self.may_lead(*id, policy);
-            (
-                *id,
-                BrokerCapacity {
-                    rack,
-                    disk_bytes,
-                    usable: self.is_usable(*id),
-                    may_lead,
-                },
-            )
-        };
+        let mut brokers = BTreeMap::new();
+        for &id in self.topology.brokers.keys() {
+            let capacity = BrokerCapacity {
+                rack: self.rack(id).cloned(),
+                disk_bytes: self.kafka_disk_bytes(id, replica_bytes),
+                usable: self.is_usable(id),
+                may_lead: self.may_lead(id, policy),
+            };
+            brokers.insert(id, capacity);
+        }
 
         let sizes = per_replica(&self.readings.log_dirs, |dirs| dirs.replica_sizes());
         let rates = per_replica(&self.readings.log_dirs, |dirs| dirs.rates());
         let mut sizes = sizes.sorted_lookup();
         let mut rates = rates.sorted_lookup();
-        let partition = |(id, partition): (&PartitionId, &Partition)| PlacedPartition {
-            id: *id,
-            replicas: partition.replicas.clone(),
-            bytes: partition
+
+        let mut partitions = Vec::with_capacity(self.topology.partitions.len());
+        for (id, partition) in &self.topology.partitions {
+            let bytes = partition
                 .replicas
                 .iter()
                 .filter_map(|broker| sizes.get(id, *broker))
-                .max()
-                .unwrap_or(0),
-            bytes_in_per_sec: partition
-                .leader
-                .and_then(|leader| rates.get(id, leader))
-                .unwrap_or(0),
-            bytes_out_per_sec: None,
-            movable: !self.is_busy(id, partition),
-        };
+                .max();
+            let bytes_in_per_sec = partition.leader.and_then(|leader| rates.get(id, leader));
+            partitions.push(PlacedPartition {
+                id: *id,
+                replicas: partition.replicas.clone(),
+                bytes: bytes.unwrap_or(0),
+                bytes_in_per_sec: bytes_in_per_sec.unwrap_or(0),
+                bytes_out_per_sec: None,
+                movable: !self.is_busy(id, partition),
+            });
+        }
 
         BalanceInput {
-            brokers: self.topology.brokers.keys().map(broker).collect(),
-            partitions: self.topology.partitions.iter().map(partition).collect(),
+            brokers,
+            partitions,
         }
     }
 
@@ -239,38 +246,26 @@ impl<'a> Cluster<'a> {
         let known = self.readings.log_dirs.get(&broker)?;
         let disks = known.disks()?;
         let replicas = known.total_replica_bytes();
-        let sum = |bytes: fn(&Volume) -> u64| {
-            disks
-                .volumes()
-                .iter()
-                .map(bytes)
-                .fold(0, u64::saturating_add)
-        };
+        let volumes = disks.volumes();
 
-        let other_files = sum(|volume| volume.used).saturating_sub(replicas);
-        let size = sum(|volume| volume.total)
-            .saturating_sub(other_files / u64::from(DISK_PERCENT_MAX) * 100);
+        let mut used = 0_u64;
+        let mut total = 0_u64;
+        for volume in volumes {
+            used = used.saturating_add(volume.used);
+            total = total.saturating_add(volume.total);
+        }
+        let other_files = used.saturating_sub(replicas);
+        let mut size = total.saturating_sub(other_files / u64::from(DISK_PERCENT_MAX) * 100);
 
-        // Only a share of this size may be used.
-        let size_with =
-            |more: u64| replicas.saturating_add(more) / u64::from(DISK_PERCENT_MAX) * 100 + 100;
-        let has_space = disks
-            .volumes()
-            .iter()
-            .all(|volume| takes_small_copy(*volume));
-        let size = match disks.volumes() {
-            [_] => size,
-            _ => size.min(size_with(disks.room(
-                mean_replica_bytes,
-                DISK_PERCENT_MAX,
-                MOVED_PARTITIONS_MAX,
-            ))),
-        };
+        let has_space = volumes.iter().all(|volume| takes_small_copy(*volume));
+        if volumes.len() != 1 {
+            let room = disks.room(mean_replica_bytes, DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX);
+            size = size.min(disk_bytes_for(replicas.saturating_add(room)));
+        }
+        if has_space {
+            size = size.max(disk_bytes_for(replicas.saturating_add(SMALL_COPY_BYTES)));
+        }
 
-        Some(if has_space {
-            size.max(size_with(SMALL_COPY_BYTES))
-        } else {
-            size
-        })
+        Some(size)
     }
 }

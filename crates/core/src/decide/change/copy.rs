@@ -2,6 +2,7 @@
 //! cost.
 
 use std::cmp::Reverse;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster::takes_small_copy;
@@ -54,6 +55,7 @@ impl Planner<'_> {
 
         check_size(&changes)?;
         self.check_safety(&changes)?;
+
         let new_leaders: Vec<ReplicaChange> = changes
             .iter()
             .filter(|change| has_new_leader(change))
@@ -61,9 +63,12 @@ impl Planner<'_> {
             .collect();
         let warnings = self.warnings(&changes);
         let racks = self.fewest_racks(&changes);
-        let leaders_percent = (!new_leaders.is_empty())
-            .then(|| self.leaders_percent(&new_leaders))
-            .flatten();
+        let leaders_percent = if new_leaders.is_empty() {
+            None
+        } else {
+            self.leaders_percent(&new_leaders)
+        };
+
         let (moved, reordered): (Vec<_>, Vec<_>) = changes
             .into_iter()
             .partition(|change| change.moves_replicas());
@@ -80,6 +85,7 @@ impl Planner<'_> {
         )?;
         preview.racks = racks;
         preview.leaders_percent = leaders_percent;
+
         let mut steps: Vec<ChangeStep> = self.leader_steps(&reordered).collect();
         let throttle = preview.throttle_bytes_per_s;
         let active = self.cluster.active_brokers();
@@ -100,6 +106,7 @@ impl Planner<'_> {
             .filter(|change| change.moves_replicas())
             .collect();
         steps.extend(self.leader_steps(&late));
+
         Ok(ChangePlan {
             request: self.request.clone(),
             risk,
@@ -124,13 +131,10 @@ impl Planner<'_> {
 
     /// Refuses changes that would make a partition less safe.
     fn check_safety(&self, changes: &[ReplicaChange]) -> Result<(), ChangeRefusal> {
-        let min_isr = |change: &ReplicaChange| {
-            let partition = self.cluster.topology.partitions.get(&change.partition)?;
-            partition.min_isr(self.cluster.topology.topics.get(&change.partition.topic))
-        };
-        let too_low = changes
-            .iter()
-            .filter_map(|change| min_isr(change).filter(|lowest| change.to.len() < *lowest));
+        let too_low = changes.iter().filter_map(|change| {
+            self.partition_min_isr(change)
+                .filter(|lowest| change.to.len() < *lowest)
+        });
         if let Some(lowest) = too_low.max() {
             return Err(ChangeRefusal::FactorTooLow {
                 lowest: factor(lowest),
@@ -150,13 +154,19 @@ impl Planner<'_> {
                 continue;
             };
 
-            let needed = min_isr(change).unwrap_or(1).min(partition.isr.len());
+            let needed = self
+                .partition_min_isr(change)
+                .unwrap_or(1)
+                .min(partition.isr.len());
             // Kafka removes replicas only when all new ones are in sync.
-            let will_be_in_sync =
-                |id: &BrokerId| partition.isr.contains(id) || !change.from.contains(id);
-            let in_sync: Vec<BrokerId> =
-                change.to.iter().copied().filter(will_be_in_sync).collect();
+            let in_sync: Vec<BrokerId> = change
+                .to
+                .iter()
+                .copied()
+                .filter(|id| partition.isr.contains(id) || !change.from.contains(id))
+                .collect();
             let racks_before = self.cluster.racks(partition.isr.iter().copied());
+
             if self.cluster.is_busy(&change.partition, partition) || in_sync.len() < needed {
                 unhealthy.push(change.partition);
             } else if !restores && self.cluster.racks(in_sync) < racks_before.min(change.to.len()) {
@@ -170,10 +180,10 @@ impl Planner<'_> {
             });
         }
 
-        let waiting = changes
+        let waiting: Vec<(BrokerId, PartitionId)> = changes
             .iter()
-            .filter_map(|change| Some((self.awaited_broker(change)?, change.partition)));
-        let waiting: Vec<(BrokerId, PartitionId)> = waiting.collect();
+            .filter_map(|change| Some((self.awaited_broker(change)?, change.partition)))
+            .collect();
         if let Some((broker, _)) = waiting.first().copied() {
             let partitions = self.named(
                 waiting
@@ -201,38 +211,49 @@ impl Planner<'_> {
         Ok(())
     }
 
+    fn partition_min_isr(&self, change: &ReplicaChange) -> Option<usize> {
+        let topology = self.cluster.topology;
+        let partition = topology.partitions.get(&change.partition)?;
+        partition.min_isr(topology.topics.get(&change.partition.topic))
+    }
+
     /// Returns a broker that is down, keeps its replica, and must return before Kafka can end the
     /// move. Kafka 4.3 waits only if the partition gets fewer replicas (KAFKA-19975).
     pub(super) fn awaited_broker(&self, change: &ReplicaChange) -> Option<BrokerId> {
         let partition = self.cluster.topology.partitions.get(&change.partition)?;
         let must_wait = change.to.len() < change.from.len()
-            || change.copies_data() && !self.cluster.readings.moves_end_without_other_replicas();
-        let mut kept = change
-            .to
-            .iter()
-            .copied()
-            .filter(|broker| change.from.contains(broker));
-        let is_down = |broker: &BrokerId| {
-            !partition.isr.contains(broker) && !self.cluster.topology.is_active(*broker)
-        };
-        kept.find(is_down).filter(|_| must_wait)
+            || (change.copies_data() && !self.cluster.readings.moves_end_without_other_replicas());
+        if !must_wait {
+            return None;
+        }
+
+        change.to.iter().copied().find(|broker| {
+            change.from.contains(broker)
+                && !partition.isr.contains(broker)
+                && !self.cluster.topology.is_active(*broker)
+        })
     }
 
     fn warnings(&self, changes: &[ReplicaChange]) -> Vec<ChangeWarning> {
-        let usable_racks = self.cluster.racks(self.cluster.usable_brokers());
-        let shares_rack = |change: &&ReplicaChange| {
-            self.cluster.racks(change.to.iter().copied()) < usable_racks.min(change.to.len())
-        };
-        let shared = count(changes.iter().filter(shares_rack).count());
         let mut warnings = Vec::new();
+
+        let usable_racks = self.cluster.racks(self.cluster.usable_brokers());
+        let shared = changes
+            .iter()
+            .filter(|change| {
+                self.cluster.racks(change.to.iter().copied()) < usable_racks.min(change.to.len())
+            })
+            .count();
         if shared > 0 {
-            warnings.push(ChangeWarning::SharedRacks { partitions: shared });
+            warnings.push(ChangeWarning::SharedRacks {
+                partitions: count(shared),
+            });
         }
 
-        let is_unknown = |change: &ReplicaChange| {
-            change.copies_data() && self.cluster.bytes(&change.partition).is_none()
-        };
-        if changes.iter().any(is_unknown) {
+        let has_unknown_size = changes
+            .iter()
+            .any(|change| change.copies_data() && self.cluster.bytes(&change.partition).is_none());
+        if has_unknown_size {
             warnings.push(ChangeWarning::SizesUnknown);
         }
 
@@ -240,9 +261,10 @@ impl Planner<'_> {
             .iter()
             .filter_map(|change| self.lost_spare_copy(change))
             .min();
-        warnings.extend(
-            no_spare.map(|(replicas, min_isr)| ChangeWarning::NoCopyToSpare { replicas, min_isr }),
-        );
+        if let Some((replicas, min_isr)) = no_spare {
+            warnings.push(ChangeWarning::NoCopyToSpare { replicas, min_isr });
+        }
+
         warnings
     }
 
@@ -258,13 +280,16 @@ impl Planner<'_> {
         if !self.cluster.has_racks() {
             return None;
         }
-        let fewest = |replicas: fn(&ReplicaChange) -> &Vec<BrokerId>| {
-            changes
-                .iter()
-                .map(|change| count(self.cluster.racks(replicas(change).iter().copied())))
-                .min()
-        };
-        Some((fewest(|change| &change.from)?, fewest(|change| &change.to)?))
+
+        let before = changes
+            .iter()
+            .map(|change| self.cluster.racks(change.from.iter().copied()))
+            .min()?;
+        let after = changes
+            .iter()
+            .map(|change| self.cluster.racks(change.to.iter().copied()))
+            .min()?;
+        Some((count(before), count(after)))
     }
 
     /// Returns the largest number of preferred leaders of a broker before and after, in percent of
@@ -272,25 +297,13 @@ impl Planner<'_> {
     fn leaders_percent(&self, new_leaders: &[ReplicaChange]) -> Option<(u32, u32)> {
         let topology = self.cluster.topology;
         let mut leaders: BTreeMap<BrokerId, usize> = BTreeMap::new();
-        for first in topology
-            .partitions
-            .values()
-            .filter_map(|partition| partition.replicas.first())
-        {
-            *leaders.entry(*first).or_default() += 1;
+        for partition in topology.partitions.values() {
+            if let Some(first) = partition.replicas.first() {
+                *leaders.entry(*first).or_default() += 1;
+            }
         }
+        let before = self.most_leaders_percent(&leaders)?;
 
-        let brokers = self.cluster.usable_brokers().count();
-        let fullest = |leaders: &BTreeMap<BrokerId, usize>| {
-            let most = leaders
-                .values()
-                .max()?
-                .saturating_mul(100)
-                .saturating_mul(brokers);
-            most.checked_div(topology.partitions.len()).map(count)
-        };
-
-        let before = fullest(&leaders)?;
         for change in new_leaders {
             if let (Some(old), Some(new)) = (change.from.first(), change.to.first()) {
                 *leaders.entry(*new).or_default() += 1;
@@ -300,7 +313,16 @@ impl Planner<'_> {
             }
         }
 
-        Some((before, fullest(&leaders)?))
+        Some((before, self.most_leaders_percent(&leaders)?))
+    }
+
+    fn most_leaders_percent(&self, leaders: &BTreeMap<BrokerId, usize>) -> Option<u32> {
+        let brokers = self.cluster.usable_brokers().count();
+        let most = leaders.values().max()?;
+        most.saturating_mul(100)
+            .saturating_mul(brokers)
+            .checked_div(self.cluster.topology.partitions.len())
+            .map(count)
     }
 
     fn partitions_per_step(&self) -> usize {
@@ -314,6 +336,7 @@ impl Planner<'_> {
     fn batches(&self, changes: Vec<ReplicaChange>) -> Vec<Vec<ReplicaChange>> {
         let (copies, removals): (Vec<_>, Vec<_>) =
             changes.into_iter().partition(|change| change.copies_data());
+
         let mut batches: Vec<Vec<ReplicaChange>> = Vec::new();
         let mut batch_bytes = 0_u64;
         for change in copies {
@@ -324,6 +347,7 @@ impl Planner<'_> {
                 .unwrap_or(0)
                 .saturating_mul(replicas);
             batch_bytes = batch_bytes.saturating_add(bytes);
+
             match batches.last_mut() {
                 Some(batch)
                     if batch.len() < BATCH_PARTITIONS_MAX && batch_bytes <= BATCH_BYTES_MAX =>
@@ -365,9 +389,11 @@ fn copy_steps(
     throttle_bytes_per_s: Option<u64>,
     active: &BTreeSet<BrokerId>,
 ) -> Vec<ChangeStep> {
-    let reassign = |partitions: Vec<ReplicaChange>| ChangeStep::Reassign { partitions };
     let Some(rate) = throttle_bytes_per_s else {
-        return batches.into_iter().map(reassign).collect();
+        return batches
+            .into_iter()
+            .map(|partitions| ChangeStep::Reassign { partitions })
+            .collect();
     };
 
     let mut settings = broker_rates(&batches, active, Some(rate));
@@ -378,16 +404,17 @@ fn copy_steps(
         let mut copies = Vec::new();
         for batch in batches.by_ref() {
             let is_full = name_throttled(&mut throttled, &batch);
-            copies.push(reassign(batch));
+            copies.push(ChangeStep::Reassign { partitions: batch });
             if is_full {
                 break;
             }
         }
 
-        settings.extend(throttled.into_iter().flat_map(|(topic, replicas)| {
-            let named = THROTTLED_REPLICAS.into_iter().zip(replicas);
-            named.map(move |(name, replicas)| topic_setting(topic, name, Some(replicas)))
-        }));
+        for (topic, replicas) in throttled {
+            for (name, replicas) in THROTTLED_REPLICAS.into_iter().zip(replicas) {
+                settings.push(topic_setting(topic, name, Some(replicas)));
+            }
+        }
         if !settings.is_empty() {
             steps.push(ChangeStep::ChangeSettings {
                 settings: std::mem::take(&mut settings),
@@ -428,18 +455,19 @@ fn broker_rates(
         .flat_map(|change| change.from.iter().copied().chain(change.added()))
         .filter(|broker| active.contains(broker))
         .collect();
-    let setting = |broker: BrokerId| {
-        let owner = SettingOwner::Broker(broker);
-        let to = rate.map(|rate| rate.to_string());
-        THROTTLE_RATES.map(|name| SettingChange {
-            owner,
-            name: name.to_owned(),
-            from: None,
-            to: to.clone(),
-        })
-    };
 
-    brokers.into_iter().flat_map(setting).collect()
+    let mut settings = Vec::new();
+    for broker in brokers {
+        for name in THROTTLE_RATES {
+            settings.push(SettingChange {
+                owner: SettingOwner::Broker(broker),
+                name: name.to_owned(),
+                from: None,
+                to: rate.map(|rate| rate.to_string()),
+            });
+        }
+    }
+    settings
 }
 
 /// Adds the replicas that a batch copies: those that may send, and those that receive (KIP-73).
@@ -489,12 +517,11 @@ pub(super) struct Costs<'a> {
 
 impl<'a> Costs<'a> {
     pub(super) fn new(cluster: &'a Cluster<'a>) -> Self {
-        let (disks, sent, received) = Default::default();
         Self {
             cluster,
-            disks,
-            sent,
-            received,
+            disks: BTreeMap::new(),
+            sent: BTreeMap::new(),
+            received: BTreeMap::new(),
             critical_path_bytes: 0,
             are_sizes_known: true,
         }
@@ -507,7 +534,8 @@ impl<'a> Costs<'a> {
         rate: u64,
     ) -> Result<ChangePreview, ChangeRefusal> {
         for batch in batches {
-            self.add(batch)?;
+            self.add_traffic(batch);
+            self.add_to_disks(batch)?;
         }
 
         let total = self
@@ -538,12 +566,9 @@ impl<'a> Costs<'a> {
         })
     }
 
-    fn add(&mut self, batch: &[ReplicaChange]) -> Result<(), ChangeRefusal> {
-        let mut traffic: BTreeMap<(bool, BrokerId), u64> = BTreeMap::new();
-        let mut add = |sends: bool, broker: BrokerId, bytes: u64| {
-            let sum = traffic.entry((sends, broker)).or_default();
-            *sum = sum.saturating_add(bytes);
-        };
+    fn add_traffic(&mut self, batch: &[ReplicaChange]) {
+        let mut sent: BTreeMap<BrokerId, u64> = BTreeMap::new();
+        let mut received: BTreeMap<BrokerId, u64> = BTreeMap::new();
         for change in batch.iter().filter(|change| change.copies_data()) {
             let known = self.cluster.bytes(&change.partition);
             self.are_sizes_known &= known.is_some();
@@ -556,26 +581,30 @@ impl<'a> Costs<'a> {
                 .and_then(|partition| partition.leader);
 
             for broker in change.added() {
-                leader
-                    .into_iter()
-                    .for_each(|leader| add(true, leader, bytes));
-                add(false, broker, bytes);
+                if let Some(leader) = leader {
+                    add_bytes(&mut sent, leader, bytes);
+                }
+                add_bytes(&mut received, broker, bytes);
             }
         }
 
-        self.critical_path_bytes = self
-            .critical_path_bytes
-            .saturating_add(traffic.values().max().copied().unwrap_or(0));
-        for ((sends, broker), bytes) in traffic {
-            let sums = if sends {
-                &mut self.sent
-            } else {
-                &mut self.received
-            };
-            let sum = sums.entry(broker).or_default();
-            *sum = sum.saturating_add(bytes);
-        }
+        let busiest = sent
+            .values()
+            .chain(received.values())
+            .max()
+            .copied()
+            .unwrap_or(0);
+        self.critical_path_bytes = self.critical_path_bytes.saturating_add(busiest);
 
+        for (broker, bytes) in sent {
+            add_bytes(&mut self.sent, broker, bytes);
+        }
+        for (broker, bytes) in received {
+            add_bytes(&mut self.received, broker, bytes);
+        }
+    }
+
+    fn add_to_disks(&mut self, batch: &[ReplicaChange]) -> Result<(), ChangeRefusal> {
         for change in batch {
             let bytes = self.cluster.bytes(&change.partition).unwrap_or(0);
             for broker in change.added() {
@@ -586,9 +615,9 @@ impl<'a> Costs<'a> {
         }
 
         let receivers: BTreeSet<BrokerId> = batch.iter().flat_map(ReplicaChange::added).collect();
-        receivers
-            .into_iter()
-            .try_for_each(|broker| self.check_disks(broker))?;
+        for broker in receivers {
+            self.check_disks(broker)?;
+        }
 
         // Kafka deletes the old replicas when the new ones are in sync.
         for change in batch {
@@ -607,9 +636,10 @@ impl<'a> Costs<'a> {
     }
 
     fn change_disks(&mut self, broker: BrokerId, change: impl FnOnce(&mut Disks)) {
-        if !self.disks.contains_key(&broker) {
-            self.disks
-                .extend(self.cluster.disks(broker).map(|disks| (broker, disks)));
+        if let Entry::Vacant(entry) = self.disks.entry(broker)
+            && let Some(disks) = self.cluster.disks(broker)
+        {
+            entry.insert(disks);
         }
         if let Some(disks) = self.disks.get_mut(&broker) {
             change(disks);
@@ -618,15 +648,17 @@ impl<'a> Costs<'a> {
 
     /// Refuses if a disk gets too full. Small copies are possible as long as it has enough space.
     fn check_disks(&self, broker: BrokerId) -> Result<(), ChangeRefusal> {
-        let (Some(before), Some(after)) = (self.cluster.disks(broker), self.disks.get(&broker))
-        else {
+        let Some(before) = self.cluster.disks(broker) else {
+            return Ok(());
+        };
+        let Some(after) = self.disks.get(&broker) else {
             return Ok(());
         };
 
         for (before, after) in before.volumes().iter().zip(after.volumes()) {
             let added = after.used.saturating_sub(before.used);
             let is_small = added <= SMALL_COPY_BYTES && takes_small_copy(*before);
-            if u16::from(DISK_PERCENT_MAX) < after.percent() && added > 0 && !is_small {
+            if after.percent() > u16::from(DISK_PERCENT_MAX) && added > 0 && !is_small {
                 return Err(ChangeRefusal::DiskWouldFill {
                     broker,
                     percent: after.percent(),
@@ -639,19 +671,26 @@ impl<'a> Costs<'a> {
 
     /// Compares all brokers, as [`measure`](super::measure) does afterwards.
     fn fullest_disk(&self) -> Option<DiskForecast> {
-        let forecast = |broker: &BrokerId| {
-            let before = self.cluster.disks(*broker)?;
-            let after = self.disks.get(broker).unwrap_or(&before);
-            let [percent_before, percent_after] =
-                [&before, after].map(|disks| u8::try_from(disks.percent()).unwrap_or(u8::MAX));
-            Some(DiskForecast {
-                broker: *broker,
-                percent_before,
-                percent_after,
-            })
-        };
-
-        let forecasts = self.cluster.topology.brokers.keys().filter_map(forecast);
-        forecasts.max_by_key(|disk| (disk.percent_after, Reverse(disk.broker)))
+        self.cluster
+            .topology
+            .brokers
+            .keys()
+            .filter_map(|broker| self.disk_forecast(*broker))
+            .max_by_key(|disk| (disk.percent_after, Reverse(disk.broker)))
     }
+
+    fn disk_forecast(&self, broker: BrokerId) -> Option<DiskForecast> {
+        let before = self.cluster.disks(broker)?;
+        let after = self.disks.get(&broker).unwrap_or(&before);
+        Some(DiskForecast {
+            broker,
+            percent_before: u8::try_from(before.percent()).unwrap_or(u8::MAX),
+            percent_after: u8::try_from(after.percent()).unwrap_or(u8::MAX),
+        })
+    }
+}
+
+fn add_bytes(sums: &mut BTreeMap<BrokerId, u64>, broker: BrokerId, bytes: u64) {
+    let sum = sums.entry(broker).or_default();
+    *sum = sum.saturating_add(bytes);
 }

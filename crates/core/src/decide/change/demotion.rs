@@ -20,20 +20,12 @@ impl Planner<'_> {
         self.check_brokers(brokers)?;
         let topology = self.cluster.topology;
         let work = &self.cluster.work;
-        let is_demoted =
-            |broker: &BrokerId| brokers.contains(broker) || work.demoted.contains(broker);
-        let can_take_over = |broker: &BrokerId| {
-            let is_free = !brokers.contains(broker) && !work.maintenance.contains(broker);
-            is_free && topology.is_active(*broker) && self.cluster.may_lead(*broker, self.policy)
-        };
 
         let mut led: BTreeMap<BrokerId, usize> = BTreeMap::new();
-        for leader in topology
-            .partitions
-            .values()
-            .filter_map(|partition| partition.leader)
-        {
-            *led.entry(leader).or_default() += 1;
+        for partition in topology.partitions.values() {
+            if let Some(leader) = partition.leader {
+                *led.entry(leader).or_default() += 1;
+            }
         }
 
         let mut changes = Vec::new();
@@ -47,25 +39,32 @@ impl Planner<'_> {
                 continue;
             }
 
-            let rank = |broker: &BrokerId| {
-                (
-                    Some(*broker) != partition.leader,
-                    Some(*broker) != preferred,
-                    led.get(broker).copied(),
-                    *broker,
-                )
-            };
             let successor = partition
                 .isr
                 .iter()
                 .copied()
-                .filter(can_take_over)
-                .min_by_key(rank);
+                .filter(|broker| !brokers.contains(broker) && self.can_take_over(*broker))
+                .min_by_key(|broker| {
+                    let is_leader = partition.leader == Some(*broker);
+                    let is_preferred = preferred == Some(*broker);
+                    let partitions_led = led.get(broker).copied().unwrap_or(0);
+                    // A broker that neither leads nor was chosen before wins a tie.
+                    let is_counted = led.contains_key(broker);
+                    (
+                        !is_leader,
+                        !is_preferred,
+                        partitions_led,
+                        is_counted,
+                        *broker,
+                    )
+                });
 
             match successor {
                 Some(successor) if !self.cluster.is_busy(id, partition) => {
                     *led.entry(successor).or_default() += usize::from(is_led);
-                    let mut to = with_demoted_last(&partition.replicas, is_demoted);
+                    let mut to = with_demoted_last(&partition.replicas, |broker| {
+                        brokers.contains(broker) || work.demoted.contains(broker)
+                    });
                     to.sort_by_key(|broker| *broker != successor);
                     changes.push(ReplicaChange {
                         partition: *id,
@@ -88,6 +87,12 @@ impl Planner<'_> {
         Ok(plan)
     }
 
+    fn can_take_over(&self, broker: BrokerId) -> bool {
+        !self.cluster.work.maintenance.contains(&broker)
+            && self.cluster.topology.is_active(broker)
+            && self.cluster.may_lead(broker, self.policy)
+    }
+
     /// Restores the replica orders from before the demotion. Brokers that stay demoted stay at the
     /// end.
     pub(super) fn promote(
@@ -104,24 +109,25 @@ impl Planner<'_> {
             return Err(ChangeRefusal::InMaintenance { broker: *broker });
         }
 
-        let stays_demoted =
-            |broker: &BrokerId| work.demoted.contains(broker) && !brokers.contains(broker);
+        let still_demoted: BTreeSet<BrokerId> = work.demoted.difference(brokers).copied().collect();
         let mut changes = Vec::new();
         let mut not_in_sync = Vec::new();
         for (id, order) in &work.orders_before_demotion {
-            let (Some(partition), Some(first)) = (topology.partitions.get(id), order.first())
-            else {
+            let Some(partition) = topology.partitions.get(id) else {
+                continue;
+            };
+            let Some(first) = order.first() else {
                 continue;
             };
 
             // Somebody else may have moved the partition to other brokers.
             let is_theirs = has_same_brokers(&partition.replicas, order)
                 && order.iter().any(|broker| brokers.contains(broker));
-            if !is_theirs || stays_demoted(first) || work.maintenance.contains(first) {
+            if !is_theirs || still_demoted.contains(first) || work.maintenance.contains(first) {
                 continue;
             }
 
-            let to = with_demoted_last(order, stays_demoted);
+            let to = with_demoted_last(order, |broker| still_demoted.contains(broker));
             if brokers.contains(first) && !partition.isr.contains(first) {
                 not_in_sync.push(*id);
             } else if to != partition.replicas {
@@ -146,19 +152,18 @@ impl Planner<'_> {
         if brokers.is_empty() {
             return Err(ChangeRefusal::NothingToChange);
         }
-        brokers
-            .iter()
-            .try_for_each(|broker| self.cluster.check_broker(*broker))
+
+        for broker in brokers {
+            self.cluster.check_broker(*broker)?;
+        }
+        Ok(())
     }
 
     /// Returns a plan even if no leader moves, because the plan also decides whether the brokers
     /// get leadership later.
     fn move_leaders(&self, changes: &[ReplicaChange]) -> Result<ChangePlan, ChangeRefusal> {
         check_size(changes)?;
-        Ok(self.plan(
-            Risk::Reversible,
-            self.leader_steps(changes).collect(),
-            Vec::new(),
-        ))
+        let steps = self.leader_steps(changes).collect();
+        Ok(self.plan(Risk::Reversible, steps, Vec::new()))
     }
 }

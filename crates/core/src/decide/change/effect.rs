@@ -10,7 +10,7 @@ use crate::decide::balance::NEGLIGIBLE_BYTES_PER_SEC;
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::Readings;
 use tanist_model::change::effect::{ChangeEffect, Measurement, Worsening};
-use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStep, ReplicaChange};
+use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStep};
 use tanist_model::ids::{BrokerId, PartitionId};
 
 /// By how much the share of the busiest broker must grow until that is worse: half of what a broker
@@ -39,22 +39,27 @@ pub fn measure(
         .iter()
         .filter_map(|(id, (_, bytes_per_s))| Some((*id, (*bytes_per_s)?)));
 
-    let disk_percent = |broker: &BrokerId| u8::try_from(cluster.disks(*broker)?.percent()).ok();
-    let racks = |change: &ReplicaChange| {
-        let partition = topology.partitions.get(&change.partition)?;
-        Some(count(cluster.racks(partition.replicas.iter().copied())))
+    let fullest_disk_percent = topology
+        .brokers
+        .keys()
+        .filter_map(|broker| u8::try_from(cluster.disks(*broker)?.percent()).ok())
+        .max();
+    let racks = if cluster.has_racks() {
+        moved_partitions(plan)
+            .filter_map(|change| topology.partitions.get(&change.partition))
+            .map(|partition| count(cluster.racks(partition.replicas.iter().copied())))
+            .min()
+    } else {
+        None
     };
+
     let mut measurement = Measurement {
         leaders_percent: cluster
             .highest_share(leaders, 0)
             .map(|(_, percent)| percent),
         busiest_broker: cluster.highest_share(traffic, NEGLIGIBLE_BYTES_PER_SEC),
-        fullest_disk_percent: topology.brokers.keys().filter_map(disk_percent).max(),
-        racks: if cluster.has_racks() {
-            moved_partitions(plan).filter_map(racks).min()
-        } else {
-            None
-        },
+        fullest_disk_percent,
+        racks,
         ..Measurement::default()
     };
 
@@ -81,15 +86,18 @@ impl Cluster<'_> {
         negligible_mean: u64,
     ) -> Option<(BrokerId, u32)> {
         let brokers = u64::try_from(self.usable_brokers().count()).unwrap_or(u64::MAX);
-        let mut total = 0_u64;
-        let mut highest = None;
-        for (broker, load) in loads {
-            total = total.saturating_add(load);
-            highest = highest.max(Some((load, Reverse(broker))));
+        let loads: Vec<(BrokerId, u64)> = loads.collect();
+        let total = loads
+            .iter()
+            .map(|(_, load)| *load)
+            .fold(0, u64::saturating_add);
+        if total <= negligible_mean.saturating_mul(brokers) {
+            return None;
         }
 
-        let (load, Reverse(broker)) =
-            highest.filter(|_| negligible_mean.saturating_mul(brokers) < total)?;
+        let (broker, load) = loads
+            .into_iter()
+            .max_by_key(|(broker, load)| (*load, Reverse(*broker)))?;
         let percent = load
             .saturating_mul(100)
             .saturating_mul(brokers)
@@ -106,35 +114,24 @@ pub fn change_effect(
     took: Duration,
     readings: &Readings,
 ) -> ChangeEffect {
-    let leads_more = |broker: BrokerId| {
-        moved_partitions(plan).any(|change| {
-            change.to.first() == Some(&broker) && change.from.first() != Some(&broker)
-        })
-    };
     let is_busier = match (before.busiest_broker, after.busiest_broker) {
         (Some((_, before)), Some((broker, after))) => {
-            before.saturating_add(BUSIER_BY_PERCENT) <= after && leads_more(broker)
+            after >= before.saturating_add(BUSIER_BY_PERCENT) && gets_leadership(plan, broker)
         }
         _ => false,
     };
 
-    let applies = [
-        (
-            Worsening::RefusingWrites,
-            before.refusing_writes < after.refusing_writes,
-        ),
-        (
-            Worsening::UnderReplicated,
-            before.under_replicated < after.under_replicated,
-        ),
-        (Worsening::BusierBroker, is_busier),
-    ];
+    let mut worse = Vec::new();
+    if after.refusing_writes > before.refusing_writes {
+        worse.push(Worsening::RefusingWrites);
+    }
+    if after.under_replicated > before.under_replicated {
+        worse.push(Worsening::UnderReplicated);
+    }
+    if is_busier {
+        worse.push(Worsening::BusierBroker);
+    }
 
-    let worse = applies
-        .into_iter()
-        .filter(|(_, applies)| *applies)
-        .map(|(worsening, _)| worsening)
-        .collect();
     ChangeEffect {
         before: before.clone(),
         after,
@@ -142,6 +139,11 @@ pub fn change_effect(
         copied_bytes: copied_bytes(plan, readings),
         worse,
     }
+}
+
+fn gets_leadership(plan: &ChangePlan, broker: BrokerId) -> bool {
+    moved_partitions(plan)
+        .any(|change| change.to.first() == Some(&broker) && change.from.first() != Some(&broker))
 }
 
 /// Returns whether Tanist may undo the change without being asked: it has chosen the new leaders
@@ -154,15 +156,19 @@ pub fn may_undo_itself(plan: &ChangePlan) -> bool {
             .all(|step| matches!(step, ChangeStep::MoveLeaders { .. }))
 }
 
-/// Returns the size of the new replicas.
+/// Returns the size of the new replicas, or `None` if there are none or a size is unknown.
 fn copied_bytes(plan: &ChangePlan, readings: &Readings) -> Option<u64> {
-    let copies = moved_partitions(plan)
-        .flat_map(|change| change.added().map(|broker| (broker, change.partition)));
-    let copies: BTreeSet<(BrokerId, PartitionId)> = copies.collect();
-    let bytes = copies
-        .iter()
-        .map(|(broker, partition)| readings.log_dirs.get(broker)?.replica_bytes(partition));
-    bytes
-        .reduce(|sum, bytes| Some(sum?.saturating_add(bytes?)))
-        .flatten()
+    let copies: BTreeSet<(BrokerId, PartitionId)> = moved_partitions(plan)
+        .flat_map(|change| change.added().map(|broker| (broker, change.partition)))
+        .collect();
+    if copies.is_empty() {
+        return None;
+    }
+
+    let mut total = 0_u64;
+    for (broker, partition) in &copies {
+        let bytes = readings.log_dirs.get(broker)?.replica_bytes(partition)?;
+        total = total.saturating_add(bytes);
+    }
+    Some(total)
 }

@@ -43,6 +43,7 @@ impl Planner<'_> {
         let Some(tool) = self.policy.change.owner(topic.text()) else {
             return Ok(());
         };
+
         let patch = match tool {
             TopicOwner::Strimzi => strimzi(topic, fields),
             TopicOwner::Terraform => terraform(topic, fields),

@@ -6,6 +6,7 @@ use tanist_model::change::{ChangePlan, ChangeStep, ReplicaChange};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::topology::{Topology, has_same_brokers};
 
+/// What a running change does next, as [`next_step`] finds it from the present topology.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NextStep {
     /// Send this step. When Kafka has accepted it, `index + 1` steps are done.
@@ -39,25 +40,21 @@ pub fn next_step(
     topology: &Topology,
     reassigning: &BTreeSet<PartitionId>,
 ) -> NextStep {
-    for (index, step) in plan
-        .steps
-        .iter()
-        .enumerate()
-        .skip(steps_done.saturating_sub(1))
-    {
+    let last_accepted = steps_done.saturating_sub(1);
+    for (index, step) in plan.steps.iter().enumerate().skip(last_accepted) {
         let is_accepted = index < steps_done;
         let open = match step {
             ChangeStep::Reassign { partitions } => {
-                let with = |wanted: CopyState| {
-                    let has_progress = move |change: &&ReplicaChange| {
-                        progress(change, topology, reassigning) == wanted
-                    };
-                    partitions.iter().filter(has_progress)
-                };
-                let open: Vec<ReplicaChange> = with(CopyState::Open)
-                    .map(|change| from_current_replicas(change, topology))
-                    .collect();
-                let copying = u32::try_from(with(CopyState::Copying).count()).unwrap_or(u32::MAX);
+                let mut open = Vec::new();
+                let mut copying = 0_u32;
+                for change in partitions {
+                    match progress(change, topology, reassigning) {
+                        CopyState::Open => open.push(from_current_replicas(change, topology)),
+                        CopyState::Copying => copying = copying.saturating_add(1),
+                        CopyState::Done => {}
+                    }
+                }
+
                 if open.is_empty() && copying > 0 {
                     return NextStep::Copying {
                         partitions_left: copying,
@@ -77,8 +74,11 @@ pub fn next_step(
             }
             ChangeStep::AddPartitions {
                 topic, existing, ..
-            } => (u32::try_from(topology.partitions_of(*topic).count()) == Ok(*existing))
-                .then(|| step.clone()),
+            } => {
+                let partitions = topology.partitions_of(*topic).count();
+                let is_unchanged = u32::try_from(partitions) == Ok(*existing);
+                is_unchanged.then(|| step.clone())
+            }
             ChangeStep::CreateTopic(topic) => {
                 let exists = topology
                     .topics
@@ -111,9 +111,8 @@ fn progress(
         return CopyState::Done;
     };
 
-    let brokers = |replicas: &[BrokerId]| replicas.iter().copied().collect::<BTreeSet<_>>();
-    let current = brokers(&partition.replicas);
-    let wanted = brokers(&change.to);
+    let current = broker_set(&partition.replicas);
+    let wanted = broker_set(&change.to);
 
     // Kafka lists old and new replicas until all new ones are in sync.
     let is_copying = change.copies_data() && wanted.is_subset(&current);
@@ -124,11 +123,15 @@ fn progress(
         CopyState::Done
     } else if is_copying || partition.reassigning || reassigning.contains(&change.partition) {
         CopyState::Copying
-    } else if current == brokers(&change.from) {
+    } else if current == broker_set(&change.from) {
         CopyState::Open
     } else {
         CopyState::Done
     }
+}
+
+fn broker_set(replicas: &[BrokerId]) -> BTreeSet<BrokerId> {
+    replicas.iter().copied().collect()
 }
 
 /// A failover may have changed the order of the replicas meanwhile.
@@ -144,8 +147,7 @@ fn from_current_replicas(change: &ReplicaChange, topology: &Topology) -> Replica
 }
 
 fn has_leader(change: &ReplicaChange, topology: &Topology) -> bool {
-    let partition = topology.partitions.get(&change.partition);
-    let Some(partition) = partition else {
+    let Some(partition) = topology.partitions.get(&change.partition) else {
         return true;
     };
 
@@ -156,7 +158,9 @@ fn has_leader(change: &ReplicaChange, topology: &Topology) -> bool {
         .to
         .first()
         .is_some_and(|broker| partition.isr.contains(broker));
-    !is_same
-        || !can_lead
-        || partition.replicas == change.to && partition.leader == change.to.first().copied()
+    if !is_same || !can_lead {
+        return true;
+    }
+
+    partition.replicas == change.to && partition.leader == change.to.first().copied()
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::cluster::Cluster;
 use super::copy::Costs;
 use crate::decide::readings::Readings;
-use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ChangeStep, ReplicaChange};
+use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ChangeStep};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::topology::{Topology, has_same_brokers};
 
@@ -59,27 +59,29 @@ pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Read
             continue;
         };
 
-        let size = |broker: &BrokerId| readings.log_dirs.get(broker)?.replica_bytes(&id);
-        let bytes = partition.replicas.iter().filter_map(size).max();
-        for left in partition
+        let bytes = partition
             .replicas
             .iter()
-            .filter(|broker| !replicas.contains(broker))
-        {
-            sizes.entry(*left).or_default().push((id, None));
+            .filter_map(|broker| readings.log_dirs.get(broker)?.replica_bytes(&id))
+            .max();
+        for broker in &partition.replicas {
+            if !replicas.contains(broker) {
+                sizes.entry(*broker).or_default().push((id, None));
+            }
         }
-
         for broker in replicas {
-            sizes
-                .entry(*broker)
-                .or_default()
-                .extend(bytes.map(|bytes| (id, Some(bytes))));
+            let of_broker = sizes.entry(*broker).or_default();
+            if bytes.is_some() {
+                of_broker.push((id, bytes));
+            }
         }
 
-        partition.leader = partition
+        let keeps_leader = partition
             .leader
-            .filter(|leader| replicas.contains(leader))
-            .or(replicas.first().copied());
+            .is_some_and(|leader| replicas.contains(&leader));
+        if !keeps_leader {
+            partition.leader = replicas.first().copied();
+        }
         partition.replicas = replicas.to_vec();
         partition.reassigning = false;
         partition.isr = replicas.iter().copied().collect();
@@ -108,24 +110,21 @@ pub fn out_of_date(
         Err(why) => return Some(why),
     };
 
-    // A change that somebody has paused has moved some partitions already.
-    let is_expected = |change: &ReplicaChange| {
-        cluster
-            .topology
-            .partitions
-            .get(&change.partition)
-            .is_none_or(|partition| {
-                has_same_brokers(&partition.replicas, &change.from)
-                    || has_same_brokers(&partition.replicas, &change.to)
-            })
-    };
-
     let batches = plan.steps.iter().filter_map(|step| match step {
         ChangeStep::Reassign { partitions } => Some(partitions),
         _ => None,
     });
-    if !batches.clone().flatten().all(is_expected) {
-        return Some(ChangeRefusal::ClusterChanged);
+    for change in batches.clone().flatten() {
+        let Some(partition) = cluster.topology.partitions.get(&change.partition) else {
+            continue;
+        };
+
+        // A change that somebody has paused has moved some partitions already.
+        let is_expected = has_same_brokers(&partition.replicas, &change.from)
+            || has_same_brokers(&partition.replicas, &change.to);
+        if !is_expected {
+            return Some(ChangeRefusal::ClusterChanged);
+        }
     }
 
     Costs::new(&cluster).of(batches.map(Vec::as_slice), 1).err()

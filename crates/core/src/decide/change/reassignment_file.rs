@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::moved_partitions;
 use tanist_model::change::ChangePlan;
-use tanist_model::ids::{BrokerId, IdError, PartitionId};
+use tanist_model::ids::{BrokerId, IdError};
 use tanist_model::operator::TopicName;
 use tanist_model::topology::Topology;
 
@@ -37,6 +37,7 @@ fn version() -> u32 {
     1
 }
 
+/// Why [`read_reassignment`] rejects a text. It does not check the text against the cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum ReassignmentFileError {
     #[error("this is not the JSON of kafka-reassign-partitions: {0}")]
@@ -78,22 +79,19 @@ pub fn read_reassignment(
     }
 
     let mut topics: BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>> = BTreeMap::new();
-    for Entry {
-        topic,
-        partition,
-        replicas,
-        log_dirs,
-    } in file.partitions
-    {
+    for entry in file.partitions {
+        let Entry {
+            topic,
+            partition,
+            replicas,
+            log_dirs,
+        } = entry;
         if log_dirs.iter().any(|dir| dir != ANY_DIRECTORY) {
             return Err(ReassignmentFileError::LogDirectory { topic, partition });
         }
-        if topics
-            .entry(topic.parse()?)
-            .or_default()
-            .insert(partition, replicas)
-            .is_some()
-        {
+
+        let partitions = topics.entry(topic.parse()?).or_default();
+        if partitions.insert(partition, replicas).is_some() {
             return Err(ReassignmentFileError::Twice { topic, partition });
         }
     }
@@ -106,19 +104,22 @@ pub fn write_reassignment(plan: &ChangePlan, names: &Topology) -> String {
     let replicas: BTreeMap<_, _> = moved_partitions(plan)
         .map(|change| (change.partition, &change.to))
         .collect();
-    let entry = |(id, replicas): (PartitionId, &Vec<BrokerId>)| {
-        let topic = names.topics.get(&id.topic)?.name.clone();
-        Some(Entry {
-            topic,
+
+    let mut partitions = Vec::new();
+    for (id, replicas) in replicas {
+        let Some(topic) = names.topics.get(&id.topic) else {
+            continue;
+        };
+        partitions.push(Entry {
+            topic: topic.name.clone(),
             partition: id.number,
             replicas: replicas.clone(),
             log_dirs: Vec::new(),
-        })
-    };
-
+        });
+    }
     let file = File {
         version: 1,
-        partitions: replicas.into_iter().filter_map(entry).collect(),
+        partitions,
     };
 
     // Numbers and strings can always be serialized.

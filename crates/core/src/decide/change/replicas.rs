@@ -20,19 +20,10 @@ impl Planner<'_> {
         factor: u16,
         internal: bool,
     ) -> Result<ChangePlan, ChangeRefusal> {
-        let request = |count| ChangeRequest::Replicas {
-            topic: topic.clone(),
-            count,
-            internal,
-        };
         let (id, found) = self.cluster.topic(topic)?;
-        let intended = ChangeRequest::Replicas {
-            topic: topic.clone(),
-            count: factor,
-            internal: true,
-        };
-
+        let intended = replicas_request(topic, factor, true);
         Self::check_internal(topic, found, internal, intended)?;
+
         let min_isr = min_isr(found);
         let wanted = usize::from(factor);
         let partitions: Vec<(PartitionId, &Partition)> = self
@@ -45,12 +36,10 @@ impl Planner<'_> {
         }
 
         if factor < min_isr {
-            let differs =
-                |(_, partition): &(_, &Partition)| partition.replicas.len() != usize::from(min_isr);
-            let nearest = partitions
+            let differs = partitions
                 .iter()
-                .any(differs)
-                .then(|| Box::new(request(min_isr)));
+                .any(|(_, partition)| partition.replicas.len() != usize::from(min_isr));
+            let nearest = differs.then(|| Box::new(replicas_request(topic, min_isr, internal)));
             return Err(ChangeRefusal::FactorTooLow {
                 lowest: min_isr,
                 nearest,
@@ -58,6 +47,7 @@ impl Planner<'_> {
         }
 
         self.check_owner(topic, &[OwnedField::ReplicationFactor(factor)])?;
+
         let (growing, shrinking): (Vec<_>, Vec<_>) = partitions
             .into_iter()
             .partition(|(_, partition)| partition.replicas.len() < wanted);
@@ -75,22 +65,20 @@ impl Planner<'_> {
                 .max()
                 .unwrap_or(0);
 
-            let has_more =
-                |available: &u16| min_isr <= *available && current < usize::from(*available);
             let placed = self.place(&placement).map_err(|why| {
                 self.no_place(why, |_, available| {
-                    Some(available).filter(has_more).map(request)
+                    let has_more = available >= min_isr && usize::from(available) > current;
+                    has_more.then(|| replicas_request(topic, available, internal))
                 })
             })?;
             changes.extend(replica_changes(placed));
             changes.sort_by_key(|change| change.partition);
         }
 
-        changes.extend(
-            shrinking
-                .into_iter()
-                .map(|(id, partition)| self.without_followers(id, partition, wanted)),
-        );
+        for (id, partition) in shrinking {
+            changes.push(self.without_followers(id, partition, wanted));
+        }
+
         let mut plan = self.change_replicas(changes)?;
         if found.internal {
             plan.warnings.push(ChangeWarning::InternalTopic);
@@ -107,36 +95,20 @@ impl Planner<'_> {
         partition: &Partition,
         wanted: usize,
     ) -> ReplicaChange {
-        let loads = self
-            .cluster
-            .readings
-            .topology
-            .as_ref()
-            .map(|known| &known.loads);
         let mut to = partition.replicas.clone();
-        while wanted < to.len() {
-            let rate = |broker: &BrokerId| {
-                let others = to
-                    .iter()
-                    .copied()
-                    .filter(|other| other != broker && partition.isr.contains(other));
-                let is_rack_covered = self.cluster.racks(others.clone())
-                    == self.cluster.racks(others.chain([*broker]));
-                let replicas = loads
-                    .and_then(|loads| loads.get(broker))
-                    .map_or(0, |load| load.replicas);
-                (
-                    partition.isr.contains(broker),
-                    !is_rack_covered,
-                    Reverse((replicas, *broker)),
-                )
-            };
-
-            let followers = to
+        while to.len() > wanted {
+            let least_useful = to
                 .iter()
                 .copied()
-                .filter(|broker| Some(*broker) != partition.leader);
-            let Some(removed) = followers.min_by_key(rate) else {
+                .filter(|broker| partition.leader != Some(*broker))
+                .min_by_key(|broker| {
+                    (
+                        partition.isr.contains(broker),
+                        !self.is_rack_covered(*broker, &to, partition),
+                        Reverse((self.replicas_on(*broker), *broker)),
+                    )
+                });
+            let Some(removed) = least_useful else {
                 break;
             };
 
@@ -148,6 +120,27 @@ impl Planner<'_> {
             from: partition.replicas.clone(),
             to,
         }
+    }
+
+    /// Returns whether another of these replicas is in sync and in the broker's rack.
+    fn is_rack_covered(
+        &self,
+        broker: BrokerId,
+        replicas: &[BrokerId],
+        partition: &Partition,
+    ) -> bool {
+        let others = replicas
+            .iter()
+            .copied()
+            .filter(|other| *other != broker && partition.isr.contains(other));
+        self.cluster.racks(others.clone()) == self.cluster.racks(others.chain([broker]))
+    }
+
+    fn replicas_on(&self, broker: BrokerId) -> u32 {
+        let Some(known) = &self.cluster.readings.topology else {
+            return 0;
+        };
+        known.loads.get(&broker).map_or(0, |load| load.replicas)
     }
 
     pub(super) fn drain(&self, broker: BrokerId) -> Result<ChangePlan, ChangeRefusal> {
@@ -163,12 +156,11 @@ impl Planner<'_> {
 
     /// Returns the request with which a drain leaves enough brokers for a topic.
     fn fewer_replicas(&self, topic: TopicId, count: u16) -> Option<ChangeRequest> {
-        let found = self
-            .cluster
-            .topology
-            .topics
-            .get(&topic)
-            .filter(|found| min_isr(found) <= count)?;
+        let found = self.cluster.topology.topics.get(&topic)?;
+        if count < min_isr(found) {
+            return None;
+        }
+
         Some(ChangeRequest::Replicas {
             topic: found.name.parse().ok()?,
             count,
@@ -192,15 +184,16 @@ impl Planner<'_> {
 
     /// Plans what the optimiser has found.
     pub(super) fn plan_moves(&self, mut balance: Balance) -> Result<ChangePlan, ChangeRefusal> {
-        // The first moves are a valid plan too.
         let found = balance.moves.len();
         // A partition that must wait for a broker would stop the others too.
         if balance.moves.iter().any(|moved| !self.waits(moved)) {
             balance.moves.retain(|moved| !self.waits(moved));
         }
 
+        // The first moves are a valid plan too.
         balance.moves.truncate(MOVED_PARTITIONS_MAX);
         let left_out = found - balance.moves.len();
+
         let hot: BTreeSet<PartitionId> = balance
             .oversized
             .iter()
@@ -259,8 +252,9 @@ impl Planner<'_> {
                     });
                 }
 
-                to.iter()
-                    .try_for_each(|broker| self.cluster.check_broker(*broker))?;
+                for broker in to {
+                    self.cluster.check_broker(*broker)?;
+                }
                 if to.len() != current.replicas.len() {
                     self.check_owner(
                         topic,
@@ -294,5 +288,13 @@ fn replica_change(moved: &ReplicaMove) -> ReplicaChange {
         partition: moved.partition,
         from: moved.old.clone(),
         to: moved.new.clone(),
+    }
+}
+
+pub(super) fn replicas_request(topic: &TopicName, count: u16, internal: bool) -> ChangeRequest {
+    ChangeRequest::Replicas {
+        topic: topic.clone(),
+        count,
+        internal,
     }
 }

@@ -29,46 +29,31 @@ impl Planner<'_> {
         let readings = self.cluster.readings;
         let mut settings = readings.topic_settings.get(&topic)?.clone();
         let now = Retention::of(&settings);
-        settings.insert(
-            name.to_owned(),
-            to.map(str::to_owned).or_else(|| self.default_value(name))?,
-        );
+        let value = to.map(str::to_owned).or_else(|| self.default_value(name))?;
+        settings.insert(name.to_owned(), value);
         let then = Retention::of(&settings);
-        let is_longer = match name {
-            RETENTION_MS => now
-                .time
-                .is_some_and(|now| then.time.is_none_or(|then| now < then)),
-            RETENTION_BYTES => now
-                .partition_bytes
-                .is_some_and(|now| then.partition_bytes.is_none_or(|then| now < then)),
-            _ => false,
-        };
 
+        let is_longer = match name {
+            RETENTION_MS => is_raised(now.time, then.time),
+            RETENTION_BYTES => is_raised(now.partition_bytes, then.partition_bytes),
+            _ => return None,
+        };
+        if then == now {
+            return None;
+        }
         if !is_longer {
-            let is_shorter = matches!(name, RETENTION_MS | RETENTION_BYTES) && then != now;
             let segment_bytes = self
                 .effective_value(topic, "segment.bytes")
-                .and_then(|bytes| bytes.parse().ok());
-            let segment_bytes = segment_bytes.unwrap_or(DEFAULT_SEGMENT_BYTES);
-            return is_shorter.then(|| {
-                (
-                    self.topic_shrinkage(topic, now, then, segment_bytes),
-                    None,
-                    None,
-                )
-            });
+                .and_then(|bytes| bytes.parse().ok())
+                .unwrap_or(DEFAULT_SEGMENT_BYTES);
+            let forecast = self.topic_shrinkage(topic, now, then, segment_bytes);
+            return Some((forecast, None, None));
         }
 
-        let with = |retention: Retention| {
-            disk_outlooks(readings, Traffic::PRESENT, move |other, own| {
-                if *other == topic { retention } else { own }
-            })
-        };
-        let outlooks = with(then);
-        let worst =
-            |outlook: &&DiskOutlook| (outlook.percent_then.unwrap_or(u16::MAX), outlook.broker);
-        let fullest = outlooks.iter().max_by_key(worst);
-
+        let outlooks = self.outlooks_with(topic, then);
+        let fullest = outlooks
+            .iter()
+            .max_by_key(|outlook| (outlook.percent_then.unwrap_or(u16::MAX), outlook.broker));
         let disk = fullest.and_then(|outlook| {
             Some(DiskForecast {
                 broker: outlook.broker,
@@ -76,33 +61,47 @@ impl Planner<'_> {
                 percent_after: u8::try_from(outlook.percent_then?.min(100)).ok()?,
             })
         });
-        let fits = |time: Duration| {
-            let outlooks = with(Retention {
-                time: Some(time),
-                ..then
-            });
-            outlooks.iter().all(|disk| {
-                disk.percent_then
-                    .is_some_and(|percent| percent <= u16::from(DISK_PERCENT_MAX))
-            })
-        };
 
         let filled = outlooks
             .iter()
             .filter_map(|outlook| Some((outlook.full_after?, outlook.broker)))
             .min();
-        let warning = filled.map(|(within, broker)| ChangeWarning::DiskFills {
-            broker,
-            within_s: within.as_secs(),
-            fits_ms: now
-                .time
-                .filter(|_| name == RETENTION_MS)
-                .and_then(|now| longest(now, then.time, fits)),
+        let warning = filled.map(|(within, broker)| {
+            let fits_ms = match now.time {
+                Some(shorter) if name == RETENTION_MS => longest(shorter, then.time, |time| {
+                    let retention = Retention {
+                        time: Some(time),
+                        ..then
+                    };
+                    self.fits_on_disks(topic, retention)
+                }),
+                _ => None,
+            };
+            ChangeWarning::DiskFills {
+                broker,
+                within_s: within.as_secs(),
+                fits_ms,
+            }
         });
 
-        let final_bytes =
-            |bytes: u64, bytes_per_s| then.final_bytes(bytes_per_s).map(|then| then.max(bytes));
-        Some((self.add_up_replicas(topic, now, final_bytes), disk, warning))
+        let forecast = self.add_up_replicas(topic, now, |bytes, bytes_per_s| {
+            Some(then.final_bytes(bytes_per_s)?.max(bytes))
+        });
+        Some((forecast, disk, warning))
+    }
+
+    /// Forecasts each disk if the topic gets this retention.
+    fn outlooks_with(&self, topic: TopicId, retention: Retention) -> Vec<DiskOutlook> {
+        disk_outlooks(self.cluster.readings, Traffic::PRESENT, |other, own| {
+            if *other == topic { retention } else { own }
+        })
+    }
+
+    fn fits_on_disks(&self, topic: TopicId, retention: Retention) -> bool {
+        self.outlooks_with(topic, retention).iter().all(|disk| {
+            disk.percent_then
+                .is_some_and(|percent| percent <= u16::from(DISK_PERCENT_MAX))
+        })
     }
 
     fn topic_shrinkage(
@@ -112,25 +111,19 @@ impl Planner<'_> {
         then: Retention,
         segment_bytes: u64,
     ) -> RetentionForecast {
-        // The share of the old retention time that is left.
-        let share_of = |bytes: u64| {
-            let old_ms = now.time.map_or(u128::MAX, |time| time.as_millis().max(1));
-            then.time.map(|time| {
-                u64::try_from(u128::from(bytes) * time.as_millis() / old_ms).unwrap_or(u64::MAX)
-            })
-        };
         let least = self.add_up_replicas(topic, now, |bytes, _| {
-            [Some(bytes), share_of(bytes), then.partition_bytes]
+            let by_time = then.time.map(|time| share_left(bytes, now.time, time));
+            [Some(bytes), by_time, then.partition_bytes]
                 .into_iter()
                 .flatten()
                 .min()
         });
 
         let likely = self.add_up_replicas(topic, now, |bytes, bytes_per_s| {
-            let by_time = then
-                .time
-                .map(|time| bytes_per_s.saturating_mul(time.as_secs()))
-                .max(share_of(bytes));
+            let by_time = then.time.map(|time| {
+                let arriving = bytes_per_s.saturating_mul(time.as_secs());
+                arriving.max(share_left(bytes, now.time, time))
+            });
             // Kafka deletes a segment only if the rest still reaches the limit.
             let by_size = then.partition_bytes.map(|limit| {
                 limit.saturating_add(bytes.saturating_sub(limit) % segment_bytes.max(1))
@@ -159,12 +152,13 @@ impl Planner<'_> {
             bytes_per_s: 0,
             deleted_bytes_max: None,
         };
+
         for dirs in self.cluster.readings.log_dirs.values() {
-            for (id, bytes) in dirs
-                .replica_sizes()
-                .iter()
-                .filter(|(id, _)| id.topic == topic)
-            {
+            for (id, bytes) in dirs.replica_sizes().iter() {
+                if id.topic != topic {
+                    continue;
+                }
+
                 let bytes_per_s = self
                     .cluster
                     .readings
@@ -181,13 +175,27 @@ impl Planner<'_> {
     }
 }
 
+/// Returns whether a limit becomes higher. `None` means that there is no limit.
+fn is_raised<T: Ord>(old: Option<T>, new: Option<T>) -> bool {
+    match (old, new) {
+        (Some(old), Some(new)) => new > old,
+        (Some(_), None) => true,
+        (None, _) => false,
+    }
+}
+
+/// Scales a size by the share of the old retention time that is left. `None` means no limit.
+fn share_left(bytes: u64, old: Option<Duration>, new: Duration) -> u64 {
+    let old_ms = old.map_or(u128::MAX, |time| time.as_millis().max(1));
+    u64::try_from(u128::from(bytes) * new.as_millis() / old_ms).unwrap_or(u64::MAX)
+}
+
 /// Returns the longest time in whole hours that fits, between two others.
 fn longest(
     shorter: Duration,
     longer: Option<Duration>,
     fits: impl Fn(Duration) -> bool,
 ) -> Option<u64> {
-    let hours = |time: Duration| time.as_secs() / 3600;
     let mut low = hours(shorter);
     let mut high = longer.map_or(24 * 365, hours);
     while low + 1 < high {
@@ -198,5 +206,10 @@ fn longest(
             high = middle;
         }
     }
-    (hours(shorter) < low).then_some(low.saturating_mul(HOUR_MS))
+
+    (low > hours(shorter)).then_some(low.saturating_mul(HOUR_MS))
+}
+
+fn hours(time: Duration) -> u64 {
+    time.as_secs() / 3600
 }

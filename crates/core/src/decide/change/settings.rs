@@ -42,14 +42,15 @@ impl Planner<'_> {
         let to = value
             .map(|value| setting.parse(value).map_err(invalid))
             .transpose()?;
+
         let intended = ChangeRequest::Setting {
             topic: topic.clone(),
             name: name.to_owned(),
             value: value.map(str::to_owned),
             internal: true,
         };
-
         Self::check_internal(topic, found, internal, intended)?;
+
         let own = self.own_value(SettingOwner::Topic(id), name);
         let is_same = to.is_some() && to == self.effective_value(id, name);
         if is_same || own.as_ref() == Some(&to) {
@@ -66,14 +67,15 @@ impl Planner<'_> {
         if name == MIN_ISR {
             // After a reset, the default of the brokers counts, and that can be higher.
             let after = to.clone().or_else(|| self.default_value(name));
-            let checked = self.check_min_isr(SettingOwner::Topic(id), after.as_deref());
-            checked.map_err(|allowed| {
-                invalid_value(name, after.as_deref().unwrap_or_default(), allowed)
-            })?;
+            self.check_min_isr(SettingOwner::Topic(id), after.as_deref())
+                .map_err(|allowed| {
+                    invalid_value(name, after.as_deref().unwrap_or_default(), allowed)
+                })?;
         }
 
         self.check_segment_size(id, name, to.as_deref())
             .map_err(invalid)?;
+
         let mut warnings = Vec::new();
         if found.internal {
             warnings.push(ChangeWarning::InternalTopic);
@@ -82,14 +84,13 @@ impl Planner<'_> {
             warnings.push(ChangeWarning::OldValueUnknown);
         }
 
-        let owner = SettingOwner::Topic(id);
-        let from = own.flatten();
         let change = SettingChange {
-            owner,
+            owner: SettingOwner::Topic(id),
             name: name.to_owned(),
-            from,
+            from: own.flatten(),
             to,
         };
+
         let forecast = self.retention_forecast(id, name, change.to.as_deref());
         let mut plan = self.change_settings(vec![change], warnings);
         if let Some((retention, disk, warning)) = forecast {
@@ -138,27 +139,28 @@ impl Planner<'_> {
             .transpose()?;
         self.check_amount(found, broker, to.as_deref())
             .map_err(invalid)?;
+
         let owner = broker.map_or(SettingOwner::AllBrokers, SettingOwner::Broker);
         let own = self.own_value(owner, name);
-        let change = |owner, from, to| SettingChange {
+        let mut changes = vec![SettingChange {
             owner,
             name: name.to_owned(),
-            from,
-            to,
-        };
-
-        let mut changes = vec![change(owner, own.clone().flatten(), to.clone())];
+            from: own.clone().flatten(),
+            to: to.clone(),
+        }];
         if broker.is_none() {
             // A broker's own value would hide the new one.
-            let brokers = self
-                .cluster
-                .topology
-                .brokers
-                .keys()
-                .map(|id| SettingOwner::Broker(*id));
-            let own_values =
-                brokers.filter_map(|owner| Some((owner, self.own_value(owner, name)??)));
-            changes.extend(own_values.map(|(owner, value)| change(owner, Some(value), None)));
+            for id in self.cluster.topology.brokers.keys() {
+                let owner = SettingOwner::Broker(*id);
+                if let Some(value) = self.own_value(owner, name).flatten() {
+                    changes.push(SettingChange {
+                        owner,
+                        name: name.to_owned(),
+                        from: Some(value),
+                        to: None,
+                    });
+                }
+            }
         }
 
         if own.as_ref() == Some(&to) && changes.len() == 1 {
@@ -186,9 +188,10 @@ impl Planner<'_> {
 
         let name = found.setting.name;
         if found.scope == SettingScope::Threads {
-            let known = self.cluster.readings.broker_settings.iter();
-            for (id, settings) in known.filter(|(id, _)| broker.is_none_or(|broker| broker == **id))
-            {
+            for (id, settings) in &self.cluster.readings.broker_settings {
+                if broker.is_some_and(|broker| broker != *id) {
+                    continue;
+                }
                 let Some(now) = settings
                     .effective
                     .get(name)
@@ -209,13 +212,11 @@ impl Planner<'_> {
         }
 
         if name == "message.max.bytes" {
-            let own = &self.cluster.readings.own_topic_settings;
-            let mut with_default = own
-                .iter()
-                .filter(|(_, values)| !values.contains_key(MAX_MESSAGE_BYTES));
-            with_default.try_for_each(|(topic, _)| {
-                self.check_segment_size(*topic, MAX_MESSAGE_BYTES, to)
-            })?;
+            for (topic, values) in self.cluster.readings.own_topic_settings.iter() {
+                if !values.contains_key(MAX_MESSAGE_BYTES) {
+                    self.check_segment_size(*topic, MAX_MESSAGE_BYTES, to)?;
+                }
+            }
         }
 
         if name == MIN_ISR {
@@ -231,18 +232,8 @@ impl Planner<'_> {
         settings: Vec<SettingChange>,
         mut warnings: Vec<ChangeWarning>,
     ) -> ChangePlan {
-        let harm = |change: &SettingChange| {
-            let SettingOwner::Topic(topic) = change.owner else {
-                return self.harm_on_brokers(change);
-            };
-            let from = self.effective_value(topic, &change.name);
-            let default = self.default_value(&change.name);
-            topic_setting(&change.name)?
-                .harm(from.as_deref(), change.to.as_deref().or(default.as_deref()))
-        };
-
         let mut risk = Risk::Reversible;
-        for harm in settings.iter().filter_map(harm) {
+        for harm in settings.iter().filter_map(|change| self.harm(change)) {
             let (harm_risk, warning) = match harm {
                 Harm::Deletion => (Risk::DataLoss, ChangeWarning::DeletesRecords),
                 Harm::UncleanElection => (Risk::DataLoss, ChangeWarning::UncleanElections),
@@ -255,40 +246,29 @@ impl Planner<'_> {
             warnings.push(warning);
         }
 
-        warnings.extend(
-            settings
-                .iter()
-                .filter_map(|change| self.no_copy_to_spare(change)),
-        );
-        warnings.extend(
-            settings
-                .iter()
-                .filter_map(|change| self.forgotten_copies(change)),
-        );
+        for change in &settings {
+            warnings.extend(self.no_copy_to_spare(change));
+        }
+        for change in &settings {
+            warnings.extend(self.forgotten_copies(change));
+        }
 
-        self.plan(
-            risk,
-            vec![ChangeStep::ChangeSettings { settings }],
-            warnings,
-        )
+        let step = ChangeStep::ChangeSettings { settings };
+        self.plan(risk, vec![step], warnings)
     }
 
     /// Refuses a value of `min.insync.replicas` with which Kafka would refuse writes that it
     /// accepts now. Errors: the values that are allowed.
     fn check_min_isr(&self, owner: SettingOwner, to: Option<&str>) -> Result<(), String> {
         let wanted: Option<usize> = to.and_then(|value| value.parse().ok());
-        let accepts = |(partition, topic): &(&Partition, Option<&Topic>)| {
-            partition.leader.is_some()
-                && partition.min_isr(*topic).unwrap_or(1) <= partition.isr.len()
-        };
         let in_sync = self
             .partitions_of(owner)
-            .filter(accepts)
+            .filter(|(partition, topic)| accepts_writes(partition, *topic))
             .map(|(partition, _)| partition.isr.len())
             .min();
 
         match in_sync {
-            Some(in_sync) if wanted.is_some_and(|wanted| in_sync < wanted) => Err(format!(
+            Some(in_sync) if wanted.is_some_and(|wanted| wanted > in_sync) => Err(format!(
                 "at most {in_sync}, because a partition has only this many replicas in sync"
             )),
             _ => Ok(()),
@@ -303,20 +283,11 @@ impl Planner<'_> {
         name: &str,
         to: Option<&str>,
     ) -> Result<(), String> {
-        let size = |other: &str| {
-            let value = if other == name {
-                to.map(str::to_owned)
-            } else {
-                self.effective_value(topic, other)
-            };
-            value
-                .or_else(|| self.default_value(other))?
-                .parse::<u64>()
-                .ok()
-        };
+        let batch = self.size_after(topic, MAX_MESSAGE_BYTES, name, to);
+        let segment = self.size_after(topic, SEGMENT_BYTES, name, to);
 
-        match (size(MAX_MESSAGE_BYTES), size(SEGMENT_BYTES)) {
-            (Some(batch), Some(segment)) if segment < batch && name == MAX_MESSAGE_BYTES => {
+        match (batch, segment) {
+            (Some(batch), Some(segment)) if batch > segment && name == MAX_MESSAGE_BYTES => {
                 Err(format!(
                     "at most {segment} bytes, because a batch must fit into a segment \
                      (segment.bytes)"
@@ -330,6 +301,22 @@ impl Planner<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns the topic's value of `name` in bytes, after the setting `changed` is set to `to`.
+    fn size_after(
+        &self,
+        topic: TopicId,
+        name: &str,
+        changed: &str,
+        to: Option<&str>,
+    ) -> Option<u64> {
+        let value = if name == changed {
+            to.map(str::to_owned)
+        } else {
+            self.effective_value(topic, name)
+        };
+        value.or_else(|| self.default_value(name))?.parse().ok()
     }
 
     /// Warns that Kafka forgets which copies of partitions without a leader are complete when
@@ -356,12 +343,11 @@ impl Planner<'_> {
     }
 
     fn no_copy_to_spare(&self, change: &SettingChange) -> Option<ChangeWarning> {
-        let min_isr: u16 = change
-            .to
-            .as_ref()
-            .filter(|_| change.name == MIN_ISR)?
-            .parse()
-            .ok()?;
+        if change.name != MIN_ISR {
+            return None;
+        }
+
+        let min_isr: u16 = change.to.as_ref()?.parse().ok()?;
         let replicas = factor(
             self.partitions_of(change.owner)
                 .map(|(partition, _)| partition.replicas.len())
@@ -378,8 +364,10 @@ impl Planner<'_> {
         &self,
         owner: SettingOwner,
     ) -> impl Iterator<Item = (&Partition, Option<&Topic>)> {
-        let all = self.cluster.topology.partitions_with_topics();
-        all.filter(move |(id, ..)| self.counts(owner, id.topic))
+        self.cluster
+            .topology
+            .partitions_with_topics()
+            .filter(move |(id, ..)| self.counts(owner, id.topic))
             .map(|(_, partition, topic)| (partition, topic))
     }
 
@@ -393,24 +381,35 @@ impl Planner<'_> {
         }
     }
 
+    /// Returns how a new value can harm clients.
+    fn harm(&self, change: &SettingChange) -> Option<Harm> {
+        let SettingOwner::Topic(topic) = change.owner else {
+            return self.harm_on_brokers(change);
+        };
+
+        let from = self.effective_value(topic, &change.name);
+        let default = self.default_value(&change.name);
+        let to = change.to.as_deref().or(default.as_deref());
+        topic_setting(&change.name)?.harm(from.as_deref(), to)
+    }
+
     /// Returns how a new value for brokers can harm clients.
     fn harm_on_brokers(&self, change: &SettingChange) -> Option<Harm> {
         let setting = &broker_setting(&change.name)?.setting;
         // Kafka's default is the only one that no broker changes in practice.
         let default = (change.name == UNCLEAN_ELECTIONS).then_some("false");
-        let harm = |from: Option<&String>| {
-            setting.harm(from.map(String::as_str), change.to.as_deref().or(default))
-        };
+        let to = change.to.as_deref().or(default);
 
-        // The old values can differ from broker to broker.
         let known = &self.cluster.readings.broker_settings;
         if known.is_empty() {
-            harm(None)
-        } else {
-            known
-                .values()
-                .find_map(|own| harm(own.effective.get(&change.name)))
+            return setting.harm(None, to);
         }
+
+        // The old values can differ from broker to broker.
+        known.values().find_map(|own| {
+            let from = own.effective.get(&change.name).map(String::as_str);
+            setting.harm(from, to)
+        })
     }
 
     /// Returns the value that a topic or broker itself has. The outer `None` means that it is
@@ -436,27 +435,22 @@ impl Planner<'_> {
     }
 
     pub(super) fn effective_value(&self, topic: TopicId, name: &str) -> Option<String> {
-        let monitored = || {
-            Some(comparable(
-                topic_setting(name),
-                self.cluster
-                    .readings
-                    .topic_settings
-                    .get(&topic)?
-                    .get(name)?,
-            ))
-        };
+        if let Some(own) = self.own_value(SettingOwner::Topic(topic), name).flatten() {
+            return Some(own);
+        }
 
-        self.own_value(SettingOwner::Topic(topic), name)
-            .flatten()
-            .or_else(monitored)
+        let monitored = self.cluster.readings.topic_settings.get(&topic)?;
+        Some(comparable(topic_setting(name), monitored.get(name)?))
     }
 
     /// Returns the default of the brokers, which any topic without a value of its own shows.
     pub(super) fn default_value(&self, name: &str) -> Option<String> {
-        let own = self.cluster.readings.own_topic_settings.iter();
-        let mut with_default = own.filter(|(_, values)| !values.contains_key(name));
-        with_default.find_map(|(topic, _)| self.effective_value(*topic, name))
+        self.cluster
+            .readings
+            .own_topic_settings
+            .iter()
+            .filter(|(_, values)| !values.contains_key(name))
+            .find_map(|(topic, _)| self.effective_value(*topic, name))
     }
 }
 
@@ -491,4 +485,8 @@ fn comparable(setting: Option<&KafkaSetting>, value: &str) -> String {
     setting
         .and_then(|setting| setting.parse(value).ok())
         .unwrap_or_else(|| value.to_owned())
+}
+
+fn accepts_writes(partition: &Partition, topic: Option<&Topic>) -> bool {
+    partition.leader.is_some() && partition.isr.len() >= partition.min_isr(topic).unwrap_or(1)
 }

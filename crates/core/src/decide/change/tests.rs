@@ -321,9 +321,11 @@ fn brokers_in_maintenance_get_nothing_and_some_never_lead() {
     let plan = excluded.plan(&replicas(3)).unwrap();
     assert!(uses(&plan, 3) && !uses(&plan, 4));
     let refusal = excluded.plan(&replicas(4)).unwrap_err();
-    assert!(
-        matches!(&refusal, ChangeRefusal::TooFewBrokers { excluded, .. } if excluded.maintenance == [BrokerId(4)].into())
-    );
+    assert!(matches!(
+        &refusal,
+        ChangeRefusal::TooFewBrokers { excluded, .. }
+            if excluded.maintenance == [BrokerId(4)].into()
+    ));
     excluded.work.maintenance.clear();
     assert!(excluded.plan(&replicas(4)).is_ok());
 

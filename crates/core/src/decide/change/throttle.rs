@@ -10,7 +10,7 @@ use tanist_model::change::{Change, ChangePlan, ChangeStep, SettingChange, Settin
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::throttle::THROTTLE_RATES;
 use tanist_model::time::{LogTime, Timestamp};
-use tanist_model::topology::{Partition, Topology};
+use tanist_model::topology::Topology;
 
 /// How long replicas must be behind before the limit is halved. Kafka needs 30 s to notice that one
 /// is behind. The same time must pass before the limit is halved again.
@@ -69,7 +69,7 @@ impl ThrottleWatch {
         let planned = plan.preview.throttle_bytes_per_s.unwrap_or(current);
         let behind = partitions_behind(plan, topology, unstable);
         self.fewest_behind = self.fewest_behind.min(behind);
-        let is_worse = self.fewest_behind < behind;
+        let is_worse = behind > self.fewest_behind;
         if is_worse != self.is_worse {
             self.is_worse = is_worse;
             self.since = now;
@@ -77,13 +77,17 @@ impl ThrottleWatch {
 
         let mut rate = current;
         let wait = if is_worse { SLOWER_AFTER } else { FASTER_AFTER };
-        if wait <= now.since(self.since) {
+        if now.since(self.since) >= wait {
             self.since = now;
             let lowest = planned / LOWEST_SHARE;
-            match is_worse {
-                true if lowest < current => rate = (current / 2).max(lowest),
-                false if !self.is_stopped => rate = current.saturating_mul(2).min(planned),
-                _ => self.is_stopped = is_worse,
+            if is_worse && current > lowest {
+                rate = (current / 2).max(lowest);
+            } else if is_worse {
+                self.is_stopped = true;
+            } else if self.is_stopped {
+                self.is_stopped = false;
+            } else {
+                rate = current.saturating_mul(2).min(planned);
             }
         }
 
@@ -103,25 +107,21 @@ fn partitions_behind(
     topology: &Topology,
     unstable: &BTreeSet<BrokerId>,
 ) -> usize {
-    let is_active = |broker: &BrokerId| !unstable.contains(broker) && topology.is_active(*broker);
-    let behind = |partition: &Partition| -> Vec<BrokerId> {
+    let mut behind: BTreeMap<PartitionId, Vec<BrokerId>> = BTreeMap::new();
+    for (id, partition) in &topology.partitions {
+        if partition.isr.len() >= partition.replicas.len() || partition.leader.is_none() {
+            continue;
+        }
+
         let missing = partition
             .replicas
             .iter()
-            .filter(|broker| !partition.isr.contains(broker) && is_active(broker));
-        missing.copied().collect()
-    };
-    let is_short = |partition: &Partition| {
-        partition.isr.len() < partition.replicas.len() && partition.leader.is_some()
-    };
-    let short = topology
-        .partitions
-        .iter()
-        .filter(|(_, partition)| is_short(partition));
-
-    let mut behind: BTreeMap<PartitionId, Vec<BrokerId>> = short
-        .map(|(id, partition)| (*id, behind(partition)))
-        .collect();
+            .copied()
+            .filter(|broker| !partition.isr.contains(broker))
+            .filter(|broker| !unstable.contains(broker) && topology.is_active(*broker))
+            .collect();
+        behind.insert(*id, missing);
+    }
     if behind.is_empty() {
         return 0;
     }
@@ -140,15 +140,14 @@ fn partitions_behind(
 
 /// Returns the step that changes the limit of all brokers of a plan.
 pub fn set_throttle(plan: &ChangePlan, bytes_per_s: u64) -> ChangeStep {
-    let rates = setting_changes(&plan.steps)
-        .filter(|setting| THROTTLE_RATES.contains(&setting.name.as_str()));
-    let changed = rates.map(|rate| SettingChange {
-        to: Some(bytes_per_s.to_string()),
-        ..rate.clone()
-    });
-    ChangeStep::ChangeSettings {
-        settings: changed.collect(),
-    }
+    let settings = setting_changes(&plan.steps)
+        .filter(|setting| THROTTLE_RATES.contains(&setting.name.as_str()))
+        .map(|rate| SettingChange {
+            to: Some(bytes_per_s.to_string()),
+            ..rate.clone()
+        })
+        .collect();
+    ChangeStep::ChangeSettings { settings }
 }
 
 /// Returns the throttles that the plan replaces, as changes that restore them.
@@ -158,34 +157,38 @@ pub fn foreign_throttles<'a>(
     changes: impl Iterator<Item = &'a Change>,
     now: LogTime,
 ) -> Vec<SettingChange> {
-    let may_still_show = |change: &&Change| {
-        !change.rates_left_on.is_empty()
-            || change
-                .unthrottled_at
-                .is_some_and(|at| now.since(at) < READ_WITHIN)
-    };
-    let removed: Vec<ChangeStep> = changes
-        .filter(may_still_show)
+    let cleanups: Vec<ChangeStep> = changes
+        .filter(|change| may_still_show(change, now))
         .filter_map(Change::cleanup)
         .collect();
-
-    let removed: BTreeMap<(SettingOwner, &str), &Option<String>> = setting_changes(&removed)
+    let removed: BTreeMap<(SettingOwner, &str), &Option<String>> = setting_changes(&cleanups)
         .map(|setting| ((setting.owner, setting.name.as_str()), &setting.to))
         .collect();
-    let current =
-        |setting: &SettingChange| match removed.get(&(setting.owner, setting.name.as_str())) {
+
+    let mut foreign = Vec::new();
+    for setting in setting_changes(&plan.finally) {
+        let current = match removed.get(&(setting.owner, setting.name.as_str())) {
             Some(restored) => (*restored).clone(),
             None => read_setting(readings, setting).filter(|value| !value.is_empty()),
         };
-    setting_changes(&plan.finally)
-        .filter_map(|setting| {
-            Some(SettingChange {
+        if current.is_some() {
+            foreign.push(SettingChange {
                 from: None,
-                to: Some(current(setting)?),
+                to: current,
                 ..setting.clone()
-            })
-        })
-        .collect()
+            });
+        }
+    }
+
+    foreign
+}
+
+/// Returns whether the readings may still show the throttle that a change has set.
+fn may_still_show(change: &Change, now: LogTime) -> bool {
+    !change.rates_left_on.is_empty()
+        || change
+            .unthrottled_at
+            .is_some_and(|at| now.since(at) < READ_WITHIN)
 }
 
 fn read_setting(readings: &Readings, setting: &SettingChange) -> Option<String> {

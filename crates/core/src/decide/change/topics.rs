@@ -44,8 +44,9 @@ impl Planner<'_> {
         let moving = self
             .cluster
             .partitions_of(id)
-            .filter(|(id, partition)| self.cluster.is_busy(id, partition));
-        let moving = self.named(moving.map(|(id, _)| id));
+            .filter(|(id, partition)| self.cluster.is_busy(id, partition))
+            .map(|(id, _)| id);
+        let moving = self.named(moving);
         if !moving.is_empty() {
             return Err(ChangeRefusal::Unhealthy { partitions: moving });
         }
@@ -61,6 +62,7 @@ impl Planner<'_> {
         }
 
         self.check_owner(topic, &[OwnedField::Partitions(total)])?;
+
         let factor = self
             .cluster
             .partitions_of(id)
@@ -68,21 +70,22 @@ impl Planner<'_> {
             .max()
             .unwrap_or(1);
         let replicas = self.place_new(id, current..total, factor)?;
+
         let mut warnings = vec![
             ChangeWarning::KeysMoveToOtherPartitions,
             ChangeWarning::ConsumersMissRecords,
         ];
+        if let Some(application) = application(topic.text()) {
+            warnings.push(ChangeWarning::OwnedByApplication {
+                application: application.to_owned(),
+            });
+        }
 
-        let application = application(topic.text()).map(str::to_owned);
-        warnings.extend(
-            application.map(|application| ChangeWarning::OwnedByApplication { application }),
-        );
         let step = ChangeStep::AddPartitions {
             topic: id,
             existing: current,
             replicas,
         };
-
         Ok(self.plan(Risk::Costly, vec![step], warnings))
     }
 
@@ -98,18 +101,13 @@ impl Planner<'_> {
             });
         }
 
-        let metric_name = |name: &str| name.replace('.', "_");
-        let mut names = self
-            .cluster
-            .topology
-            .topics
-            .values()
-            .map(|topic| &topic.name);
-        if let Some(existing) = names.find(|name| metric_name(name) == metric_name(topic.text())) {
-            return Err(ChangeRefusal::TopicNameCollides {
-                topic: topic.clone(),
-                existing: existing.clone(),
-            });
+        for existing in self.cluster.topology.topics.values() {
+            if metric_name(&existing.name) == metric_name(topic.text()) {
+                return Err(ChangeRefusal::TopicNameCollides {
+                    topic: topic.clone(),
+                    existing: existing.name.clone(),
+                });
+            }
         }
 
         let limit = self.policy.limits.partitions_per_request;
@@ -147,9 +145,9 @@ impl Planner<'_> {
             value: Some(value),
         }));
         self.check_owner(topic, &fields)?;
+
         let replicas = self.place_new(TopicId::default(), 0..partitions, usize::from(factor))?;
         let mut warnings = Vec::new();
-
         if factor < wanted {
             warnings.push(ChangeWarning::FewerReplicas {
                 wanted,
@@ -172,31 +170,21 @@ impl Planner<'_> {
         numbers: std::ops::Range<u32>,
         replication_factor: usize,
     ) -> Result<Vec<Vec<BrokerId>>, ChangeRefusal> {
-        let new = |number: u32| PlacedPartition {
-            id: PartitionId {
-                topic,
-                number: i32::try_from(number).unwrap_or(i32::MAX),
-            },
-            replicas: Vec::new(),
-            bytes: 0,
-            bytes_in_per_sec: 0,
-            bytes_out_per_sec: None,
-            movable: true,
-        };
-
         let placement = Placement::NewPartitions {
-            partitions: numbers.map(new).collect(),
+            partitions: numbers
+                .map(|number| empty_partition(topic, number))
+                .collect(),
             replication_factor,
         };
         let placed = self
             .place(&placement)
             .map_err(|why| self.no_place(why, |_, _| None))?;
+
         let by_number: BTreeMap<PartitionId, Vec<BrokerId>> = placed
             .moves
             .into_iter()
             .map(|moved| (moved.partition, moved.new))
             .collect();
-
         Ok(by_number.into_values().collect())
     }
 }
@@ -213,5 +201,24 @@ fn application(topic: &str) -> Option<&'static str> {
         _ if is_streams => Some("Kafka Streams"),
         _ if is_connect => Some("Kafka Connect"),
         _ => None,
+    }
+}
+
+/// Returns the name of a topic in Kafka's metrics.
+fn metric_name(topic: &str) -> String {
+    topic.replace('.', "_")
+}
+
+fn empty_partition(topic: TopicId, number: u32) -> PlacedPartition {
+    PlacedPartition {
+        id: PartitionId {
+            topic,
+            number: i32::try_from(number).unwrap_or(i32::MAX),
+        },
+        replicas: Vec::new(),
+        bytes: 0,
+        bytes_in_per_sec: 0,
+        bytes_out_per_sec: None,
+        movable: true,
     }
 }

@@ -25,6 +25,7 @@ pub(super) fn drained_brokers(
     if drained.is_empty() {
         return drained;
     }
+
     let in_use: BTreeSet<BrokerId> = topology
         .partitions
         .values()
@@ -69,26 +70,25 @@ pub fn check_undo(
     request: &ChangeRequest,
     changes: &BTreeMap<ChangeId, Change>,
 ) -> Result<(), ChangeRefusal> {
-    let is_undone = |id: &ChangeId, change: &Change| match request {
-        ChangeRequest::Undo { change } => change == id,
+    for (id, change) in changes {
+        let has_started = matches!(
+            change.status,
+            ChangeStatus::Running | ChangeStatus::Paused { .. }
+        );
+        if has_started && undoes(request, *id, change) {
+            return Err(ChangeRefusal::NotEnded { change: *id });
+        }
+    }
+    Ok(())
+}
+
+fn undoes(request: &ChangeRequest, id: ChangeId, change: &Change) -> bool {
+    match request {
+        ChangeRequest::Undo { change: undone } => *undone == id,
         ChangeRequest::Return { broker } => {
             change.plan.request == ChangeRequest::Drain { broker: *broker }
         }
         _ => false,
-    };
-    let has_started = |change: &Change| {
-        matches!(
-            change.status,
-            ChangeStatus::Running | ChangeStatus::Paused { .. }
-        )
-    };
-
-    match changes
-        .iter()
-        .find(|(id, change)| has_started(change) && is_undone(id, change))
-    {
-        Some((change, _)) => Err(ChangeRefusal::NotEnded { change: *change }),
-        None => Ok(()),
     }
 }
 
@@ -101,8 +101,10 @@ impl Planner<'_> {
             return self.add_lost_replicas(broker, lost);
         }
 
-        let drain = drains(self.past.iter().map(|(id, plan)| (*id, plan))).remove(&broker);
-        match self.undo(drain.ok_or(ChangeRefusal::NotDrained { broker })?) {
+        let drain = drains(self.past.iter().map(|(id, plan)| (*id, plan)))
+            .remove(&broker)
+            .ok_or(ChangeRefusal::NotDrained { broker })?;
+        match self.undo(drain) {
             Err(
                 ChangeRefusal::NothingToChange
                 | ChangeRefusal::ChangedSince(_)
@@ -119,41 +121,35 @@ impl Planner<'_> {
         broker: BrokerId,
         lost: &PartitionSet,
     ) -> Result<ChangePlan, ChangeRefusal> {
-        let add = |id: PartitionId| {
-            let partition = self
-                .cluster
-                .topology
-                .partitions
-                .get(&id)
-                .filter(|now| !now.replicas.contains(&broker))?;
-            let from = partition.replicas.clone();
-            let to = [partition.replicas.as_slice(), &[broker]].concat();
+        let mut waiting = Vec::new();
+        let mut possible = Vec::new();
+        for id in lost.iter() {
+            let Some(partition) = self.cluster.topology.partitions.get(&id) else {
+                continue;
+            };
+            if partition.replicas.contains(&broker) {
+                continue;
+            }
+
             let change = ReplicaChange {
                 partition: id,
-                from,
-                to,
+                from: partition.replicas.clone(),
+                to: [partition.replicas.as_slice(), &[broker]].concat(),
             };
-
-            Some((
-                self.cluster.is_busy(&id, partition) || self.awaited_broker(&change).is_some(),
-                change,
-            ))
-        };
+            if self.cluster.is_busy(&id, partition) || self.awaited_broker(&change).is_some() {
+                waiting.push(change);
+            } else {
+                possible.push(change);
+            }
+        }
 
         // A partition that must wait would stop the others too. If all must, the refusal says why.
-        let (waiting, possible): (Vec<_>, Vec<_>) =
-            lost.iter().filter_map(add).partition(|(waits, _)| *waits);
         let changes = if possible.is_empty() {
             waiting
         } else {
             possible
         };
-        self.change_replicas(
-            changes
-                .into_iter()
-                .map(|(_, change)| change)
-                .take(MOVED_PARTITIONS_MAX),
-        )
+        self.change_replicas(changes.into_iter().take(MOVED_PARTITIONS_MAX))
     }
 
     pub(super) fn undo(&self, change: ChangeId) -> Result<ChangePlan, ChangeRefusal> {
@@ -183,6 +179,7 @@ impl Planner<'_> {
         } else {
             Ok(self.change_settings(settings, Vec::new()))
         };
+
         match plan {
             Err(ChangeRefusal::NothingToChange) if since != ChangedSince::default() => {
                 Err(ChangeRefusal::ChangedSince(since))
@@ -200,24 +197,11 @@ impl Planner<'_> {
     fn old_settings(&self, past: &ChangePlan, since: &mut ChangedSince) -> Vec<SettingChange> {
         let mut old = Vec::new();
         for change in setting_changes(&past.steps).filter(|change| !is_throttle(&change.name)) {
-            let owner = match change.owner {
-                SettingOwner::Topic(topic) => self
-                    .cluster
-                    .topology
-                    .topics
-                    .get(&topic)
-                    .map(|topic| topic.name.clone()),
-                SettingOwner::Broker(broker) => self
-                    .cluster
-                    .topology
-                    .brokers
-                    .contains_key(&broker)
-                    .then(|| broker.to_string()),
-                SettingOwner::AllBrokers => Some("all brokers".to_owned()),
+            // The topic may have been deleted.
+            let Some(owner) = self.owner_name(change.owner) else {
+                continue;
             };
 
-            // The topic may have been deleted.
-            let Some(owner) = owner else { continue };
             let current = self.own_value(change.owner, &change.name);
             if current.is_none_or(|current| current == change.to || current == change.from) {
                 old.push(SettingChange {
@@ -233,11 +217,25 @@ impl Planner<'_> {
         old
     }
 
+    /// Returns `None` if the topic or broker does not exist.
+    fn owner_name(&self, owner: SettingOwner) -> Option<String> {
+        let topology = self.cluster.topology;
+        match owner {
+            SettingOwner::Topic(topic) => Some(topology.topics.get(&topic)?.name.clone()),
+            SettingOwner::Broker(broker) => topology
+                .brokers
+                .contains_key(&broker)
+                .then(|| broker.to_string()),
+            SettingOwner::AllBrokers => Some("all brokers".to_owned()),
+        }
+    }
+
     /// Returns the old replicas of the partitions that are still on the brokers of the change.
     fn old_replicas(&self, past: &ChangePlan, since: &mut ChangedSince) -> Vec<ReplicaChange> {
         let changes: BTreeMap<PartitionId, _> = moved_partitions(past)
             .map(|change| (change.partition, change))
             .collect();
+
         let mut old = Vec::new();
         let mut moved_since = Vec::new();
         for (id, change) in changes {

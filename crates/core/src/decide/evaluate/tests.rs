@@ -156,16 +156,23 @@ fn check(
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 400,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn new_leaders_are_in_sync_replicas_of_the_partition(text in random_cluster()) {
         check(&text, |snapshot, _, evaluation| {
-            let Some((plan, _)) = evaluation.remedy.plan() else { return Ok(()) };
+            let Some((plan, _)) = evaluation.planned.plan() else {
+                return Ok(());
+            };
             for moved in plan.steps.iter().flat_map(|step| step.action.moves()) {
                 for id in moved.partitions.iter() {
                     let known = &snapshot.topology.partitions[&id];
-                    let clean = known.isr.contains(&moved.new_leader) || (known.isr.is_empty() && known.elr.contains(&moved.new_leader));
+                    let clean = known.isr.contains(&moved.new_leader)
+                        || (known.isr.is_empty() && known.elr.contains(&moved.new_leader));
                     prop_assert!(clean, "{id} to {:?}", moved.new_leader);
                     let set = |list: &[BrokerId]| list.iter().copied().collect::<BTreeSet<_>>();
                     prop_assert_eq!(set(&moved.new_replicas), set(&known.replicas));
@@ -179,13 +186,28 @@ proptest! {
     #[test]
     fn removal_gives_each_replica_another_place_and_keeps_live_leaders(text in random_cluster()) {
         check(&text, |snapshot, _, evaluation| {
-            let steps = evaluation.remedy.plan().into_iter().flat_map(|(plan, _)| &plan.steps);
+            let steps = evaluation
+                .planned
+                .plan()
+                .into_iter()
+                .flat_map(|(plan, _)| &plan.steps);
             for step in steps {
-                let Action::RemoveFromIsr { broker, moves } = &step.action else { continue };
-                for (moved, id) in moves.iter().flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id))) {
+                let Action::RemoveFromIsr { broker, moves } = &step.action else {
+                    continue;
+                };
+                for (moved, id) in moves
+                    .iter()
+                    .flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
+                {
                     let known = &snapshot.topology.partitions[&id];
-                    prop_assert!(moved.changes_every_place(), "Kafka's controllers could halt: {:?}", moved);
-                    prop_assert!(moved.new_leader != *broker && known.isr.contains(&moved.new_leader));
+                    prop_assert!(
+                        moved.changes_every_place(),
+                        "Kafka's controllers could halt: {:?}",
+                        moved
+                    );
+                    prop_assert!(
+                        moved.new_leader != *broker && known.isr.contains(&moved.new_leader)
+                    );
                     let live_leader = known.leader.filter(|leader| leader != broker);
                     prop_assert_eq!(live_leader.unwrap_or(moved.new_leader), moved.new_leader);
                 }
@@ -197,19 +219,39 @@ proptest! {
     #[test]
     fn guard_allows_no_step_that_stops_writes(text in random_cluster()) {
         check(&text, |snapshot, _, evaluation| {
-            let (Some((plan, _)), Some(GuardRuling::Allowed | GuardRuling::NeedsApproval { .. })) = (evaluation.remedy.plan(), evaluation.remedy.ruling()) else {
+            let Some((plan, _)) = evaluation.planned.plan() else {
                 return Ok(());
             };
+            if let Some(GuardRuling::Held(_)) = evaluation.planned.ruling() {
+                return Ok(());
+            }
+
             for step in &plan.steps {
                 let (broker, affected) = match &step.action {
-                    Action::RemoveFromIsr { broker, moves } => (*broker, moves.iter().flat_map(|moved| moved.partitions.iter()).collect()),
-                    Action::Unregister { broker } => (*broker, snapshot.topology.partitions.keys().copied().collect()),
+                    Action::RemoveFromIsr { broker, moves } => (
+                        *broker,
+                        moves
+                            .iter()
+                            .flat_map(|moved| moved.partitions.iter())
+                            .collect(),
+                    ),
+                    Action::Unregister { broker } => (
+                        *broker,
+                        snapshot.topology.partitions.keys().copied().collect(),
+                    ),
                     _ => (BrokerId(0), BTreeSet::new()),
                 };
                 let harmed = snapshot.topology.partitions.iter().filter(|(id, known)| {
-                    let min = snapshot.topology.topics[&id.topic].min_isr.map_or(1, usize::from).min(known.replicas.len());
+                    let min = snapshot.topology.topics[&id.topic]
+                        .min_isr
+                        .map_or(1, usize::from)
+                        .min(known.replicas.len());
                     let left = known.isr.iter().filter(|member| **member != broker).count();
-                    affected.contains(id) && known.leader != Some(broker) && known.isr.contains(&broker) && min <= known.isr.len() && left < min
+                    affected.contains(id)
+                        && known.leader != Some(broker)
+                        && known.isr.contains(&broker)
+                        && min <= known.isr.len()
+                        && left < min
                 });
                 prop_assert_eq!(harmed.count(), 0, "{:?}", step.action);
             }
@@ -231,8 +273,10 @@ proptest! {
     fn decision_can_be_repeated_from_its_record(text in random_cluster()) {
         check(&text, |snapshot, policy, evaluation| {
             let decision = recorded(snapshot, evaluation);
-            let bytes = tanist_model::canonical_json::to_canonical_bytes(&decision).expect("canonical");
-            let read: Decision = tanist_model::canonical_json::from_canonical_bytes(&bytes).expect("readable");
+            let bytes =
+                tanist_model::canonical_json::to_canonical_bytes(&decision).expect("canonical");
+            let read: Decision =
+                tanist_model::canonical_json::from_canonical_bytes(&bytes).expect("readable");
             prop_assert_eq!(&read, &decision);
             prop_assert_eq!(replay(&read, policy), ReplayResult::Same);
             Ok(())
@@ -242,9 +286,18 @@ proptest! {
     #[test]
     fn allowed_plan_passes_the_recheck_if_nothing_changes(text in random_cluster()) {
         check(&text, |snapshot, policy, evaluation| {
-            if let (Some((plan, _)), Some(GuardRuling::Allowed)) = (evaluation.remedy.plan(), evaluation.remedy.ruling()) {
-                for step in plan.steps.iter().filter(|step| step.when == StepCondition::Immediately) {
-                    prop_assert_eq!(crate::decide::guard::recheck(step, plan, snapshot, policy), []);
+            if let Some((plan, _)) = evaluation.planned.plan()
+                && let Some(GuardRuling::Allowed) = evaluation.planned.ruling()
+            {
+                for step in plan
+                    .steps
+                    .iter()
+                    .filter(|step| step.when == StepCondition::Immediately)
+                {
+                    prop_assert_eq!(
+                        crate::decide::guard::recheck(step, plan, snapshot, policy),
+                        []
+                    );
                 }
             }
             Ok(())
@@ -256,12 +309,12 @@ fn recorded(snapshot: &Snapshot, evaluation: &EvaluatedFinding) -> Decision {
     Decision {
         finding: Some(evaluation.finding.clone()),
         snapshot: Box::new(prune(snapshot, evaluation)),
-        plan: evaluation.remedy.plan().map(|(plan, _)| plan.clone()),
-        plan_digest: evaluation.remedy.plan().map(|(_, digest)| digest),
-        ruling: evaluation.remedy.ruling().cloned(),
+        plan: evaluation.planned.plan().map(|(plan, _)| plan.clone()),
+        plan_digest: evaluation.planned.plan().map(|(_, digest)| digest),
+        ruling: evaluation.planned.ruling().cloned(),
         review: None,
         verdict: evaluation
-            .remedy
+            .planned
             .inaction()
             .map_or(DecidedAction::WouldAct, DecidedAction::DoNothing),
     }
@@ -498,7 +551,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
         (
             evaluation.finding.kind,
             evaluation.finding.broker,
-            evaluation.remedy.plan().map(|plan| plan.1),
+            evaluation.planned.plan().map(|plan| plan.1),
         )
     });
     format!("{:?}", key.collect::<Vec<_>>())
@@ -598,7 +651,7 @@ fn blast_radius_is_named_even_if_no_node_may_vote() {
         evaluate(&snapshot, &policy)
             .into_iter()
             .find(|evaluation| evaluation.finding.broker == BrokerId(1))
-            .and_then(|evaluation| evaluation.remedy.inaction())
+            .and_then(|evaluation| evaluation.planned.inaction())
     };
 
     let held = |objection| Some(Inaction::Held(vec![objection]));

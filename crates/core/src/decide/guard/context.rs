@@ -76,10 +76,8 @@ impl GuardContext<'_> {
     /// Returns for how long each voting node that cannot reach the broker has seen it as
     /// unreachable.
     fn unreachable_durations(&self, broker: BrokerId) -> Vec<Duration> {
-        let unreachable = self
-            .voting_observations(broker)
-            .filter(|(own, _)| own.reachability.is_unreachable());
-        unreachable
+        self.voting_observations(broker)
+            .filter(|(own, _)| own.reachability.is_unreachable())
             .map(|(own, age)| own.unchanged_for.saturating_add(age))
             .collect()
     }
@@ -100,18 +98,10 @@ impl GuardContext<'_> {
             return 0;
         };
 
-        let contradicts = |(own, age): &(&BrokerObservation, Duration)| {
-            let answers = matches!(
-                own.reachability,
-                Reachability::Reachable | Reachability::Late | Reachability::Recovering
-            );
-            answers
-                && own
-                    .last_success_sent_ago
-                    .is_some_and(|ago| ago.saturating_add(*age) < *longest)
-        };
-
-        let contradicting = self.voting_observations(broker).filter(contradicts).count();
+        let contradicting = self
+            .voting_observations(broker)
+            .filter(|(own, age)| gets_answers(own) && has_answer_within(own, *age, *longest))
+            .count();
         u8::try_from(durations.len().saturating_sub(contradicting)).unwrap_or(u8::MAX)
     }
 
@@ -128,31 +118,27 @@ impl GuardContext<'_> {
 
     /// Returns `true` if more nodes were refused than got no answer.
     pub(super) fn mostly_refused(&self, broker: BrokerId) -> bool {
-        let nodes = |reachability| self.count(broker, |own| own.reachability == reachability);
-        nodes(Reachability::TimedOut) < nodes(Reachability::Refused)
+        let refused = self.count(broker, |own| own.reachability == Reachability::Refused);
+        let timed_out = self.count(broker, |own| own.reachability == Reachability::TimedOut);
+        refused > timed_out
     }
 
     /// Returns `true` if a node sees the broker as unreachable and lagging, and no other node that
     /// cannot reach it has seen it fetch a metadata record since.
     pub(super) fn is_unreachable_and_lagging(&self, broker: BrokerId) -> bool {
-        let unreachable = || {
-            self.voting_observations(broker)
-                .map(|(observation, _)| observation)
-                .filter(|observation| observation.reachability.is_unreachable())
-        };
-        let has_caught_up = |observation: &BrokerObservation| {
-            observation.metadata_lag.state == MetadataLagState::CaughtUp
-                && observation.metadata_lag.caught_up_records > 0
-                && observation.metadata_lag.records_since_unreachable > 0
-        };
-        unreachable().any(|observation| observation.metadata_lag.state.is_lagging())
-            && !unreachable().any(has_caught_up)
+        let lagging = self.count(broker, |own| {
+            own.reachability.is_unreachable() && own.metadata_lag.state.is_lagging()
+        });
+        let caught_up = self.count(broker, |own| {
+            own.reachability.is_unreachable() && has_caught_up(own)
+        });
+        lagging > 0 && caught_up == 0
     }
 
     /// Returns `true` if a majority sees the broker lag in the metadata log.
     pub(super) fn is_lagging(&self, broker: BrokerId) -> bool {
-        usize::from(self.votes_needed())
-            <= self.count(broker, |own| own.metadata_lag.state.is_lagging())
+        let lagging = self.count(broker, |own| own.metadata_lag.state.is_lagging());
+        lagging >= usize::from(self.votes_needed())
     }
 
     /// Returns `true` if a majority sees the broker lag, and Kafka has shown a node no sign of its
@@ -172,12 +158,6 @@ impl GuardContext<'_> {
             .brokers
             .get(&broker)
             .map(|registration| registration.state);
-        let unreachable_for_long =
-            |(_, observation, age): &(&Report, &BrokerObservation, Duration)| {
-                observation.reachability.is_unreachable()
-                    && observation.unchanged_for.saturating_add(*age) >= IGNORE_REPLACED_AFTER
-            };
-
         let is_replaced = self
             .snapshot
             .outage(broker)
@@ -188,13 +168,18 @@ impl GuardContext<'_> {
                 .get(&broker)
                 .is_some_and(|load| load.partitions_led == 0)
             && !self.is_lagging(broker);
+        if !state.is_some_and(BrokerState::is_out_of_service) && !is_replaced {
+            return false;
+        }
 
-        (state.is_some_and(BrokerState::is_out_of_service) || is_replaced)
-            && usize::from(self.votes_needed())
-                <= self
-                    .all_observations(broker)
-                    .filter(unreachable_for_long)
-                    .count()
+        let unreachable_for_long = self
+            .all_observations(broker)
+            .filter(|(_, observation, age)| {
+                observation.reachability.is_unreachable()
+                    && observation.unchanged_for.saturating_add(*age) >= IGNORE_REPLACED_AFTER
+            })
+            .count();
+        unreachable_for_long >= usize::from(self.votes_needed())
     }
 
     /// Returns how long a majority has seen the broker as unreachable. `None` if there is no
@@ -223,36 +208,27 @@ impl GuardContext<'_> {
             return BTreeSet::new();
         };
 
-        let is_lagging = |report: &Report, id: BrokerId| {
-            report
-                .brokers
-                .get(&id)
-                .is_some_and(|observation| observation.metadata_lag.state.is_lagging())
-        };
-        let lags_too = |other| {
-            self.all_observations(broker)
-                .any(|(report, ..)| is_lagging(report, broker) && is_lagging(report, other))
-        };
+        let mut suspected = BTreeSet::new();
+        for (&other, registration) in &self.snapshot.topology.brokers {
+            if other == broker
+                || registration.state.is_out_of_service()
+                || self.snapshot.constraints.maintenance.contains(&other)
+            {
+                continue;
+            }
 
-        let answered = |(observation, age): (&BrokerObservation, Duration)| {
-            observation
-                .last_success_sent_ago
-                .is_some_and(|ago| ago.saturating_add(age) < unreachable_for)
-        };
-        let brokers = self
-            .snapshot
-            .topology
-            .brokers
-            .iter()
-            .filter(|(_, registration)| !registration.state.is_out_of_service());
+            let lags_too = self
+                .all_observations(broker)
+                .any(|(report, ..)| reports_lag(report, broker) && reports_lag(report, other));
+            let mut observations = self.voting_observations(other);
+            if lags_too
+                && !observations.any(|(own, age)| has_answer_within(own, age, unreachable_for))
+            {
+                suspected.insert(other);
+            }
+        }
 
-        brokers
-            .map(|(other, _)| *other)
-            .filter(|other| {
-                *other != broker && !self.snapshot.constraints.maintenance.contains(other)
-            })
-            .filter(|other| lags_too(*other) && !self.voting_observations(*other).any(answered))
-            .collect()
+        suspected
     }
 
     /// Returns whether the broker's partitions gain records, according to the node that has seen
@@ -283,6 +259,39 @@ impl GuardContext<'_> {
     }
 }
 
+fn gets_answers(observation: &BrokerObservation) -> bool {
+    matches!(
+        observation.reachability,
+        Reachability::Reachable | Reachability::Late | Reachability::Recovering
+    )
+}
+
+/// Returns whether the node got an answer to a request that it sent less than `span` ago.
+fn has_answer_within(
+    observation: &BrokerObservation,
+    report_age: Duration,
+    span: Duration,
+) -> bool {
+    observation
+        .last_success_sent_ago
+        .is_some_and(|ago| ago.saturating_add(report_age) < span)
+}
+
+/// Returns whether the broker has fetched a metadata record since it became unreachable.
+fn has_caught_up(observation: &BrokerObservation) -> bool {
+    let lag = &observation.metadata_lag;
+    lag.state == MetadataLagState::CaughtUp
+        && lag.caught_up_records > 0
+        && lag.records_since_unreachable > 0
+}
+
+fn reports_lag(report: &Report, broker: BrokerId) -> bool {
+    report
+        .brokers
+        .get(&broker)
+        .is_some_and(|observation| observation.metadata_lag.state.is_lagging())
+}
+
 /// Returns the brokers that a majority sees as unreachable. Leaves out brokers in maintenance and
 /// those that Kafka fenced long ago.
 pub(super) fn unreachable_brokers(context: &GuardContext<'_>) -> BTreeSet<BrokerId> {
@@ -309,7 +318,7 @@ fn brokers_where(
     brokers
         .filter(|broker| !context.snapshot.constraints.maintenance.contains(broker))
         .filter(|broker| {
-            usize::from(context.votes_needed()) <= unreachable(*broker)
+            unreachable(*broker) >= usize::from(context.votes_needed())
                 && !context.is_long_replaced(*broker)
         })
         .collect()
@@ -342,9 +351,14 @@ pub(super) fn blast_radius_objection(
         share / 1000
     };
     let limit = u32::try_from(limit).unwrap_or(u32::MAX).max(1);
+
     let racks: BTreeSet<Rack> = racks_of_all.into_iter().flatten().collect();
     let count = u32::try_from(unreachable.len()).unwrap_or(u32::MAX);
-    (count > limit || racks.len() > 1).then_some(Objection::BlastRadius {
+    if count <= limit && racks.len() <= 1 {
+        return None;
+    }
+
+    Some(Objection::BlastRadius {
         unreachable: count,
         limit,
         racks,

@@ -14,6 +14,7 @@ use tanist_model::topology::Partition;
 pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
     let mut earlier = BTreeMap::new();
+
     for (index, step) in plan.steps.iter().enumerate() {
         check_size(index, step, plan, context, objections);
         for moved in step.action.moves() {
@@ -21,26 +22,10 @@ pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &
         }
 
         if let Action::RemoveFromIsr { broker, moves } = &step.action {
-            // If a second replica has failed too, it leaves the ISR at any moment, and the request
-            // then removes a replica.
-            let names_other_failed = |moved: &&Move| {
-                moved
-                    .old_replicas
-                    .iter()
-                    .any(|replica| replica != broker && failed.contains(replica))
-            };
-            let at_risk = moves
-                .iter()
-                .filter(names_other_failed)
-                .flat_map(|moved| moved.partitions.iter());
-
-            object_to(at_risk.collect(), Objection::MayLoseReplicas, objections);
-
-            earlier.extend(
-                moves
-                    .iter()
-                    .flat_map(|moved| moved.partitions.iter().map(move |id| (id, moved))),
-            );
+            check_second_failure(*broker, moves, &failed, objections);
+            for moved in moves {
+                earlier.extend(moved.partitions.iter().map(|id| (id, moved)));
+            }
         }
     }
 
@@ -48,46 +33,65 @@ pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &
     check_suspected_leaders(plan, context, objections);
 }
 
+/// Objects to taking `broker` out of an ISR if a second replica has failed too. That replica
+/// leaves the ISR at any moment, and the request then removes a replica.
+fn check_second_failure(
+    broker: BrokerId,
+    moves: &[Move],
+    failed: &BTreeSet<BrokerId>,
+    objections: &mut Objections,
+) {
+    let mut at_risk = Vec::new();
+    for moved in moves {
+        let mut replicas = moved.old_replicas.iter();
+        if replicas.any(|replica| *replica != broker && failed.contains(replica)) {
+            at_risk.extend(moved.partitions.iter());
+        }
+    }
+    object_to(at_risk, Objection::MayLoseReplicas, objections);
+}
+
 /// A suspected broker gets leadership only through its own trial, or from a failed broker if no
 /// other replica can take it.
 fn check_suspected_leaders(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
-    let moves = || plan.steps.iter().flat_map(|step| step.action.moves());
-    let elections = || moves().filter(|moved| moved.leader != Some(moved.new_leader));
-
-    for elected in elections()
-        .map(|moved| moved.new_leader)
-        .filter(|broker| context.is_suspected(*broker))
-    {
-        let is_allowed = match &plan.origin {
-            Origin::Finding { .. } => {
-                let choices = plan
-                    .choices
-                    .iter()
-                    .filter(|choice| choice.chosen == Some(elected));
-                choices
-                    .flat_map(|choice| &choice.candidates)
-                    .all(|candidate| {
-                        matches!(candidate.result, CandidateResult::Ineligible(_))
-                            || context.is_suspected(candidate.broker)
-                    })
-            }
-            // It takes back the partition of a trial that has just failed.
-            Origin::Undo {
-                by: Actor::Tanist, ..
-            } => true,
-            Origin::Failback { incident, .. } | Origin::Undo { incident, .. } => {
-                let begins_with_trial = moves().next().is_some_and(|first| {
-                    first.new_leader == elected && first.leader != Some(elected)
-                });
-                begins_with_trial && context.snapshot.broker_of(*incident) == Some(elected)
-            }
-            Origin::Isolation { .. } | Origin::Change { .. } => false,
-        };
-
-        if !is_allowed {
+    for moved in all_moves(plan) {
+        let elected = moved.new_leader;
+        if moved.leader != Some(elected)
+            && context.is_suspected(elected)
+            && !may_elect_suspected(elected, plan, context)
+        {
             objections.insert(Objection::Suspected(elected));
         }
     }
+}
+
+fn may_elect_suspected(elected: BrokerId, plan: &Plan, context: &GuardContext<'_>) -> bool {
+    match &plan.origin {
+        Origin::Finding { .. } => plan
+            .choices
+            .iter()
+            .filter(|choice| choice.chosen == Some(elected))
+            .flat_map(|choice| &choice.candidates)
+            .all(|candidate| {
+                matches!(candidate.result, CandidateResult::Ineligible(_))
+                    || context.is_suspected(candidate.broker)
+            }),
+        // It takes back the partition of a trial that has just failed.
+        Origin::Undo {
+            by: Actor::Tanist, ..
+        } => true,
+        Origin::Failback { incident, .. } | Origin::Undo { incident, .. } => {
+            let begins_with_trial = all_moves(plan)
+                .next()
+                .is_some_and(|first| first.new_leader == elected && first.leader != Some(elected));
+            begins_with_trial && context.snapshot.broker_of(*incident) == Some(elected)
+        }
+        Origin::Isolation { .. } | Origin::Change { .. } => false,
+    }
+}
+
+fn all_moves(plan: &Plan) -> impl Iterator<Item = &Move> {
+    plan.steps.iter().flat_map(|step| step.action.moves())
 }
 
 /// The plan may lose as many acks=1 records of a topic as the topic gains in this time. Log ends
@@ -113,13 +117,11 @@ struct TopicAtRisk {
 /// If the leader is dead, they are lost in any case. For an undo, the plan shows the number to the
 /// operator. A failback is never urgent, so an unknown number is an objection.
 fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
+    let failed_broker_runs = plan
+        .failed_brokers()
+        .any(|(_, kind)| kind.is_gray() || kind == FindingKind::ClientListenerUnreachable);
     let needs_log_ends = match &plan.origin {
-        _ if plan
-            .failed_brokers()
-            .any(|(_, kind)| kind.is_gray() || kind == FindingKind::ClientListenerUnreachable) =>
-        {
-            false
-        }
+        _ if failed_broker_runs => false,
         Origin::Failback { .. } => true,
         Origin::Finding { .. }
         | Origin::Undo { .. }
@@ -128,17 +130,14 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
     };
 
     let mut topics: BTreeMap<TopicId, TopicAtRisk> = BTreeMap::new();
-    for moved in plan.steps.iter().flat_map(|step| step.action.moves()) {
+    for moved in all_moves(plan) {
         let target = moved.new_leader;
         let Some(leader) = moved.leader.filter(|leader| *leader != target) else {
             continue;
         };
 
         for id in moved.partitions.iter() {
-            let end = |broker: BrokerId| Some(context.snapshot.log_ends.get(&id, broker)?.offset.0);
-            let unreplicated = end(leader)
-                .zip(end(target))
-                .map(|(old, new)| old.saturating_sub(new));
+            let unreplicated = lacking_records(&id, leader, target, context);
             let per_s = context
                 .snapshot
                 .records_in_per_sec
@@ -160,7 +159,11 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
             .records_per_s
             .saturating_mul(AT_RISK_SECONDS_MAX)
             .max(AT_RISK_RECORDS_MIN);
-        let records = Some(topic.records).filter(|_| !topic.lacks_log_ends);
+        let records = if topic.lacks_log_ends {
+            None
+        } else {
+            Some(topic.records)
+        };
         if records.map_or(needs_log_ends, |records| records > limit) {
             let partitions = topic.partitions.into_iter().collect();
             objections.insert(Objection::AtRisk {
@@ -172,6 +175,18 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
     }
 }
 
+/// Returns how many records of `leader` are missing on `target`. `None` if a log end is unknown.
+fn lacking_records(
+    id: &PartitionId,
+    leader: BrokerId,
+    target: BrokerId,
+    context: &GuardContext<'_>,
+) -> Option<u64> {
+    let leader_end = context.snapshot.log_ends.get(id, leader)?;
+    let target_end = context.snapshot.log_ends.get(id, target)?;
+    Some(leader_end.offset.0.saturating_sub(target_end.offset.0))
+}
+
 fn check_size(
     index: usize,
     step: &Step,
@@ -180,20 +195,12 @@ fn check_size(
     objections: &mut Objections,
 ) {
     let limits = &context.policy.limits;
-    let limit = match &plan.origin {
-        Origin::Finding { .. } => limits.partitions_per_request,
-        Origin::Failback { .. }
-        | Origin::Undo { .. }
-        | Origin::Isolation { .. }
-        | Origin::Change { .. }
-            if index == 0 =>
-        {
-            1
-        }
-        Origin::Failback { .. }
-        | Origin::Undo { .. }
-        | Origin::Isolation { .. }
-        | Origin::Change { .. } => limits.partitions_per_batch,
+    let limit = if matches!(plan.origin, Origin::Finding { .. }) {
+        limits.partitions_per_request
+    } else if index == 0 {
+        1
+    } else {
+        limits.partitions_per_batch
     };
 
     let moves: usize = step
@@ -222,7 +229,8 @@ fn check_move(
     let elects_new_leader = !matches!(action, Action::ReorderAndElect { .. })
         || moved.new_replicas.first() == Some(&target);
     let target_is_unhealthy =
-        context.votes_needed() <= context.unreachable_votes(target) || context.is_lagging(target);
+        context.unreachable_votes(target) >= context.votes_needed() || context.is_lagging(target);
+
     let mut reassigning = Vec::new();
     let mut unsafe_removals = Vec::new();
     let mut halting = Vec::new();
@@ -236,11 +244,10 @@ fn check_move(
             objections.insert(Objection::NotAPermutation { partition: id });
         }
 
-        let (replicas, leader) = earlier
-            .get(&id)
-            .map_or((&partition.replicas, partition.leader), |before| {
-                (&before.new_replicas, Some(before.new_leader))
-            });
+        let (replicas, leader) = match earlier.get(&id) {
+            Some(before) => (&before.new_replicas, Some(before.new_leader)),
+            None => (&partition.replicas, partition.leader),
+        };
         if *replicas != moved.old_replicas
             || partition.leader_epoch != moved.leader_epoch
             || leader != moved.leader
@@ -298,12 +305,12 @@ fn may_fail_over_fast(
         FastFailover::Tested => snapshot.untested_releases.is_empty(),
         FastFailover::Always => true,
     };
+
     let mut others = snapshot
         .constraints
         .brokers
         .iter()
         .filter(|(broker, _)| **broker != failed);
-
     let has_no_answer = snapshot
         .outage(failed)
         .is_some_and(|outage| outage.has_unanswered_failover)
@@ -320,7 +327,8 @@ fn may_fail_over_fast(
         .get(&id.topic)
         .and_then(|topic| topic.min_isr);
     let has_enough_left =
-        min_isr.is_some_and(|min_isr| usize::from(min_isr) < partition.replicas.len());
+        min_isr.is_some_and(|min_isr| partition.replicas.len() > usize::from(min_isr));
+
     is_allowed
         && !has_no_answer
         && has_enough_left
@@ -414,12 +422,13 @@ fn may_lead(broker: BrokerId, partition: &Partition) -> bool {
 }
 
 fn is_permutation(old: &[BrokerId], new: &[BrokerId]) -> bool {
-    let once = |broker: &BrokerId, list: &[BrokerId]| {
-        list.iter().filter(|other| *other == broker).count() == 1
-    };
     !old.is_empty()
         && old.len() == new.len()
         && old
             .iter()
-            .all(|broker| once(broker, old) && once(broker, new))
+            .all(|broker| occurs_once(*broker, old) && occurs_once(*broker, new))
+}
+
+fn occurs_once(broker: BrokerId, list: &[BrokerId]) -> bool {
+    list.iter().filter(|other| **other == broker).count() == 1
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::context::{GuardContext, expected_blast_radius_objection};
 use super::{Objections, check_named_brokers, object_to};
 use tanist_model::change::{ChangeStep, ReplicaChange, TopicToCreate};
-use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::ids::BrokerId;
 use tanist_model::plan::{Action, Step};
 use tanist_model::ruling::Objection;
 use tanist_model::topology::{Partition, PartitionSet};
@@ -25,11 +25,11 @@ pub(super) fn check_broker_step(
             check_unregister(*broker, context, objections);
             check_collateral(*broker, context, objections);
         }
-        Action::Isolate { broker } => objections.extend(
-            context
-                .mostly_refused(*broker)
-                .then_some(Objection::ProcessEnded(*broker)),
-        ),
+        Action::Isolate { broker } => {
+            if context.mostly_refused(*broker) {
+                objections.insert(Objection::ProcessEnded(*broker));
+            }
+        }
         Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } | Action::Change(_) => {}
     }
 }
@@ -54,11 +54,12 @@ fn check_unregister(broker: BrokerId, context: &GuardContext<'_>, objections: &m
         objections.insert(Objection::NamesUnregistered(broker));
     }
 
-    let alone = topology
+    let partitions: PartitionSet = topology
         .partitions
         .iter()
-        .filter(|(_, partition)| is_only_member(broker, partition));
-    let partitions: PartitionSet = alone.map(|(id, _)| *id).collect();
+        .filter(|(_, partition)| is_only_member(broker, partition))
+        .map(|(id, _)| *id)
+        .collect();
     if !partitions.is_empty() {
         objections.insert(Objection::OnlyMember { broker, partitions });
     }
@@ -67,16 +68,18 @@ fn check_unregister(broker: BrokerId, context: &GuardContext<'_>, objections: &m
 /// If a broker is alone in the ISR, Kafka can elect a member of the ELR. An ELR with only this
 /// broker counts even if the ISR has members, because it can lead if the ISR is lost.
 fn is_only_member(broker: BrokerId, partition: &Partition) -> bool {
-    let only = |set: &BTreeSet<BrokerId>| set.len() == 1 && set.contains(&broker);
-    only(&partition.elr) || (only(&partition.isr) && partition.elr.is_empty())
+    let is_alone_in_elr = partition.elr.len() == 1 && partition.elr.contains(&broker);
+    let is_alone_in_isr = partition.isr.len() == 1 && partition.isr.contains(&broker);
+    is_alone_in_elr || (is_alone_in_isr && partition.elr.is_empty())
 }
 
 /// Objects if partitions would become unavailable or fall below the minimum ISR, although Kafka
 /// alone would not cause that. If the minimum ISR is unknown, all replicas are required.
 fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
-    let (mut unavailable, mut under_min_isr): (Vec<PartitionId>, Vec<PartitionId>) =
-        (Vec::new(), Vec::new());
-    let unreachable = context.votes_needed() <= context.unreachable_votes(broker);
+    let unreachable = context.unreachable_votes(broker) >= context.votes_needed();
+    let mut unavailable = Vec::new();
+    let mut under_min_isr = Vec::new();
+
     for (id, partition) in &context.snapshot.topology.partitions {
         if !partition.isr.contains(&broker) {
             continue;
@@ -91,15 +94,15 @@ fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &m
             .topics
             .get(&id.topic)
             .and_then(|topic| topic.min_isr);
-
         let min_isr = configured.map_or(partition.replicas.len(), |min| {
             usize::from(min).min(partition.replicas.len())
         });
+
         let in_sync = partition.isr.len();
         let left = partition.isr.len() - 1;
         if is_available && left == 0 {
             unavailable.push(*id);
-        } else if is_available && min_isr <= in_sync && left < min_isr {
+        } else if is_available && in_sync >= min_isr && left < min_isr {
             under_min_isr.push(*id);
         }
     }
@@ -145,8 +148,9 @@ fn check_reassignments(
     objections: &mut Objections,
 ) {
     let topology = &context.snapshot.topology;
-    let (mut reassigning, mut too_few): (Vec<PartitionId>, Vec<PartitionId>) =
-        (Vec::new(), Vec::new());
+    let mut reassigning = Vec::new();
+    let mut too_few = Vec::new();
+
     for change in partitions {
         let id = change.partition;
         let Some(partition) = topology.partitions.get(&id) else {

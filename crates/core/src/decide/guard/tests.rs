@@ -243,10 +243,8 @@ fn not_a_permutation() {
 #[test]
 fn may_halt_controllers() {
     let new = "unknown-dirs b1\nunknown-dirs b2\nunknown-dirs b3\n";
-    let (some, others): (PartitionSet, PartitionSet) = (
-        (0..=2).map(partition).collect(),
-        (3..=5).map(partition).collect(),
-    );
+    let some: PartitionSet = (0..=2).map(partition).collect();
+    let others: PartitionSet = (3..=5).map(partition).collect();
     assert_eq!(
         objections(&refused(""), new),
         [some, others].map(Objection::MayHaltControllers)

@@ -41,44 +41,52 @@ pub(super) fn busiest<'c, 'a: 'c>(
         return BTreeSet::new();
     }
 
-    // A replica keeps its rate of records when it stops growing, so a partition that was busy
-    // yesterday still has one. The rate of bytes is that of the last half minute, but a new
-    // producer does not show in it yet.
-    let traffic = |change: &PartitionMove<'_>| {
-        let replicas = || {
-            snapshot
-                .topology
-                .partitions
-                .get(&change.id)
-                .into_iter()
-                .flat_map(|known| &known.replicas)
-        };
-        let fastest = |rates: &PerReplica<u64>| {
-            replicas()
-                .filter_map(|broker| rates.get(&change.id, *broker))
-                .max()
-                .unwrap_or(0)
-        };
-
-        (
-            fastest(&snapshot.bytes_in_per_sec) > 0,
-            fastest(&snapshot.records_in_per_sec),
-        )
-    };
-
-    let mut written: Vec<_> = changes.map(|change| (traffic(change), change)).collect();
-    written.retain(|(traffic, _)| *traffic != (false, 0));
+    let mut written: Vec<_> = changes
+        .map(|change| (traffic(&change.id, snapshot), change))
+        .collect();
+    written.retain(|(traffic, _)| traffic.has_grown_recently || traffic.records_per_s > 0);
     written.sort_by_key(|(traffic, change)| (Reverse(*traffic), change.id));
-    let of_kind = |kind| {
-        written
-            .iter()
-            .filter(move |(_, change)| change.topic_kind == kind)
-            .map(|(_, change)| change.id)
-    };
 
-    of_kind(TopicKind::Internal)
-        .take(INTERNAL_MAX)
-        .chain(of_kind(TopicKind::User))
+    let ranked = written.iter().map(|(_, change)| change);
+    let internal = ranked
+        .clone()
+        .filter(|change| change.topic_kind == TopicKind::Internal)
+        .take(INTERNAL_MAX);
+    let of_users = ranked.filter(|change| change.topic_kind == TopicKind::User);
+    internal
+        .chain(of_users)
         .take(BUSIEST_MAX * failed_brokers)
+        .map(|change| change.id)
         .collect()
+}
+
+/// How busy a partition is. The fields are compared in this order.
+///
+/// A replica keeps its rate of records when it stops growing, so a partition that was busy
+/// yesterday still has one. The rate of bytes is that of the last half minute, but a new producer
+/// does not show in it yet.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Traffic {
+    has_grown_recently: bool,
+    records_per_s: u64,
+}
+
+fn traffic(id: &PartitionId, snapshot: &Snapshot) -> Traffic {
+    Traffic {
+        has_grown_recently: fastest_rate(&snapshot.bytes_in_per_sec, id, snapshot) > 0,
+        records_per_s: fastest_rate(&snapshot.records_in_per_sec, id, snapshot),
+    }
+}
+
+/// Returns the highest rate among the replicas of a partition, or 0 if none is known.
+fn fastest_rate(rates: &PerReplica<u64>, id: &PartitionId, snapshot: &Snapshot) -> u64 {
+    let Some(partition) = snapshot.topology.partitions.get(id) else {
+        return 0;
+    };
+    partition
+        .replicas
+        .iter()
+        .filter_map(|broker| rates.get(id, *broker))
+        .max()
+        .unwrap_or(0)
 }

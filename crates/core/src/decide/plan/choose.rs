@@ -65,6 +65,7 @@ pub(super) fn choose_leaders<'a>(
     let mut bytes_in = snapshot.bytes_in_per_sec.sorted_lookup();
     let mut ends = Vec::new();
     let mut candidates = Vec::new();
+
     for (id, partition, topic) in snapshot.topology.partitions_with_topics() {
         let Some(broker) = partition.leader.filter(|leader| failed.contains(leader)) else {
             continue;
@@ -77,21 +78,14 @@ pub(super) fn choose_leaders<'a>(
                 .iter()
                 .filter_map(|broker| Some((*broker, log_ends.get(id, *broker)?))),
         );
-        let fastest = |rates: &mut SortedLookup<'_, u64>| {
-            partition
-                .replicas
-                .iter()
-                .filter_map(|broker| rates.get(id, *broker))
-                .max()
-                .unwrap_or(0)
-        };
 
         let kind = kind_of_topic(topic);
         let load = PartitionLoad {
-            records_per_s: fastest(&mut records_in),
-            bytes_per_s: fastest(&mut bytes_in),
+            records_per_s: fastest_rate(&mut records_in, id, partition),
+            bytes_per_s: fastest_rate(&mut bytes_in, id, partition),
             coordinators: u64::from(kind == TopicKind::Internal),
         };
+
         candidates.clear();
         candidates.extend(scorer.candidates(id, partition, &ends, load));
         let kafka_choice = scorer.kafka_choice(partition);
@@ -119,6 +113,16 @@ pub(super) fn choose_leaders<'a>(
     chosen
 }
 
+/// Returns the highest rate among the replicas of a partition, or 0 if none is known.
+fn fastest_rate(rates: &mut SortedLookup<'_, u64>, id: &PartitionId, partition: &Partition) -> u64 {
+    partition
+        .replicas
+        .iter()
+        .filter_map(|broker| rates.get(id, *broker))
+        .max()
+        .unwrap_or(0)
+}
+
 /// Groups partitions with the same candidates and the same choice. There are few groups with tens
 /// of thousands of partitions.
 #[derive(Debug, Default)]
@@ -139,23 +143,18 @@ impl ChoiceGroups {
     }
 
     fn finish(self) -> Vec<LeaderChoice> {
-        let kinds = self
-            .0
-            .into_iter()
-            .flat_map(|(chosen, groups)| groups.into_iter().map(move |group| (chosen, group)));
-        let choice = |((chosen, kafka_choice), (candidates, ids)): (
-            _,
-            (Vec<Candidate>, Vec<PartitionId>),
-        )| {
-            LeaderChoice {
-                partitions: ids.into_iter().collect(),
-                chosen,
-                kafka_choice,
-                candidates,
+        let mut choices = Vec::new();
+        for ((chosen, kafka_choice), groups) in self.0 {
+            for (candidates, ids) in groups {
+                choices.push(LeaderChoice {
+                    partitions: ids.into_iter().collect(),
+                    chosen,
+                    kafka_choice,
+                    candidates,
+                });
             }
-        };
-
-        kinds.map(choice).collect()
+        }
+        choices
     }
 }
 
@@ -185,19 +184,20 @@ pub(super) fn records_at_risk(
 ) -> Vec<RecordsAtRisk> {
     let mut topics: BTreeMap<_, (Vec<PartitionId>, Option<u64>)> = BTreeMap::new();
     for (id, unreplicated) in changes {
-        let entry = topics.entry(id.topic).or_insert((Vec::new(), Some(0)));
-        entry.0.push(id);
-        entry.1 = entry
-            .1
+        let (ids, records) = topics.entry(id.topic).or_insert((Vec::new(), Some(0)));
+        ids.push(id);
+        *records = records
             .zip(unreplicated)
             .map(|(sum, more)| sum.saturating_add(more));
     }
 
-    let of_topic = |(ids, records): (Vec<PartitionId>, _)| RecordsAtRisk {
-        partitions: ids.into_iter().collect(),
-        records,
-    };
-    topics.into_values().map(of_topic).collect()
+    topics
+        .into_values()
+        .map(|(ids, records)| RecordsAtRisk {
+            partitions: ids.into_iter().collect(),
+            records,
+        })
+        .collect()
 }
 
 /// Returns how many records of the old leader the new leader lacks, according to the last readings.
@@ -206,22 +206,19 @@ pub(super) fn unreplicated_records(
     from: Option<BrokerId>,
     to: BrokerId,
 ) -> Option<u64> {
-    let end = |of: BrokerId| {
-        ends.iter()
-            .find(|(broker, _)| *broker == of)
-            .map(|(_, end)| end.offset.0)
-    };
-    Some(end(from?)?.saturating_sub(end(to)?))
+    let from = from?;
+    let (_, old_end) = ends.iter().find(|(broker, _)| *broker == from)?;
+    let (_, new_end) = ends.iter().find(|(broker, _)| *broker == to)?;
+    Some(old_end.offset.0.saturating_sub(new_end.offset.0))
 }
 
 fn best_candidate(candidates: &[Candidate]) -> Option<BrokerId> {
-    let scored = candidates
+    candidates
         .iter()
         .filter_map(|candidate| match candidate.result {
             CandidateResult::Score(score) => Some((candidate.broker, score)),
             CandidateResult::Ineligible(_) => None,
-        });
-    scored
+        })
         .min_by_key(|(broker, score)| score.key(*broker))
         .map(|(broker, _)| broker)
 }

@@ -28,21 +28,13 @@ pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) ->
     let Some(limits) = &snapshot.constraints.isolation else {
         return false;
     };
-
-    let Some(record) = snapshot
-        .constraints
-        .brokers
-        .get(&finding.broker)
-        .filter(|record| record.outage.is_some())
-    else {
+    let Some(record) = snapshot.constraints.brokers.get(&finding.broker) else {
         return false;
     };
+    if record.outage.is_none() {
+        return false;
+    }
 
-    let silent_for = |seen: &BrokerObservation| match seen.last_success_sent_ago {
-        Some(ago) if !seen.was_closed => ago,
-        // A node that has never got an answer has not seen how the silence began.
-        _ => Duration::ZERO,
-    };
     let hangs_for = match finding.kind {
         FindingKind::BrokerUnresponsive => broker_observations(finding.broker, snapshot, policy)
             .map(silent_for)
@@ -50,14 +42,14 @@ pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) ->
         FindingKind::DiskStalled => Some(finding.unreachable_for),
         _ => None,
     };
-
     let Some(hangs_for) = hangs_for else {
         return false;
     };
 
-    let stalls = broker_observations(finding.broker, snapshot, policy)
-        .map(|seen| seen.metadata_lag.stalled_for);
-    let stalled_for = stalls.max().unwrap_or_default();
+    let stalled_for = broker_observations(finding.broker, snapshot, policy)
+        .map(|seen| seen.metadata_lag.stalled_for)
+        .max()
+        .unwrap_or_default();
     let is_in_no_isr = snapshot
         .loads
         .get(&finding.broker)
@@ -71,6 +63,14 @@ pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) ->
     };
 
     record.isolation.is_none() && hangs_for >= limits.after && is_missed_by_kafka
+}
+
+fn silent_for(seen: &BrokerObservation) -> Duration {
+    match seen.last_success_sent_ago {
+        Some(ago) if !seen.was_closed => ago,
+        // A node that has never got an answer has not seen how the silence began.
+        _ => Duration::ZERO,
+    }
 }
 
 /// Returns the plan that isolates a broker.

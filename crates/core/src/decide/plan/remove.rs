@@ -63,9 +63,9 @@ pub(super) fn removals<'a>(
     let unfit_followers: BTreeSet<BrokerId> = brokers
         .filter(|broker| may_have_stopped_copying(*broker, snapshot, policy))
         .collect();
+
     let mut removals = Vec::new();
     let mut left = BTreeMap::<NoFastFailover, Vec<PartitionId>>::new();
-
     for row @ (id, partition, _) in snapshot.topology.partitions_with_topics() {
         let mut failed_members = partition
             .isr
@@ -75,7 +75,7 @@ pub(super) fn removals<'a>(
         let Some(broker) = failed_members.next() else {
             continue;
         };
-        if partition.isr.len() == 1 || keeps_leadership && partition.leader == Some(broker) {
+        if partition.isr.len() == 1 || (keeps_leadership && partition.leader == Some(broker)) {
             continue;
         }
 
@@ -103,28 +103,21 @@ pub(super) fn removals<'a>(
                 .any(|member| *member != broker && unfit_followers.contains(member))
             || leader.is_some_and(|leader| unfit_leaders.contains(&leader));
 
-        let second_failure = has_second_failure.then_some(NoFastFailover::OtherReplicaFailed);
-        let mut followers = partition
-            .isr
-            .iter()
-            .copied()
-            .filter(|member| *member != broker && Some(*member) != leader);
-        let throttled = followers
-            .any(|follower| snapshot.throttle_would_stall(follower, id))
-            .then_some(NoFastFailover::ThrottleExhausted);
-
-        match (
+        let objection = if for_all.is_some() {
             for_all
-                .or(second_failure)
-                .or_else(|| objection_to(broker, row, snapshot))
-                .or(throttled),
-            leader,
-        ) {
-            (None, Some(leader)) => removals.push(removal(broker, row, leader)),
-            (why, _) => left
-                .entry(why.unwrap_or(NoFastFailover::NoOtherLeader))
-                .or_default()
-                .push(*id),
+        } else if has_second_failure {
+            Some(NoFastFailover::OtherReplicaFailed)
+        } else {
+            objection_to(broker, row, snapshot)
+                .or_else(|| throttle_objection(broker, leader, row, snapshot))
+        };
+        if objection.is_none()
+            && let Some(leader) = leader
+        {
+            removals.push(removal(broker, row, leader));
+        } else {
+            let why = objection.unwrap_or(NoFastFailover::NoOtherLeader);
+            left.entry(why).or_default().push(*id);
         }
     }
 
@@ -154,13 +147,12 @@ pub(super) fn why_writes_wait(
     left_in_isr: Vec<LeftInIsr>,
     snapshot: &Snapshot,
 ) -> NoPlan {
-    let needs_broker = |(_, partition, topic): &PartitionWithTopic<'_>| {
-        partition
-            .min_isr(*topic)
-            .is_some_and(|min_isr| partition.isr.len() <= min_isr)
-    };
     let needed: PartitionSet = shared_isrs(broker, snapshot)
-        .filter(needs_broker)
+        .filter(|(_, partition, topic)| {
+            partition
+                .min_isr(*topic)
+                .is_some_and(|min_isr| partition.isr.len() <= min_isr)
+        })
         .map(|(id, ..)| *id)
         .collect();
 
@@ -181,6 +173,7 @@ fn removal(
 ) -> Removal<'_> {
     let turned = Cow::Owned(turn(&partition.replicas, leader, broker));
     let first = PartitionMove::new(*id, kind_of_topic(topic), partition, turned, leader);
+
     // Electing the first replica must not change the leader.
     let keeps_order =
         partition.leader == Some(leader) && partition.replicas.first() == Some(&leader);
@@ -313,19 +306,12 @@ fn objection_to(
 ) -> Option<NoFastFailover> {
     // A late request needs this broker in the ISR. A second request for the same broker changes
     // only the order.
-    let of_others = snapshot
+    let mut open_requests = snapshot
         .constraints
         .brokers
         .iter()
-        .filter(|(other, _)| **other != broker);
-    let mut open_requests = of_others.flat_map(|(_, record)| &record.open_requests);
-
-    // If Kafka refused only the lists with the failed broker, it would no longer be a replica.
-    // Before Kafka 4.0, brokers do not say whether a missing broker is fenced or unregistered.
-    let is_known = |broker: &BrokerId| {
-        let known = snapshot.topology.brokers.get(broker);
-        known.is_some_and(|registration| registration.state != BrokerState::Unknown)
-    };
+        .filter(|(other, _)| **other != broker)
+        .flat_map(|(_, record)| &record.open_requests);
 
     // The snapshot may be older than a reassignment, an ISR change or a cordon. A request that is
     // based on it could overwrite the reassignment or cost replicas. So the actuator reads the
@@ -339,17 +325,45 @@ fn objection_to(
         Some(NoFastFailover::Reassigning)
     } else if !partition.is_fully_in_sync() {
         Some(NoFastFailover::ReplicaOutOfSync)
-    } else if !partition.replicas.iter().all(is_known)
-        || !kafka_accepts(&partition.replicas, snapshot)
-    {
+    } else if !kafka_certainly_accepts(&partition.replicas, snapshot) {
         Some(NoFastFailover::ReplicaRefused)
     } else if partition.min_isr(topic).is_none() {
         Some(NoFastFailover::MinIsrUnknown)
     } else if !partition.has_spare_replica(topic) {
         Some(NoFastFailover::TooFewReplicas)
+    } else if !snapshot.knows_directories(id, partition) {
+        Some(NoFastFailover::DirectoriesUnknown)
     } else {
-        (!snapshot.knows_directories(id, partition)).then_some(NoFastFailover::DirectoriesUnknown)
+        None
     }
+}
+
+/// Objects if a throttle would keep a remaining follower from fetching in the new leader epoch.
+fn throttle_objection(
+    failed: BrokerId,
+    leader: Option<BrokerId>,
+    (id, partition, _): PartitionWithTopic<'_>,
+    snapshot: &Snapshot,
+) -> Option<NoFastFailover> {
+    let would_stall = partition
+        .isr
+        .iter()
+        .copied()
+        .filter(|member| *member != failed && Some(*member) != leader)
+        .any(|follower| snapshot.throttle_would_stall(follower, id));
+    would_stall.then_some(NoFastFailover::ThrottleExhausted)
+}
+
+/// Returns whether Kafka certainly accepts every list of these replicas.
+///
+/// If Kafka refused only the lists with the failed broker, it would no longer be a replica. Before
+/// Kafka 4.0, brokers do not say whether a missing broker is fenced or unregistered.
+fn kafka_certainly_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool {
+    let are_all_known = replicas.iter().all(|broker| {
+        let known = snapshot.topology.brokers.get(broker);
+        known.is_some_and(|registration| registration.state != BrokerState::Unknown)
+    });
+    are_all_known && kafka_accepts(replicas, snapshot)
 }
 
 #[cfg(test)]

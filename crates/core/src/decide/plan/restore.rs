@@ -15,7 +15,6 @@ use crate::decide::detect::keeps_pausing;
 use crate::decide::policy::Policy;
 use crate::decide::votes;
 use tanist_model::ids::{Actor, BrokerId, PartitionId};
-
 use tanist_model::plan::{
     LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, Risk, StepCondition,
 };
@@ -40,6 +39,7 @@ pub(super) fn restore(
 ) -> Result<Plan, NoPlan> {
     let (changes, waiting) = partition_moves(&origin, condition, undo, snapshot, policy);
     let mut changes = without_maintenance(changes, snapshot);
+
     // The first step is the trial, which needs the recovered broker as a new leader, and new
     // records. All busy partitions count alike, because each new rate would otherwise make it
     // another plan, and an approval would be lost.
@@ -65,6 +65,7 @@ pub(super) fn restore(
     let mut steps = StepBuilder::new(policy.limits.partitions_per_batch);
     steps.push_elections(StepCondition::Immediately, [first], &preconditions);
     steps.push_elections(StepCondition::AfterPreviousStep, rest, &preconditions);
+
     let moved: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
     Ok(Plan {
         parent: None,
@@ -174,13 +175,10 @@ fn without_maintenance<'a>(
     changes: Vec<PartitionMove<'a>>,
     snapshot: &Snapshot,
 ) -> Vec<PartitionMove<'a>> {
-    let to_maintenance = |change: &PartitionMove<'_>| {
-        snapshot
-            .constraints
-            .maintenance
-            .contains(&change.new_leader)
-    };
-    let (delayed, others): (Vec<_>, Vec<_>) = changes.into_iter().partition(to_maintenance);
+    let maintenance = &snapshot.constraints.maintenance;
+    let (delayed, others): (Vec<_>, Vec<_>) = changes
+        .into_iter()
+        .partition(|change| maintenance.contains(&change.new_leader));
     if others.is_empty() { delayed } else { others }
 }
 
@@ -188,11 +186,11 @@ fn without_maintenance<'a>(
 /// order and leader or is deleted.
 pub fn is_all_restored(originals: &[OriginalAssignment], snapshot: &Snapshot) -> bool {
     originals.iter().all(|original| {
-        let mut partitions = original
+        original
             .partitions
             .iter()
-            .filter_map(|id| snapshot.topology.partitions.get(&id));
-        partitions.all(|partition| is_restored(partition, original))
+            .filter_map(|id| snapshot.topology.partitions.get(&id))
+            .all(|partition| is_restored(partition, original))
     })
 }
 
@@ -261,11 +259,12 @@ pub fn is_stable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool
 /// Returns for how long a broker has answered a majority without a failure or a long pause. `None`
 /// if it does not now.
 pub fn healthy_for(broker: BrokerId, snapshot: &Snapshot) -> Option<Duration> {
-    let seen = snapshot
+    let mut times: Vec<Duration> = snapshot
         .reports
         .values()
-        .filter_map(|received| received.report.brokers.get(&broker));
-    let mut times: Vec<Duration> = seen.filter_map(|seen| seen.healthy_for).collect();
+        .filter_map(|received| received.report.brokers.get(&broker))
+        .filter_map(|seen| seen.healthy_for)
+        .collect();
     times.sort_unstable();
     times.into_iter().nth_back(snapshot.voters.len() / 2)
 }
@@ -274,16 +273,15 @@ fn restricted(
     undo: &[OriginalAssignment],
     moved: &BTreeSet<PartitionId>,
 ) -> Vec<OriginalAssignment> {
-    let restrict = |original: &OriginalAssignment| OriginalAssignment {
-        partitions: original
-            .partitions
-            .iter()
-            .filter(|id| moved.contains(id))
-            .collect(),
-        ..original.clone()
-    };
     undo.iter()
-        .map(restrict)
+        .map(|original| OriginalAssignment {
+            partitions: original
+                .partitions
+                .iter()
+                .filter(|id| moved.contains(id))
+                .collect(),
+            ..original.clone()
+        })
         .filter(|original| !original.partitions.is_empty())
         .collect()
 }
@@ -291,15 +289,17 @@ fn restricted(
 /// There are no scores, because the original order decides who leads.
 fn choices(changes: &[PartitionMove<'_>]) -> Vec<LeaderChoice> {
     let leaders: BTreeSet<BrokerId> = changes.iter().map(|change| change.new_leader).collect();
-    let choice = |leader: BrokerId| LeaderChoice {
-        partitions: changes
-            .iter()
-            .filter(|change| change.new_leader == leader)
-            .map(|change| change.id)
-            .collect(),
-        chosen: Some(leader),
-        kafka_choice: None,
-        candidates: Vec::new(),
-    };
-    leaders.into_iter().map(choice).collect()
+    leaders
+        .into_iter()
+        .map(|leader| LeaderChoice {
+            partitions: changes
+                .iter()
+                .filter(|change| change.new_leader == leader)
+                .map(|change| change.id)
+                .collect(),
+            chosen: Some(leader),
+            kafka_choice: None,
+            candidates: Vec::new(),
+        })
+        .collect()
 }

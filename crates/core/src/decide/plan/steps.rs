@@ -147,17 +147,18 @@ fn group_moves(changes: &[&PartitionMove<'_>]) -> Vec<Move> {
         groups.entry(key).or_default().push(change.id);
     }
 
-    let as_move =
-        |((from, to, leader, leader_epoch, new_leader), ids): (Key<'_>, Vec<PartitionId>)| Move {
+    let mut moves = Vec::with_capacity(groups.len());
+    for ((from, to, leader, leader_epoch, new_leader), ids) in groups {
+        moves.push(Move {
             partitions: ids.into_iter().collect(),
             leader,
             leader_epoch,
             old_replicas: from.to_vec(),
             new_replicas: to.to_vec(),
             new_leader,
-        };
-
-    groups.into_iter().map(as_move).collect()
+        });
+    }
+    moves
 }
 
 /// Returns the current replica order of the partitions, which a failback restores later.
@@ -172,11 +173,12 @@ pub(super) fn original_orders<'a>(
             .push(id);
     }
 
-    let original =
-        |((replicas, leader), ids): ((&[BrokerId], _), Vec<PartitionId>)| OriginalAssignment {
+    groups
+        .into_iter()
+        .map(|((replicas, leader), ids)| OriginalAssignment {
             partitions: ids.into_iter().collect(),
             replicas: replicas.to_vec(),
             leader,
-        };
-    groups.into_iter().map(original).collect()
+        })
+        .collect()
 }

@@ -31,7 +31,7 @@ fn plan(fixture: &str) -> Plan {
     let mut evaluations = evaluate(&snapshot, &policy);
     evaluations
         .remove(0)
-        .remedy
+        .planned
         .plan()
         .expect("a plan")
         .0

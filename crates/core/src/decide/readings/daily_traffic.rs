@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::is_led_by;
 use super::log_dirs::BrokerLogDirs;
 use super::log_ends::per_second;
 use tanist_model::ids::{BrokerId, PartitionId};
@@ -19,6 +20,8 @@ const DAY: Duration = Duration::from_hours(24);
 /// the partitions.
 const GAP_MAX: Duration = Duration::from_secs(300);
 
+/// The bytes that each partition has received in the current 24 hours of measurement, and in the 24
+/// hours before.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DailyTraffic {
     today: Period,
@@ -45,39 +48,26 @@ impl DailyTraffic {
         dirs: &BrokerLogDirs,
         topology: &Topology,
     ) {
-        let since = |before: Timestamp| {
-            Some(at.since(before))
-                .filter(|gap| *gap <= GAP_MAX)
-                .unwrap_or_default()
-        };
-        let newest = self.last_readings.values().map(|(before, _)| *before).max();
-        self.today.measured = self
-            .today
-            .measured
-            .saturating_add(newest.map(since).unwrap_or_default());
+        if let Some(newest) = self.last_readings.values().map(|(before, _)| *before).max() {
+            let interval = measured_between(newest, at);
+            self.today.measured = self.today.measured.saturating_add(interval);
+        }
 
-        let leads = |id: &PartitionId| {
-            topology
-                .partitions
-                .get(id)
-                .is_some_and(|known| known.leader == Some(broker))
-        };
         let led: PartitionSet = dirs
             .replica_sizes()
             .iter()
             .map(|(id, _)| *id)
-            .filter(leads)
+            .filter(|id| is_led_by(id, broker, topology))
             .collect();
 
         if let Some((before, led_before)) = self.last_readings.get(&broker) {
-            let interval_ms = u64::try_from(since(*before).as_millis()).unwrap_or_default();
-            for (id, bytes_per_s) in dirs
-                .rates()
-                .iter()
-                .filter(|(id, _)| led.contains(id) && led_before.contains(id))
-            {
-                let bytes = self.today.bytes.entry(*id).or_default();
-                *bytes = bytes.saturating_add(bytes_per_s.saturating_mul(interval_ms) / 1000);
+            let interval_ms =
+                u64::try_from(measured_between(*before, at).as_millis()).unwrap_or_default();
+            for (id, bytes_per_s) in dirs.rates().iter() {
+                if led.contains(id) && led_before.contains(id) {
+                    let bytes = self.today.bytes.entry(*id).or_default();
+                    *bytes = bytes.saturating_add(bytes_per_s.saturating_mul(interval_ms) / 1000);
+                }
             }
         }
 
@@ -100,14 +90,15 @@ impl DailyTraffic {
 
     /// Returns the mean traffic of a partition. During the first day, this is the mean so far.
     pub fn bytes_per_s(&self, partition: &PartitionId) -> u64 {
-        let periods = [&self.yesterday, &self.today].into_iter();
-        match periods
+        let bytes = [&self.yesterday, &self.today]
+            .into_iter()
             .filter_map(|period| period.bytes.get(partition).copied())
-            .fold(0, u64::saturating_add)
-        {
-            0 => 0,
-            bytes => per_second(bytes, self.measured()),
+            .fold(0, u64::saturating_add);
+        if bytes == 0 {
+            return 0;
         }
+
+        per_second(bytes, self.measured())
     }
 
     /// Returns how fast a replica of this size would grow if Kafka deleted nothing. If Kafka
@@ -121,4 +112,10 @@ impl DailyTraffic {
         let by_size = replica_bytes.checked_div(kept_for.map_or(0, |time| time.as_secs()));
         self.bytes_per_s(partition).max(by_size.unwrap_or(0))
     }
+}
+
+/// Returns the time between two readings, or zero if it is longer than [`GAP_MAX`].
+fn measured_between(before: Timestamp, at: Timestamp) -> Duration {
+    let gap = at.since(before);
+    if gap <= GAP_MAX { gap } else { Duration::ZERO }
 }

@@ -25,10 +25,12 @@ pub struct Volume {
 }
 
 impl Volume {
+    /// Returns the free bytes, or 0 if a plan has overfilled the volume.
     pub fn free(self) -> u64 {
         self.total.saturating_sub(self.used)
     }
 
+    /// Returns how full the volume is, rounded down. It can exceed 100 if a plan overfills it.
     pub fn percent(self) -> u16 {
         u16::try_from(self.used.saturating_mul(100) / self.total.max(1)).unwrap_or(u16::MAX)
     }
@@ -48,8 +50,11 @@ impl Disks {
                 .filter(|(total, _)| !dir.offline && *total != 0);
 
             // Directories on the same volume report the same bytes.
-            let position = bytes.and_then(|bytes| known.iter().position(|other| *other == bytes));
-            if let (None, Some((total, free))) = (position, bytes) {
+            let mut volume = bytes.and_then(|bytes| known.iter().position(|other| *other == bytes));
+            if volume.is_none()
+                && let Some((total, free)) = bytes
+            {
+                volume = Some(disks.volumes.len());
                 known.push((total, free));
                 disks.volumes.push(Volume {
                     total,
@@ -57,8 +62,6 @@ impl Disks {
                 });
             }
 
-            let volume =
-                position.or_else(|| bytes.and_then(|_| disks.volumes.len().checked_sub(1)));
             let takes_replicas = !dir.offline && dir.cordoned != Some(true);
             disks.dirs.push(LogDir {
                 volume,
@@ -76,6 +79,7 @@ impl Disks {
         (!disks.volumes.is_empty()).then_some(disks)
     }
 
+    /// Returns each volume once, even if several directories share it. The list is never empty.
     pub fn volumes(&self) -> &[Volume] {
         &self.volumes
     }
@@ -103,16 +107,18 @@ impl Disks {
     /// Kafka chooses the one with the fewest replicas, however full it is
     /// (`LogManager.nextLogDirs`).
     pub fn add(&mut self, bytes: u64) -> Option<usize> {
-        let free = |dir: &LogDir| Some(self.volumes.get(dir.volume?)?.free());
-        let open = self
+        let (position, _) = self
             .dirs
             .iter()
             .enumerate()
-            .filter(|(_, dir)| dir.takes_replicas);
+            .filter(|(_, dir)| dir.takes_replicas)
+            .min_by_key(|&(position, dir)| {
+                // Among equal ones, expect the worst: an unknown volume, then the least free space.
+                let volume = self.volume(position);
+                let free = volume.map_or(0, Volume::free);
+                (dir.replicas, volume.is_some(), free, position)
+            })?;
 
-        // Among equal ones, expect the worst.
-        let (position, _) =
-            open.min_by_key(|(position, dir)| (dir.replicas, free(dir), *position))?;
         let dir = self.dirs.get_mut(position)?;
         dir.replicas += 1;
         if let Some(volume) = dir.volume.and_then(|volume| self.volumes.get_mut(volume)) {
@@ -127,6 +133,7 @@ impl Disks {
         let Some(dir) = self.dirs.get_mut(dir) else {
             return;
         };
+
         // Replicas are counted only if the broker has several directories.
         dir.replicas = dir.replicas.saturating_sub(1);
         if let Some(volume) = dir.volume.and_then(|volume| self.volumes.get_mut(volume)) {
@@ -140,7 +147,7 @@ impl Disks {
         let mut room = 0_u64;
         for _ in 0..replicas_max {
             let volume = self.add(replica_bytes).and_then(|dir| self.volume(dir));
-            if volume.is_none_or(|volume| u16::from(percent_max) < volume.percent()) {
+            if volume.is_none_or(|volume| volume.percent() > u16::from(percent_max)) {
                 break;
             }
             room = room.saturating_add(replica_bytes);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::disks::Disks;
+use super::is_led_by;
 use super::log_ends::{RATE_INTERVAL_MIN, per_second};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::{LogDirState, LogDirsReading};
@@ -11,6 +12,7 @@ use tanist_model::per_replica::BrokerValues;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{PartitionSet, Topology};
 
+/// The newest reading of one broker's log directories, with the growth since the reading before.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerLogDirs {
     reading: LogDirsReading,
@@ -35,24 +37,18 @@ struct CertainReplicas {
 
 impl CertainReplicas {
     fn new(reading: &LogDirsReading, before: Option<&Self>) -> Self {
-        let all = || reading.replica_bytes.keys().copied().collect();
-        let still_there = |set: &PartitionSet| {
-            set.iter()
-                .filter(|id| reading.replica_bytes.contains_key(id))
-                .collect::<PartitionSet>()
-        };
         let Some(before) = before else {
             return Self {
                 certain: Arc::default(),
-                waiting: all(),
+                waiting: reading.replica_bytes.keys().copied().collect(),
                 since: reading.sent_at,
             };
         };
 
-        let waiting = still_there(&before.waiting);
+        let waiting = still_there(&before.waiting, reading);
         if reading.sent_at.since(before.since) < DIRECTORY_REPORTED_AFTER {
             return Self {
-                certain: Arc::new(still_there(&before.certain)),
+                certain: Arc::new(still_there(&before.certain, reading)),
                 waiting,
                 since: before.since,
             };
@@ -60,10 +56,17 @@ impl CertainReplicas {
 
         Self {
             certain: Arc::new(waiting),
-            waiting: all(),
+            waiting: reading.replica_bytes.keys().copied().collect(),
             since: reading.sent_at,
         }
     }
+}
+
+fn still_there(replicas: &PartitionSet, reading: &LogDirsReading) -> PartitionSet {
+    replicas
+        .iter()
+        .filter(|id| reading.replica_bytes.contains_key(id))
+        .collect()
 }
 
 impl BrokerLogDirs {
@@ -93,13 +96,15 @@ impl BrokerLogDirs {
             while known.next_if(|(before, _)| before < id).is_some() {}
             let known = known.next_if(|(same, _)| same == id).map(|(_, rate)| *rate);
             let rate = match self.reading.replica_bytes.get(id) {
-                Some(before) if before < size => Some(per_second(size - before, interval)),
-                Some(before) if before == size => None,
+                Some(before) if size > before => Some(per_second(size - before, interval)),
+                Some(before) if size == before => None,
                 // Deleted segments hide the growth, so keep the old rate.
                 Some(_) => known,
                 None => None,
             };
-            rates.extend(rate.map(|rate| (*id, rate)));
+            if let Some(rate) = rate {
+                rates.push((*id, rate));
+            }
         }
 
         Some(Arc::new(rates.into_iter().collect()))
@@ -118,13 +123,15 @@ impl BrokerLogDirs {
                 disks.remove(self.dir_of(&id), before);
             }
             after.reading.replica_dirs.remove(&id);
+
             let Some(size) = size else { continue };
             after.reading.replica_bytes.insert(id, size);
             let dir = disks.as_mut().and_then(|disks| disks.add(size));
-            after
-                .reading
-                .replica_dirs
-                .extend(dir.filter(|_| self.dirs().len() > 1).map(|dir| (id, dir)));
+            if let Some(dir) = dir
+                && self.dirs().len() > 1
+            {
+                after.reading.replica_dirs.insert(id, dir);
+            }
         }
 
         for (position, dir) in after.reading.dirs.iter_mut().enumerate() {
@@ -157,10 +164,13 @@ impl BrokerLogDirs {
             .unwrap_or(0)
     }
 
+    /// Returns all log directories, including failed ones. [`Self::dir_of`] returns positions in
+    /// this list.
     pub fn dirs(&self) -> &[LogDirState] {
         &self.reading.dirs
     }
 
+    /// Returns how many directories Kafka has taken offline after an I/O error.
     pub fn failed_dirs(&self) -> u32 {
         u32::try_from(self.dirs().iter().filter(|dir| dir.offline).count()).unwrap_or(u32::MAX)
     }
@@ -171,10 +181,13 @@ impl BrokerLogDirs {
         !self.dirs().is_empty() && self.dirs().iter().all(|dir| dir.cordoned == Some(true))
     }
 
+    /// Returns whether the broker reports if its directories are cordoned (KIP-1066). Earlier
+    /// releases do not.
     pub fn is_kafka_4_3_or_later(&self) -> bool {
         self.dirs().iter().any(|dir| dir.cordoned.is_some())
     }
 
+    /// Returns the size of the broker's replica on disk. `None` if the broker has not reported one.
     pub fn replica_bytes(&self, partition: &PartitionId) -> Option<u64> {
         self.reading.replica_bytes.get(partition).copied()
     }
@@ -190,6 +203,7 @@ impl BrokerLogDirs {
         )
     }
 
+    /// Returns the size of all replicas of the broker. Other files on its volumes do not count.
     pub fn total_replica_bytes(&self) -> u64 {
         self.reading
             .replica_bytes
@@ -211,7 +225,7 @@ impl BrokerLogDirs {
 
     /// Returns whether the rates are known, and come from a reading at this time or later.
     pub fn has_rates_since(&self, oldest: Timestamp) -> bool {
-        self.bytes_per_s.is_some() && oldest <= self.reading.sent_at
+        self.bytes_per_s.is_some() && self.reading.sent_at >= oldest
     }
 
     /// Returns the growth of all partitions that `broker` leads, in bytes per second. `None` before
@@ -221,17 +235,11 @@ impl BrokerLogDirs {
         broker: BrokerId,
         topology: &Topology,
     ) -> Option<u64> {
-        let led = |id: &PartitionId| {
-            topology
-                .partitions
-                .get(id)
-                .is_some_and(|partition| partition.leader == Some(broker))
-        };
         let rates = self.bytes_per_s.as_ref()?;
         Some(
             rates
                 .iter()
-                .filter(|(id, _)| led(id))
+                .filter(|(id, _)| is_led_by(id, broker, topology))
                 .fold(0, |sum, (_, rate)| sum.saturating_add(*rate)),
         )
     }

@@ -17,6 +17,8 @@ use tanist_model::topology::{Partition, Topology};
 /// the rate too much.
 pub(super) const RATE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
+/// The newest log end offset of each replica of one broker, with the time of its request and the
+/// growth of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct BrokerLogEnds {
     log_ends: BrokerValues<LogEnd>,
@@ -137,12 +139,13 @@ impl BrokerLogEnds {
         let mut fresh = rows.peekable();
         let mut merged = Vec::with_capacity(self.requested_at.len().max(reading.log_ends.len()));
         for known in self.replicas() {
-            merged.extend(std::iter::from_fn(|| {
-                fresh.next_if(|row| row.id < known.id)
-            }));
+            while let Some(row) = fresh.next_if(|row| row.id < known.id) {
+                merged.push(row);
+            }
+
             let same = fresh
                 .next_if(|row| row.id == known.id)
-                .filter(|row| known.requested_at <= row.requested_at);
+                .filter(|row| row.requested_at >= known.requested_at);
             merged.push(match same {
                 Some(row) => ReplicaLogEnd {
                     records_per_s: growth_rate(&known, &row),
@@ -159,13 +162,13 @@ impl BrokerLogEnds {
 
     /// Forgets replicas that the broker no longer has, for example after a topic was deleted.
     pub(super) fn retain_replicas(&mut self, broker: BrokerId, topology: &Topology) {
-        let is_hosted = |row: &ReplicaLogEnd| {
-            topology
-                .partitions
-                .get(&row.id)
-                .is_some_and(|partition| partition.replicas.contains(&broker))
-        };
-        let kept: Vec<ReplicaLogEnd> = self.replicas().filter(is_hosted).collect();
+        let kept: Vec<ReplicaLogEnd> = self
+            .replicas()
+            .filter(|row| {
+                let partition = topology.partitions.get(&row.id);
+                partition.is_some_and(|partition| partition.replicas.contains(&broker))
+            })
+            .collect();
         self.replace(&kept);
     }
 
@@ -196,6 +199,7 @@ impl BrokerLogEnds {
                 .map(|row| (row.id, row.records_per_s))
                 .collect(),
         );
+
         *self = Self {
             log_ends: Arc::new(rows.iter().map(|row| (row.id, row.end)).collect()),
             requested_at: rows.iter().map(|row| row.requested_at).collect(),
@@ -220,17 +224,18 @@ impl BrokerLogEnds {
 
     /// Returns the offsets that were requested at `oldest` or later.
     pub fn since(&self, oldest: Timestamp) -> BrokerValues<LogEnd> {
-        if oldest <= self.oldest {
+        if self.oldest >= oldest {
             return Arc::clone(&self.log_ends);
         }
         if self.newest < oldest {
             return BrokerValues::default();
         }
+
         let recent = self
             .log_ends
             .iter()
             .zip(&self.requested_at)
-            .filter(|(_, requested_at)| oldest <= **requested_at);
+            .filter(|(_, requested_at)| **requested_at >= oldest);
         Arc::new(recent.map(|(end, _)| *end).collect())
     }
 
@@ -264,6 +269,7 @@ fn growth_rate(known: &ReplicaLogEnd, fresh: &ReplicaLogEnd) -> u64 {
     if gained == 0 && fresh.requested_at.since(known.growth.still_since) >= IDLE_AFTER {
         return 0;
     }
+
     if interval < RATE_INTERVAL_MIN || gained == 0 {
         known.records_per_s
     } else {

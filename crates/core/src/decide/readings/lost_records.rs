@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::BrokerLogEnds;
+use super::{BrokerLogEnds, is_led_by};
 use crate::decide::timing::READING_GAP_MIN;
 use tanist_model::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::lost_records::LostRecords;
@@ -38,44 +38,34 @@ impl Acknowledged {
     ) -> Vec<(PartitionId, LostRecords)> {
         let new_leader = reading.broker;
         let known = self.0.get(&new_leader).cloned().unwrap_or_default();
-        if Some(reading.sent_at) <= known.read_at {
+        if known
+            .read_at
+            .is_some_and(|read_at| reading.sent_at <= read_at)
+        {
             return Vec::new();
         }
 
         let mut taken_over = BTreeSet::new();
         let mut lost = Vec::new();
-        let leads = |id: &PartitionId| {
-            topology
-                .partitions
-                .get(id)
-                .is_some_and(|partition| partition.leader == Some(new_leader))
-        };
-        for id in reading.high_watermarks.keys().filter(|id| leads(id)) {
-            let last_of = |(broker, of): (&BrokerId, &HighWatermarks)| {
-                Some((of.read_at?, *broker, *of.offsets.get(id)?))
-            };
-            let Some((read_at, old_leader, acknowledged)) =
-                last_of((&new_leader, &known)).or_else(|| {
-                    taken_over.insert(*id);
-                    self.0.iter().filter_map(last_of).max()
-                })
-            else {
+        for id in reading.high_watermarks.keys() {
+            if !is_led_by(id, new_leader, topology) {
+                continue;
+            }
+
+            let mut last = known.reading_of(id, new_leader);
+            if last.is_none() {
+                taken_over.insert(*id);
+                last = self
+                    .0
+                    .iter()
+                    .filter_map(|(leader, own)| own.reading_of(id, *leader))
+                    .max();
+            }
+            let Some((read_at, old_leader, acknowledged)) = last else {
                 continue;
             };
 
-            let end_now = reading
-                .log_ends
-                .get(id)
-                .filter(|_| read_at < reading.sent_at)
-                .map(|end| end.offset);
-            let end_before = log_ends
-                .get(id)
-                .filter(|(_, at)| read_at.plus(READING_GAP_MIN) <= *at);
-            let end = end_now
-                .into_iter()
-                .chain(end_before.map(|(end, _)| end.offset))
-                .min();
-
+            let end = lowest_end_after(read_at, id, reading, log_ends);
             let records = end.map_or(0, |end| acknowledged.0.saturating_sub(end.0));
             if records > 0 {
                 lost.push((
@@ -90,24 +80,20 @@ impl Acknowledged {
             }
         }
 
-        for own in self
-            .0
-            .values_mut()
-            .filter(|own| taken_over.iter().any(|id| own.offsets.contains_key(id)))
-        {
-            Arc::make_mut(&mut own.offsets).retain(|id, _| !taken_over.contains(id));
+        for own in self.0.values_mut() {
+            if taken_over.iter().any(|id| own.offsets.contains_key(id)) {
+                Arc::make_mut(&mut own.offsets).retain(|id, _| !taken_over.contains(id));
+            }
         }
 
         // A partition without a leader may get one that lacks records.
-        let has_no_leader = |id: &PartitionId| {
-            topology
-                .partitions
-                .get(id)
-                .is_some_and(|partition| partition.leader.is_none())
-        };
         let mut offsets = reading.high_watermarks.clone();
-        for (id, offset) in known.offsets.iter().filter(|(id, _)| has_no_leader(id)) {
-            offsets.entry(*id).or_insert(*offset);
+        for (id, offset) in known.offsets.iter() {
+            if let Some(partition) = topology.partitions.get(id)
+                && partition.leader.is_none()
+            {
+                offsets.entry(*id).or_insert(*offset);
+            }
         }
 
         self.0.insert(
@@ -119,4 +105,37 @@ impl Acknowledged {
         );
         lost
     }
+}
+
+impl HighWatermarks {
+    /// Returns the high watermark of a partition. The time comes first, so the newest reading of
+    /// several leaders is the greatest.
+    fn reading_of(
+        &self,
+        id: &PartitionId,
+        leader: BrokerId,
+    ) -> Option<(Timestamp, BrokerId, Offset)> {
+        Some((self.read_at?, leader, *self.offsets.get(id)?))
+    }
+}
+
+/// Returns the lowest log end that a replica had after `read_at`, in this reading or the one
+/// before.
+fn lowest_end_after(
+    read_at: Timestamp,
+    id: &PartitionId,
+    reading: &OffsetsReading,
+    log_ends: &BrokerLogEnds,
+) -> Option<Offset> {
+    let end_now = if reading.sent_at > read_at {
+        reading.log_ends.get(id).map(|end| end.offset)
+    } else {
+        None
+    };
+    let end_before = log_ends
+        .get(id)
+        .filter(|(_, at)| *at >= read_at.plus(READING_GAP_MIN))
+        .map(|(end, _)| end.offset);
+
+    end_now.into_iter().chain(end_before).min()
 }

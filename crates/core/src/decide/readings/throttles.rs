@@ -21,22 +21,23 @@ impl Readings {
     /// Returns the brokers whose throttle is used up, with the topics in which they have throttled
     /// in-sync replicas.
     pub fn exhausted_throttles(&self) -> BTreeMap<BrokerId, BTreeSet<TopicId>> {
-        let [_, setting] = THROTTLE_RATES;
-        let limit_of = |broker| {
-            self.broker_settings
-                .get(broker)?
-                .effective
-                .get(setting)?
-                .parse::<u64>()
-                .ok()
-        };
+        let mut exhausted = BTreeMap::new();
+        for (broker, fetches) in &self.throttled_fetches {
+            if let Some(limit) = self.follower_throttle(*broker)
+                && fetches.bytes_per_s >= limit
+            {
+                exhausted.insert(*broker, fetches.topics.clone());
+            }
+        }
 
-        let exhausted = self.throttled_fetches.iter().filter(|(broker, fetches)| {
-            limit_of(*broker).is_some_and(|limit| fetches.bytes_per_s >= limit)
-        });
         exhausted
-            .map(|(broker, fetches)| (*broker, fetches.topics.clone()))
-            .collect()
+    }
+
+    /// Returns how many bytes per second a broker may fetch for its throttled replicas.
+    fn follower_throttle(&self, broker: BrokerId) -> Option<u64> {
+        let [_, setting] = THROTTLE_RATES;
+        let settings = self.broker_settings.get(&broker)?;
+        settings.effective.get(setting)?.parse().ok()
     }
 
     /// This reads all throttled partitions, so it runs once for each reading of the settings, and
@@ -60,11 +61,14 @@ impl Readings {
                     .leader
                     .and_then(|leader| self.log_dirs.get(&leader)?.rate(&id))
                     .unwrap_or(0);
-                let is_named = |broker: &BrokerId| {
-                    named.contains("*")
-                        || named.contains(format!("{}:{}", id.number, broker.0).as_str())
-                };
-                for broker in partition.isr.iter().copied().filter(is_named) {
+
+                for &broker in &partition.isr {
+                    let is_named = named.contains("*")
+                        || named.contains(format!("{}:{}", id.number, broker.0).as_str());
+                    if !is_named {
+                        continue;
+                    }
+
                     let sum = sums.entry(broker).or_default();
                     sum.topics.insert(*topic);
                     if partition.leader != Some(broker) {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::BrokerLogEnds;
+use super::{BrokerLogEnds, is_led_by};
 use crate::decide::timing::{COPIED_WITHIN, STOPPED_AFTER};
 use tanist_model::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
@@ -43,19 +43,24 @@ pub struct WaitingPartition<'a> {
 /// were blamed together, each of their leaders would look cut off.
 pub(super) fn blame_common_follower(waiting: &mut [WaitingPartition<'_>]) {
     let Some(first) = waiting.first() else { return };
-    let is_common =
-        |broker: &&BrokerId| waiting.iter().all(|other| other.followers.contains(broker));
-    let common: Vec<BrokerId> = first.followers.iter().filter(is_common).copied().collect();
+
+    let common: Vec<BrokerId> = first
+        .followers
+        .iter()
+        .filter(|broker| waiting.iter().all(|other| other.followers.contains(broker)))
+        .copied()
+        .collect();
     let has_evidence = waiting
         .iter()
         .any(|other| other.are_behind || other.partition.leader != first.partition.leader);
     let blames_other = waiting
         .iter()
         .any(|other| other.are_behind && other.followers != common);
+
     if common.len() == 1 && has_evidence && !blames_other {
-        waiting
-            .iter_mut()
-            .for_each(|waiting| waiting.followers.clone_from(&common));
+        for partition in waiting {
+            partition.followers.clone_from(&common);
+        }
     }
 }
 
@@ -96,60 +101,47 @@ pub(in crate::decide) struct UncopiedRecords {
 impl WaitingWrites {
     /// Stores a reading of all partitions of the leader (`is_regular`), or of some.
     pub(super) fn note(&mut self, reading: &OffsetsReading, topology: &Topology, is_regular: bool) {
-        let waits = |(id, offset): &(&PartitionId, &Offset)| {
-            reading
-                .log_ends
-                .get(id)
-                .is_some_and(|end| **offset < end.offset)
-        };
-        let waiting = reading
-            .high_watermarks
-            .iter()
-            .filter(waits)
-            .map(|(id, offset)| {
-                let known = self
-                    .0
-                    .get(id)
-                    .filter(|known| known.high_watermark == *offset);
-                let since = known.map_or(reading.sent_at, |known| known.since);
-                let has_stopped = reading.sent_at.since(since) >= STOPPED_AFTER;
+        let mut waiting = Vec::new();
+        for (id, &high_watermark) in &reading.high_watermarks {
+            let log_end = match reading.log_ends.get(id) {
+                Some(end) if end.offset > high_watermark => end.offset,
+                _ => continue,
+            };
 
+            let mut write = WaitingWrite {
+                high_watermark,
+                first_log_end: log_end,
+                log_end,
+                grew_at: reading.sent_at,
+                since: reading.sent_at,
+                confirmed_at: reading.sent_at,
+                is_regular,
+                isr: BTreeSet::new(),
+            };
+            if let Some(known) = self.0.get(id)
+                && known.high_watermark == high_watermark
+            {
+                write.first_log_end = known.first_log_end;
+                write.since = known.since;
+                write.is_regular = known.is_regular;
+                if log_end == known.log_end {
+                    write.grew_at = known.grew_at;
+                }
+            }
+
+            let has_stopped = reading.sent_at.since(write.since) >= STOPPED_AFTER;
+            if has_stopped && let Some(partition) = topology.partitions.get(id) {
                 // With too few replicas in sync, the high watermark stands still although all of
-                // them copy (KIP-966).
-                let has_enough = |partition: &&Partition| {
-                    partition.min_isr(topology.topics.get(&id.topic)) <= Some(partition.isr.len())
-                };
-                let partition = topology
-                    .partitions
-                    .get(id)
-                    .filter(|partition| has_stopped && has_enough(partition));
+                // them copy (KIP-966). An unknown minimum counts as met.
+                let min_isr = partition.min_isr(topology.topics.get(&id.topic));
+                if min_isr.is_none_or(|min_isr| partition.isr.len() >= min_isr) {
+                    write.isr.clone_from(&partition.isr);
+                }
+            }
 
-                let isr = partition
-                    .map(|partition| partition.isr.clone())
-                    .unwrap_or_default();
-                let is_regular = known.map_or(is_regular, |known| known.is_regular);
+            waiting.push((*id, write));
+        }
 
-                let log_end = reading.log_ends.get(id).map_or(*offset, |end| end.offset);
-                let first_log_end = known.map_or(log_end, |known| known.first_log_end);
-                let grew_at = known
-                    .filter(|known| known.log_end == log_end)
-                    .map_or(reading.sent_at, |known| known.grew_at);
-                (
-                    *id,
-                    WaitingWrite {
-                        high_watermark: *offset,
-                        first_log_end,
-                        log_end,
-                        grew_at,
-                        since,
-                        confirmed_at: reading.sent_at,
-                        is_regular,
-                        isr,
-                    },
-                )
-            });
-
-        let waiting: Vec<_> = waiting.collect();
         self.0
             .retain(|id, _| !is_regular && !reading.log_ends.contains_key(id));
         self.0.extend(waiting);
@@ -158,32 +150,17 @@ impl WaitingWrites {
     /// Forgets the partitions that the broker no longer leads. If it leads them again, their old
     /// writes are long gone.
     pub(super) fn retain_led(&mut self, leader: BrokerId, topology: &Topology) {
-        self.0.retain(|id, _| {
-            topology
-                .partitions
-                .get(id)
-                .is_some_and(|partition| partition.leader == Some(leader))
-        });
+        self.0.retain(|id, _| is_led_by(id, leader, topology));
     }
 
     pub(super) fn uncopied(&self, leader: BrokerId) -> impl Iterator<Item = UncopiedRecords> {
-        self.0.iter().map(
-            move |(
-                id,
-                WaitingWrite {
-                    since,
-                    confirmed_at,
-                    is_regular,
-                    ..
-                },
-            )| UncopiedRecords {
-                id: *id,
-                leader,
-                since: *since,
-                still_for: confirmed_at.since(*since),
-                is_regular: *is_regular,
-            },
-        )
+        self.0.iter().map(move |(id, write)| UncopiedRecords {
+            id: *id,
+            leader,
+            since: write.since,
+            still_for: write.confirmed_at.since(write.since),
+            is_regular: write.is_regular,
+        })
     }
 
     /// Returns the partitions whose high watermark has not moved for seconds, although their log
@@ -198,10 +175,11 @@ impl WaitingWrites {
             .iter()
             .filter(|(_, write)| !write.isr.is_empty())
             .filter_map(move |(id, write)| {
-                let is_same = |partition: &&Partition| {
-                    partition.leader == Some(leader) && partition.isr == write.isr
-                };
-                let partition = topology.partitions.get(id).filter(is_same)?;
+                let partition = topology.partitions.get(id)?;
+                if partition.leader != Some(leader) || partition.isr != write.isr {
+                    return None;
+                }
+
                 let log_end = |broker: BrokerId| log_ends.get(&broker).and_then(|own| own.get(id));
                 let followers = write.delayed_by(leader, partition, log_end);
                 let are_behind = followers
@@ -249,32 +227,34 @@ impl WaitingWrite {
             .copied()
             .filter(|broker| *broker != leader)
             .collect();
-        let is_new = |(_, at): &(LogEnd, Timestamp)| self.since.plus(COPIED_WITHIN) <= *at;
+
+        let copied_at = self.since.plus(COPIED_WITHIN);
         let may_be_read_soon = self.confirmed_at.since(self.since) < LOG_ENDS_READ_WITHIN;
         if may_be_read_soon
             && in_sync
                 .iter()
-                .any(|broker| log_end(*broker).is_some_and(|end| !is_new(&end)))
+                .any(|broker| log_end(*broker).is_some_and(|(_, at)| at < copied_at))
         {
             return Vec::new();
         }
 
-        let lacks_records = |broker: &BrokerId| self.is_lacked_at(log_end(*broker));
-        let behind: Vec<BrokerId> = in_sync.iter().copied().filter(lacks_records).collect();
+        let behind: Vec<BrokerId> = in_sync
+            .iter()
+            .copied()
+            .filter(|broker| self.is_lacked_at(log_end(*broker)))
+            .collect();
         if !behind.is_empty() {
             return behind;
         }
 
         // The leader also waits for a follower that has almost caught up
         // (`Partition.shouldWaitForReplicaToJoinIsr`).
-        let is_joining = |broker: &BrokerId| {
-            !partition.isr.contains(broker) && log_end(*broker).is_some_and(|end| is_new(&end))
-        };
         let joining: Vec<BrokerId> = partition
             .replicas
             .iter()
             .copied()
-            .filter(is_joining)
+            .filter(|broker| !partition.isr.contains(broker))
+            .filter(|broker| log_end(*broker).is_some_and(|(_, at)| at >= copied_at))
             .collect();
 
         // If all followers have the last record, their next requests do not reach the leader.

@@ -20,15 +20,11 @@ pub(super) fn first_silence(decisions: &[(&Decision, &Policy)], tried: &Policy) 
         .iter()
         .find_map(|(decision, _)| decision.finding.as_ref())?
         .broker;
-    let is_silent =
-        |seen: &BrokerObservation| seen.reachability == Reachability::TimedOut && !seen.was_closed;
+
     let mut later = decisions.iter();
     let (first, policy, seen) = later.find_map(|(decision, policy)| {
-        Some((
-            decision,
-            policy,
-            observation(broker, decision, policy).filter(|seen| is_silent(seen))?,
-        ))
+        let seen = observation(broker, decision, policy)?;
+        is_silent(seen).then_some((decision, policy, seen))
     })?;
 
     if tried.detect.timeout == policy.detect.timeout {
@@ -48,33 +44,31 @@ pub(super) fn first_silence(decisions: &[(&Decision, &Policy)], tried: &Policy) 
             .taken_at
             .since(first.snapshot.taken_at)
             .saturating_add(silent_for);
-        match answers_for(seen, policy) {
-            Some(answering) => {
-                (lasted, end) = (
-                    since_began.saturating_sub(answering).max(lasted),
-                    SilenceEnd::Answered,
-                )
-            }
-            // Without the comparison, a second silence would count as a part of the first.
-            None if is_silent(seen)
-                && Some(since_began) <= seen.silent_for.map(|time| time + CLOCK_TOLERANCE) =>
-            {
-                lasted = since_began;
-                continue;
-            }
-            None => {}
+        if let Some(answering) = answers_for(seen, policy) {
+            lasted = since_began.saturating_sub(answering).max(lasted);
+            end = SilenceEnd::Answered;
+            break;
         }
 
-        break;
+        // Without the comparison, a second silence would count as a part of the first.
+        let is_same_silence = is_silent(seen)
+            && seen
+                .silent_for
+                .is_some_and(|time| time + CLOCK_TOLERANCE >= since_began);
+        if !is_same_silence {
+            break;
+        }
+        lasted = since_began;
     }
 
     // A broker that had paused before gets more time than the setting says.
-    let tried_timeout = match policy.detect.timeout < seen.timeout {
-        true => seen
-            .timeout
-            .clamp(tried.detect.timeout, tried.detect.timeout_max()),
-        false => tried.detect.timeout,
+    let tried_timeout = if seen.timeout > policy.detect.timeout {
+        seen.timeout
+            .clamp(tried.detect.timeout, tried.detect.timeout_max())
+    } else {
+        tried.detect.timeout
     };
+
     Some(Silence {
         broker,
         lasted,
@@ -94,10 +88,14 @@ fn observation<'a>(
     decision: &'a Decision,
     policy: &'a Policy,
 ) -> Option<&'a BrokerObservation> {
-    let all = || broker_observations(broker, &decision.snapshot, policy);
-    all()
+    let snapshot = &decision.snapshot;
+    broker_observations(broker, snapshot, policy)
         .find(|seen| seen.reachability != Reachability::Late)
-        .or_else(|| all().next())
+        .or_else(|| broker_observations(broker, snapshot, policy).next())
+}
+
+fn is_silent(seen: &BrokerObservation) -> bool {
+    seen.reachability == Reachability::TimedOut && !seen.was_closed
 }
 
 /// Returns for how long a broker has answered again.

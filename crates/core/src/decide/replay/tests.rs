@@ -28,12 +28,12 @@ fn incident(snapshots: &[(u64, &str)]) -> Vec<AuditEntry> {
         Body::Decided(Box::new(Decision {
             snapshot: Box::new(prune(&snapshot, &evaluation)),
             finding: Some(evaluation.finding),
-            plan_digest: evaluation.remedy.plan().map(|(_, digest)| digest),
-            plan: evaluation.remedy.plan().map(|(plan, _)| plan.clone()),
-            ruling: evaluation.remedy.ruling().cloned(),
+            plan_digest: evaluation.planned.plan().map(|(_, digest)| digest),
+            plan: evaluation.planned.plan().map(|(plan, _)| plan.clone()),
+            ruling: evaluation.planned.ruling().cloned(),
             review: None,
             verdict: evaluation
-                .remedy
+                .planned
                 .inaction()
                 .map_or(DecidedAction::WouldAct, DecidedAction::DoNothing),
         }))

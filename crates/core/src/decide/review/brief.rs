@@ -15,6 +15,7 @@ use tanist_model::review::{
     Concern, PlannedChange, RequestedChange, ReviewBrief, STATEMENTS_MAX, Sign, Statement,
 };
 use tanist_model::snapshot::Snapshot;
+use tanist_model::topology::Partition;
 
 /// Which partitions each new leader gets.
 type NewLeaders = BTreeMap<BrokerId, BTreeSet<PartitionId>>;
@@ -40,6 +41,7 @@ pub fn build_brief(finding: Option<&Finding>, plan: &Plan, snapshot: &Snapshot) 
     let failed = finding.map(|finding| finding.broker);
     statements.extend(about_new_leaders(&leaders, failed, snapshot));
     statements.extend(about_side_effects(finding, plan, snapshot));
+
     let partitions: BTreeSet<&PartitionId> = leaders.values().flatten().collect();
     if !partitions.is_empty() {
         statements.push(Statement::MovesPartitions {
@@ -61,7 +63,6 @@ pub fn build_brief(finding: Option<&Finding>, plan: &Plan, snapshot: &Snapshot) 
 
 /// Returns what the language model is asked about a change before its first step.
 pub fn build_change_brief(plan: &ChangePlan) -> ReviewBrief {
-    use ChangeWarning as W;
     let requested = match &plan.request {
         ChangeRequest::Replicas { .. } => RequestedChange::Replicas,
         ChangeRequest::Partitions { .. } => RequestedChange::Partitions,
@@ -78,40 +79,45 @@ pub fn build_change_brief(plan: &ChangePlan) -> ReviewBrief {
         ChangeRequest::Undo { .. } => RequestedChange::Undo,
     };
 
-    let concern = |warning: &ChangeWarning| match warning {
-        W::DeletesRecords => Some(Concern::Deletes),
-        W::UncleanElections | W::ForgetsCompleteCopies { .. } => Some(Concern::LosesRecords),
-        W::NoCopyToSpare { .. } => Some(Concern::NoSpareCopy),
-        W::FewerCopies | W::FewerReplicas { .. } => Some(Concern::FewerCopies),
-        W::DiskFills { .. } => Some(Concern::FullDisk),
-        W::RefusesLargeBatches | W::RefusesTimestamps => Some(Concern::RefusedRecords),
-        W::ManyFiles => Some(Concern::ManyFiles),
-        W::KeysMoveToOtherPartitions => Some(Concern::MovedKeys),
-        W::EndsFailover => Some(Concern::NoFailover),
-        _ => None,
-    };
-
     let concerns: BTreeSet<Concern> = plan.warnings.iter().filter_map(concern).collect();
-    let undo = if plan.can_undo() {
+    let mut statements: Vec<Statement> = concerns.into_iter().map(Statement::Concern).collect();
+    statements.push(if plan.can_undo() {
         Statement::CanBeUndone
     } else {
         Statement::CannotBeUndone
-    };
-    let copied = plan.preview.bytes.map(|bytes| Statement::CopiesData {
-        gigabytes: bytes.div_ceil(1_000_000_000),
     });
+    if let Some(bytes) = plan.preview.bytes {
+        statements.push(Statement::CopiesData {
+            gigabytes: bytes.div_ceil(1_000_000_000),
+        });
+    }
 
-    let statements = concerns
-        .into_iter()
-        .map(Statement::Concern)
-        .chain([undo])
-        .chain(copied)
-        .collect();
     ReviewBrief {
         changes: vec![PlannedChange::Requested(requested)],
         statements: prioritize(statements),
         brokers: Vec::new(),
         rule_check: None,
+    }
+}
+
+fn concern(warning: &ChangeWarning) -> Option<Concern> {
+    match warning {
+        ChangeWarning::DeletesRecords => Some(Concern::Deletes),
+        ChangeWarning::UncleanElections | ChangeWarning::ForgetsCompleteCopies { .. } => {
+            Some(Concern::LosesRecords)
+        }
+        ChangeWarning::NoCopyToSpare { .. } => Some(Concern::NoSpareCopy),
+        ChangeWarning::FewerCopies | ChangeWarning::FewerReplicas { .. } => {
+            Some(Concern::FewerCopies)
+        }
+        ChangeWarning::DiskFills { .. } => Some(Concern::FullDisk),
+        ChangeWarning::RefusesLargeBatches | ChangeWarning::RefusesTimestamps => {
+            Some(Concern::RefusedRecords)
+        }
+        ChangeWarning::ManyFiles => Some(Concern::ManyFiles),
+        ChangeWarning::KeysMoveToOtherPartitions => Some(Concern::MovedKeys),
+        ChangeWarning::EndsFailover => Some(Concern::NoFailover),
+        _ => None,
     }
 }
 
@@ -150,46 +156,19 @@ fn changes(failed: Option<BrokerId>, plan: &Plan, leaders: &NewLeaders) -> Vec<P
 fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement> {
     let broker = finding.broker;
     let voters = count(snapshot.voters.len());
+
     // That the broker answers and gets records is no reason against such a plan: it does so in
     // every gray failure.
     if finding.kind.is_gray() {
-        let seen = || {
-            finding
-                .votes
-                .values()
-                .filter_map(|vote| vote.gray_failure)
-                .filter(|seen| seen.kind == finding.kind)
-        };
-        let failure = Statement::GrayFailure {
-            broker,
-            kind: finding.kind,
-            nodes: count(seen().count()),
-            voters,
-        };
-
-        let is_certain = voters / 2 < count(seen().filter(|seen| seen.is_certain).count());
-        return [failure]
-            .into_iter()
-            .chain((!is_certain).then_some(Statement::UncertainCause))
-            .collect();
+        return about_gray_failure(finding, voters);
     }
-
-    let votes = |ballot: Ballot| {
-        count(
-            finding
-                .votes
-                .values()
-                .filter(|vote| vote.ballot == ballot)
-                .count(),
-        )
-    };
 
     let mut statements = vec![Statement::Unreachable {
         broker,
-        nodes: votes(Ballot::Unreachable),
+        nodes: count_votes(finding, Ballot::Unreachable),
         voters,
     }];
-    let reachable = votes(Ballot::Reachable);
+    let reachable = count_votes(finding, Ballot::Reachable);
     if reachable > 0 {
         statements.push(Statement::StillReachable {
             broker,
@@ -229,12 +208,38 @@ fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement>
     statements
 }
 
+fn about_gray_failure(finding: &Finding, voters: u32) -> Vec<Statement> {
+    let seen: Vec<_> = finding
+        .votes
+        .values()
+        .filter_map(|vote| vote.gray_failure)
+        .filter(|seen| seen.kind == finding.kind)
+        .collect();
+    let mut statements = vec![Statement::GrayFailure {
+        broker: finding.broker,
+        kind: finding.kind,
+        nodes: count(seen.len()),
+        voters,
+    }];
+
+    let certain = count(seen.iter().filter(|seen| seen.is_certain).count());
+    if certain <= voters / 2 {
+        statements.push(Statement::UncertainCause);
+    }
+
+    statements
+}
+
+fn count_votes(finding: &Finding, ballot: Ballot) -> u32 {
+    let votes = finding.votes.values().filter(|vote| vote.ballot == ballot);
+    count(votes.count())
+}
+
 fn reachable_again(broker: BrokerId, snapshot: &Snapshot) -> Statement {
-    let reports = snapshot
+    let reachable = snapshot
         .reports
         .values()
-        .filter_map(|received| received.report.brokers.get(&broker));
-    let reachable = reports
+        .filter_map(|received| received.report.brokers.get(&broker))
         .filter(|seen| seen.reachability == Reachability::Reachable)
         .count();
     Statement::ReachableAgain {
@@ -255,17 +260,16 @@ fn about_new_leaders(
     let mut same_rack = Vec::new();
     let mut records_behind_max = 0;
     for (&broker, partitions) in leaders {
-        let known = || {
-            partitions
-                .iter()
-                .filter_map(|id| snapshot.topology.partitions.get(id))
-        };
+        let is_outside_isr = partitions
+            .iter()
+            .filter_map(|id| snapshot.topology.partitions.get(id))
+            .any(|partition| !partition.isr.contains(&broker));
         let lags: Option<Vec<u64>> = partitions
             .iter()
             .map(|id| records_behind(broker, *id, snapshot))
             .collect();
 
-        if known().any(|partition| !partition.isr.contains(&broker)) {
+        if is_outside_isr {
             not_in_sync.push(broker);
         } else if let Some(lags) = lags {
             in_sync.push(broker);
@@ -297,7 +301,9 @@ fn about_new_leaders(
         statements.push(Statement::LagUnknown { brokers: unknown });
     }
 
-    if let (Some(failed), false) = (failed, same_rack.is_empty()) {
+    if let Some(failed) = failed
+        && !same_rack.is_empty()
+    {
         statements.push(Statement::SameRack {
             brokers: same_rack,
             failed,
@@ -312,12 +318,16 @@ fn about_side_effects(
     plan: &Plan,
     snapshot: &Snapshot,
 ) -> Vec<Statement> {
-    let unregisters = plan.steps.iter().filter_map(|step| match step.action {
-        Action::Unregister { broker } => Some(Statement::NeedsRestart { broker }),
-        _ => None,
-    });
-    let mut statements: Vec<Statement> = unregisters.collect();
-    if let Some(finding) = finding.filter(|finding| finding.unreachable_brokers > 1) {
+    let mut statements = Vec::new();
+    for step in &plan.steps {
+        if let Action::Unregister { broker } = step.action {
+            statements.push(Statement::NeedsRestart { broker });
+        }
+    }
+
+    if let Some(finding) = finding
+        && finding.unreachable_brokers > 1
+    {
         statements.push(Statement::SeveralUnreachable {
             brokers: finding.unreachable_brokers,
         });
@@ -360,31 +370,24 @@ pub(super) fn prioritize(mut statements: Vec<Statement>) -> Vec<Statement> {
 /// Returns how many records a replica lacked when its log end and the leader's were last read.
 fn records_behind(broker: BrokerId, id: PartitionId, snapshot: &Snapshot) -> Option<u64> {
     let partition = snapshot.topology.partitions.get(&id)?;
-    let is_current = |end: &LogEnd| {
-        end.leader_epoch
-            .is_none_or(|epoch| epoch == partition.leader_epoch)
-    };
-    let offset = |replica| {
-        Some(
-            snapshot
-                .log_ends
-                .get(&id, replica)
-                .filter(is_current)?
-                .offset
-                .0,
-        )
-    };
+    let leader_end = snapshot.log_ends.get(&id, partition.leader?)?;
+    let own_end = snapshot.log_ends.get(&id, broker)?;
+    if !is_current(leader_end, partition) || !is_current(own_end, partition) {
+        return None;
+    }
 
-    Some(offset(partition.leader?)?.saturating_sub(offset(broker)?))
+    Some(leader_end.offset.0.saturating_sub(own_end.offset.0))
+}
+
+fn is_current(end: LogEnd, partition: &Partition) -> bool {
+    end.leader_epoch
+        .is_none_or(|epoch| epoch == partition.leader_epoch)
 }
 
 fn share_rack(one: BrokerId, other: BrokerId, snapshot: &Snapshot) -> bool {
-    let rack = |id| {
-        snapshot
-            .topology
-            .brokers
-            .get(&id)
-            .and_then(|known| known.rack.as_ref())
-    };
-    rack(one).is_some() && rack(one) == rack(other)
+    let brokers = &snapshot.topology.brokers;
+    match (brokers.get(&one), brokers.get(&other)) {
+        (Some(one), Some(other)) => one.rack.is_some() && one.rack == other.rack,
+        _ => false,
+    }
 }

@@ -27,21 +27,20 @@ const CITED_MAX: usize = 3;
 
 /// Returns the JSON schema of a reply. It fits OpenAI's strict mode.
 pub fn reply_schema(brief: &ReviewBrief) -> Value {
-    let list = |ids: Value, min: usize| json!({ "type": "array", "items": { "type": "string", "enum": ids }, "minItems": min, "maxItems": CITED_MAX });
     let statements = json!(StatementId::first(brief.statements.len()).collect::<Vec<_>>());
     let verdict = json!({ "type": "string", "enum": ReviewVerdict::VARIANTS });
 
     // A short, plain sentence keeps small models fast.
     let properties = match &brief.rule_check {
         None => json!({
-            "because": list(statements, 1),
+            "because": list_schema(statements, 1),
             "verdict": verdict,
             "comment": { "type": "string", "pattern": "^[A-Za-z0-9 .,'-]{0,60}$" },
         }),
         Some(check) => json!({
             "assessment": { "type": "string", "pattern": "^[A-Za-z0-9 .,:;=_()'-]{1,200}$" },
-            "because": list(statements, 0),
-            "breaks": list(json!(check.demands().map(|(id, _)| id).collect::<Vec<_>>()), 0),
+            "because": list_schema(statements, 0),
+            "breaks": list_schema(json!(check.demands().map(|(id, _)| id).collect::<Vec<_>>()), 0),
             "verdict": verdict,
         }),
     };
@@ -51,7 +50,22 @@ pub fn reply_schema(brief: &ReviewBrief) -> Value {
         .into_iter()
         .flat_map(|fields| fields.keys())
         .collect();
-    json!({ "type": "object", "properties": properties, "required": required, "additionalProperties": false })
+    json!({
+        "type": "object",
+        "properties": properties,
+        "required": required,
+        "additionalProperties": false,
+    })
+}
+
+/// Returns the schema of a list with `items_min` to [`CITED_MAX`] of these IDs.
+fn list_schema(ids: Value, items_min: usize) -> Value {
+    json!({
+        "type": "array",
+        "items": { "type": "string", "enum": ids },
+        "minItems": items_min,
+        "maxItems": CITED_MAX,
+    })
 }
 
 /// Returns the model's reply if it is usable, whatever format the server promised.
@@ -75,6 +89,7 @@ fn parse(text: &str) -> Result<ModelReply, NoReview> {
         .find('{')
         .and_then(|start| answer.get(start..))
         .ok_or(NoReview::Malformed)?;
+
     let mut objects = serde_json::Deserializer::from_str(object).into_iter::<ModelReply>();
     let reply = match objects.next() {
         Some(Ok(reply)) => reply,
@@ -107,6 +122,7 @@ fn validate(mut reply: ModelReply, brief: &ReviewBrief) -> Result<ModelReply, No
     let is_supported = cited
         .iter()
         .any(|statement| supports(statement.sign(), reply.verdict));
+
     if let Some(check) = &brief.rule_check {
         return validate_rule_check(reply, check, is_supported);
     }
@@ -177,17 +193,21 @@ fn supports(sign: Sign, verdict: ReviewVerdict) -> bool {
 /// Tells whether a comment is plain text whose numbers and brokers all appear in the cited
 /// statements.
 fn is_true_to(comment: &str, cited: &[&Statement], brief: &ReviewBrief) -> bool {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || " .,;:'()%-".contains(letter);
     let texts: Vec<String> = cited
         .iter()
         .map(|statement| statement.text(&|broker| token(brief, broker)))
         .collect();
     let known: BTreeSet<&str> = texts.iter().flat_map(|text| words(text)).collect();
+
     comment.len() <= COMMENT_BYTES_MAX
         && comment.chars().all(is_plain)
         && words(comment)
             .filter(|word| word.contains(|letter: char| letter.is_ascii_digit()))
             .all(|word| known.contains(word))
+}
+
+fn is_plain(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || " .,;:'()%-".contains(letter)
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {

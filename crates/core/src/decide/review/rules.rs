@@ -15,8 +15,11 @@ use tanist_text::render::house_rules::{change_description, leader_moves_descript
 ///
 /// An isolation frees clients that wait, and an undo is what a person has just asked for.
 pub fn plan_checked_as(plan: &Plan, policy: &Policy) -> Option<CheckedPlan> {
+    if policy.llm.rules.is_empty() || plan.isolated_broker().is_some() {
+        return None;
+    }
+
     match plan.origin {
-        _ if policy.llm.rules.is_empty() || plan.isolated_broker().is_some() => None,
         Origin::Finding { .. } => Some(CheckedPlan::Failover),
         Origin::Failback { .. } => Some(CheckedPlan::Restore),
         Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => None,
@@ -28,14 +31,21 @@ pub fn plan_checked_as(plan: &Plan, policy: &Policy) -> Option<CheckedPlan> {
 /// People must be able to stop Tanist and to correct a rule, so its own settings never wait for the
 /// model. Neither does its repair of lost replicas, because the partitions are at risk until then.
 pub fn change_checked_as(change: &Change, policy: &Policy) -> Option<CheckedPlan> {
+    if policy.llm.rules.is_empty() || change.plan.tanist_setting().is_some() {
+        return None;
+    }
+    if change.by != Actor::Tanist {
+        return Some(CheckedPlan::Change);
+    }
+
     match change.plan.request {
-        _ if policy.llm.rules.is_empty() || change.plan.tanist_setting().is_some() => None,
-        _ if change.by != Actor::Tanist => Some(CheckedPlan::Change),
         ChangeRequest::Promote { .. } | ChangeRequest::Undo { .. } => Some(CheckedPlan::Restore),
         _ => None,
     }
 }
 
+/// Returns what the model needs to hold a plan against the house rules. `None` if
+/// [`plan_checked_as`] exempts the plan. `wall_ms` is in milliseconds since 1970 UTC.
 pub fn plan_rule_check(
     plan: &Plan,
     topology: &Topology,
@@ -51,6 +61,9 @@ pub fn plan_rule_check(
     )))
 }
 
+/// Returns what the model needs to hold a change against the house rules and the reason given for
+/// it. `None` if [`change_checked_as`] exempts the change. `wall_ms` is in milliseconds since 1970
+/// UTC.
 pub fn change_rule_check(
     change: &Change,
     topology: &Topology,

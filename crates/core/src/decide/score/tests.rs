@@ -10,7 +10,7 @@ use crate::decide::fixture::{PLAIN, REFUSED, parse, show, show_choices};
 fn check(extra: &str, expected: Expect) {
     let (snapshot, policy) = parse(&format!("{PLAIN}{REFUSED}{extra}"));
     let plan = evaluate(&snapshot, &policy)[0]
-        .remedy
+        .planned
         .plan()
         .expect("a plan")
         .0
@@ -170,7 +170,7 @@ fn cordoned_broker_is_not_eligible() {
           allowed
     "#]]
     .assert_eq(&show(&evaluations));
-    let (plan, _) = evaluations[0].remedy.plan().expect("a plan");
+    let (plan, _) = evaluations[0].planned.plan().expect("a plan");
     expect![[r#"
         p0..p2(3): b2, Kafka b2
           b1 FailedBroker

@@ -106,17 +106,16 @@ impl PreviousState {
     }
 
     pub(super) fn reachability_of(&self, broker: BrokerId) -> Option<Reachability> {
-        let among_others = || {
-            let index = self
-                .others
-                .binary_search_by_key(&broker, |key| key.broker)
-                .ok()?;
-            self.others.get(index)
-        };
-        self.first
-            .as_ref()
-            .filter(|first| first.broker == broker)
-            .or_else(among_others)
-            .map(|key| key.reachability)
+        if let Some(first) = self.first
+            && first.broker == broker
+        {
+            return Some(first.reachability);
+        }
+
+        let index = self
+            .others
+            .binary_search_by_key(&broker, |key| key.broker)
+            .ok()?;
+        self.others.get(index).map(|key| key.reachability)
     }
 }

@@ -84,7 +84,8 @@ impl ClientTrafficCheck {
         };
         let due = self.probes < PROBES_MAX
             && !self.led_partitions.is_empty()
-            && delay <= now.since(self.probed_at);
+            && now.since(self.probed_at) >= delay;
+
         if due {
             self.note_probe(now);
         }
@@ -130,7 +131,7 @@ impl ClientTrafficCheck {
             };
             self.replicas
                 .entry((*partition, reading.broker))
-                .or_insert_with(|| new)
+                .or_insert(new)
                 .compare(*end, reading.sent_at);
         }
 
@@ -151,6 +152,7 @@ fn summarize_growth(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>)
         .map(|((partition, _), _)| *partition)
         .collect();
     grew.dedup();
+
     if !grew.is_empty() {
         ClientTraffic::Active(u32::try_from(grew.len()).unwrap_or(u32::MAX))
     } else if replicas
@@ -165,25 +167,21 @@ fn summarize_growth(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>)
 
 impl ReplicaGrowth {
     fn compare(&mut self, end: LogEnd, sent_at: Timestamp) {
-        if end.leader_epoch != self.end.leader_epoch {
-            *self = Self {
-                end,
-                sent_at,
-                growth: Growth::NotCompared,
-            };
-        } else if self.end.offset < end.offset {
-            *self = Self {
-                end,
-                sent_at,
-                growth: Growth::Grew,
-            };
+        let growth = if end.leader_epoch != self.end.leader_epoch {
+            Growth::NotCompared
+        } else if end.offset > self.end.offset {
+            Growth::Grew
         } else if sent_at.since(self.sent_at) >= COMPARE_INTERVAL_MIN {
-            *self = Self {
-                end,
-                sent_at,
-                growth: Growth::Unchanged,
-            };
-        }
+            Growth::Unchanged
+        } else {
+            return;
+        };
+
+        *self = Self {
+            end,
+            sent_at,
+            growth,
+        };
     }
 }
 

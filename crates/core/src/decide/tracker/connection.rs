@@ -111,12 +111,12 @@ impl BrokerConnection {
         let answers = self
             .answered_at
             .is_some_and(|at| now.since(at) < LONG_PAUSE_MIN / 2);
-        (answers
-            && matches!(
-                self.reachability,
-                Reachability::Reachable | Reachability::Late
-            ))
-        .then_some(self.steady_since)
+        let is_reachable = matches!(
+            self.reachability,
+            Reachability::Reachable | Reachability::Late
+        );
+
+        (answers && is_reachable).then_some(self.steady_since)
     }
 
     /// Returns what this node reports about the broker, together with the results of the other
@@ -189,8 +189,11 @@ impl BrokerConnection {
 
     /// Returns why new connections fail. If the broker is unreachable, that says nothing more.
     fn new_connection_error(&self) -> Option<ProbeError> {
-        self.new_connection_error
-            .filter(|_| !self.reachability.is_unreachable())
+        if self.reachability.is_unreachable() {
+            None
+        } else {
+            self.new_connection_error
+        }
     }
 
     /// Must be called if the broker leads a partition or is in an ISR.
@@ -259,10 +262,15 @@ impl BrokerConnection {
         }
 
         self.answered_at = Some(at);
-        self.answer_sent_at = self.answer_sent_at.max(sent_at);
+        if let Some(sent_at) = sent_at
+            && self.answer_sent_at.is_none_or(|newest| sent_at > newest)
+        {
+            self.answer_sent_at = Some(sent_at);
+        }
         self.silent_since = at;
         self.refusals = 0;
         self.was_closed = false;
+
         if !self.must_recover {
             return self.set_reachability(Reachability::Reachable, at);
         }
@@ -315,6 +323,7 @@ impl BrokerConnection {
         ) {
             self.set_reachability(Reachability::Late, at);
         }
+
         self.check_timeout(at, policy);
     }
 
@@ -335,17 +344,18 @@ impl BrokerConnection {
     /// Must be called regularly.
     pub(super) fn tick(&mut self, now: Timestamp, policy: &DetectPolicy) {
         let late = self.usual_gap.max(PING_INTERVAL) * 3 / 2;
-        if late < now.since(self.silent_since) {
+        if now.since(self.silent_since) > late {
             self.answering_since = None;
             if self.reachability == Reachability::Reachable {
                 self.set_reachability(Reachability::Late, now);
             }
         }
+
         self.check_timeout(now, policy);
     }
 
     fn check_timeout(&mut self, now: Timestamp, policy: &DetectPolicy) {
-        let silent = self.timeout(now, policy) < now.since(self.silent_since);
+        let silent = now.since(self.silent_since) > self.timeout(now, policy);
         match self.reachability {
             Reachability::Late | Reachability::Recovering if silent => {
                 self.set_unreachable(Reachability::TimedOut, now)
@@ -367,9 +377,8 @@ impl BrokerConnection {
     }
 
     fn set_reachability(&mut self, reachability: Reachability, at: Timestamp) {
-        if reachability != self.reachability
-            && !(reachability.is_unreachable() && self.reachability.is_unreachable())
-        {
+        let stays_unreachable = reachability.is_unreachable() && self.reachability.is_unreachable();
+        if reachability != self.reachability && !stays_unreachable {
             self.since = at;
             if !matches!(
                 self.reachability,

@@ -63,13 +63,14 @@ impl GrayFailures {
             Fact::Offsets(reading) => {
                 self.without_writes.remove(&reading.broker);
                 let stopped = rules::stopped_writes(reading.broker, observation.at, readings);
-                self.without_writes
-                    .extend(stopped.map(|judgement| (reading.broker, judgement)));
+                if let Some(evidence) = stopped {
+                    self.without_writes.insert(reading.broker, evidence);
+                }
             }
             Fact::Forwarded { broker, sent_at } => {
-                self.lags
-                    .entry(*broker)
-                    .and_modify(|lag| lag.note_forwarded(*sent_at, observation.at));
+                if let Some(lag) = self.lags.get_mut(broker) {
+                    lag.note_forwarded(*sent_at, observation.at);
+                }
             }
             _ => {}
         }
@@ -104,9 +105,9 @@ impl GrayFailures {
             let old_leader = old.and_then(|old| old.leader);
             if old_leader != partition.leader {
                 new_leaders.extend(partition.leader);
-                old_leader
-                    .into_iter()
-                    .for_each(|broker| self.forget_failure_as_leader(broker));
+                if let Some(broker) = old_leader {
+                    self.forget_failure_as_leader(broker);
+                }
             }
         }
 
@@ -132,19 +133,19 @@ impl GrayFailures {
             .retain(|broker, _| brokers.contains_key(broker));
     }
 
-    /// Forgets a judgement that may rest on partitions which the broker no longer leads.
+    /// Forgets evidence that may rest on partitions which the broker no longer leads.
     fn forget_failure_as_leader(&mut self, broker: BrokerId) {
         self.without_writes.remove(&broker);
         if self
             .current
             .get(&broker)
-            .is_some_and(|judged| judged.kind != FindingKind::DiskStalled)
+            .is_some_and(|evidence| evidence.kind != FindingKind::DiskStalled)
         {
             self.current.remove(&broker);
         }
     }
 
-    /// Judges the brokers, and returns the probes that the next judgement needs. Must be called
+    /// Judges the brokers, and returns the probes that the next check needs. Must be called
     /// regularly.
     pub(super) fn tick(
         &mut self,
@@ -159,14 +160,14 @@ impl GrayFailures {
         self.check_due_at = now.plus(ROUND_INTERVAL);
         let signs: BTreeMap<BrokerId, BrokerSigns> = signs.collect();
         self.note_lags(now, &signs);
-        let judged = self.judge(now, &signs, readings);
-        let vote = |(broker, judgement): (&BrokerId, &GrayEvidence)| {
-            (*broker, judgement.kind, judgement.is_certain)
-        };
-        let changed = !judged.iter().map(vote).eq(self.current.iter().map(vote));
-        self.last_seen_at
-            .extend(judged.keys().map(|broker| (*broker, now)));
-        self.current = judged;
+
+        let evidence = self.judge(now, &signs, readings);
+        let changed = !votes(&evidence).eq(votes(&self.current));
+        for broker in evidence.keys() {
+            self.last_seen_at.insert(*broker, now);
+        }
+        self.current = evidence;
+
         TrackerUpdate {
             changed,
             probes: self.probes(now, &signs, readings),
@@ -181,10 +182,12 @@ impl GrayFailures {
                 .get(broker)
                 .is_some_and(|own| own.metadata_lag != MetadataLagState::CaughtUp)
         });
-        for (broker, own) in signs
-            .iter()
-            .filter(|(_, own)| own.metadata_lag.is_lagging())
-        {
+
+        for (broker, own) in signs {
+            if !own.metadata_lag.is_lagging() {
+                continue;
+            }
+
             let lag = self.lags.entry(*broker).or_insert(LagEpisode {
                 began_at: now,
                 since: now,
@@ -196,12 +199,11 @@ impl GrayFailures {
 
         self.lagged_at
             .retain(|broker, _| signs.contains_key(broker));
-        self.lagged_at.extend(
-            self.lags
-                .iter()
-                .filter(|(_, lag)| lag.is_suspicious(now))
-                .map(|(broker, _)| (*broker, now)),
-        );
+        for (broker, lag) in &self.lags {
+            if lag.is_suspicious(now) {
+                self.lagged_at.insert(*broker, now);
+            }
+        }
     }
 
     fn judge(
@@ -210,76 +212,107 @@ impl GrayFailures {
         signs: &BTreeMap<BrokerId, BrokerSigns>,
         readings: &Readings,
     ) -> BTreeMap<BrokerId, GrayEvidence> {
-        let settled_at = |broker: BrokerId| self.broker_settled_at(broker, signs, readings);
-        let mut judged = BTreeMap::new();
+        let mut evidence = BTreeMap::new();
 
         for (broker, stopped) in &self.without_writes {
-            let leads_since = self
-                .leaders_settled_at
-                .get(broker)
-                .copied()
-                .unwrap_or_default();
-
-            // Writes with acks=all also stop while a follower is disturbed.
-            let disturbed_until = followers_of(*broker, readings)
-                .into_iter()
-                .filter_map(settled_at)
-                .fold(leads_since, Ord::max);
-            if settled_at(*broker)
-                .is_some_and(|at| now.since(at.max(disturbed_until)) >= WRITES_STOPPED_AFTER)
-            {
-                judged.insert(*broker, *stopped);
+            let settled_at = self.writes_settled_at(*broker, signs, readings);
+            if settled_at.is_some_and(|at| now.since(at) >= WRITES_STOPPED_AFTER) {
+                evidence.insert(*broker, *stopped);
             }
         }
 
-        judged.extend(rules::replication_failures(
-            now,
-            readings,
-            |waiting: &WaitingPartition<'_>| {
-                let own = self
-                    .partitions_settled_at
-                    .get(&waiting.id)
-                    .copied()
-                    .unwrap_or_default();
-                let mut brokers = waiting.followers.iter().chain(&waiting.partition.leader);
-                brokers.try_fold(own, |latest, broker| Some(latest.max(settled_at(*broker)?)))
-            },
-        ));
+        evidence.extend(rules::replication_failures(now, readings, |waiting| {
+            self.partition_settled_at(waiting, signs, readings)
+        }));
 
-        let answering = || {
-            self.lags.iter().filter(|(broker, _)| {
-                signs
-                    .get(broker)
-                    .is_some_and(|own| own.answers_since.is_some())
-            })
-        };
-        for (broker, lag) in answering() {
+        for (&broker, &lag) in &self.lags {
             // If several brokers that answer begin to lag together, the controller or its network
             // is the more likely cause.
-            let lags_with_others = answering().any(|(other, other_lag)| {
-                let apart = lag
-                    .began_at
-                    .since(other_lag.began_at)
-                    .max(other_lag.began_at.since(lag.began_at));
-                other != broker && other_lag.is_suspicious(now) && apart < STALLED_AFTER
-            });
+            if !answers(broker, signs) || self.lags_with_others(broker, lag, now, signs) {
+                continue;
+            }
 
-            let is_known = self
-                .current
-                .get(broker)
-                .is_some_and(|known| known.kind == FindingKind::DiskStalled);
             let lags_now = signs
-                .get(broker)
+                .get(&broker)
                 .is_some_and(|own| own.metadata_lag.is_lagging());
-            if (is_known || lags_now) && !lags_with_others {
-                judged.extend(
-                    rules::stalled_disk(*broker, *lag, now, readings)
-                        .map(|stalled| (*broker, stalled)),
-                );
+            if (self.has_stalled_disk(broker) || lags_now)
+                && let Some(stalled) = rules::stalled_disk(broker, lag, now, readings)
+            {
+                evidence.insert(broker, stalled);
             }
         }
 
-        judged
+        evidence
+    }
+
+    /// Returns whether another broker that answers began to lag at about the same time.
+    fn lags_with_others(
+        &self,
+        broker: BrokerId,
+        lag: LagEpisode,
+        now: Timestamp,
+        signs: &BTreeMap<BrokerId, BrokerSigns>,
+    ) -> bool {
+        self.lags.iter().any(|(&other, other_lag)| {
+            let apart = Duration::max(
+                lag.began_at.since(other_lag.began_at),
+                other_lag.began_at.since(lag.began_at),
+            );
+            other != broker
+                && answers(other, signs)
+                && other_lag.is_suspicious(now)
+                && apart < STALLED_AFTER
+        })
+    }
+
+    fn has_stalled_disk(&self, broker: BrokerId) -> bool {
+        self.current
+            .get(&broker)
+            .is_some_and(|evidence| evidence.kind == FindingKind::DiskStalled)
+    }
+
+    /// Returns from when on writes to a leader have no harmless reason to stop. `None` if the
+    /// leader does not answer.
+    fn writes_settled_at(
+        &self,
+        leader: BrokerId,
+        signs: &BTreeMap<BrokerId, BrokerSigns>,
+        readings: &Readings,
+    ) -> Option<Timestamp> {
+        let leads_since = self
+            .leaders_settled_at
+            .get(&leader)
+            .copied()
+            .unwrap_or_default();
+
+        // Writes with acks=all also stop while a follower is disturbed.
+        let disturbed_until = followers_of(leader, readings)
+            .into_iter()
+            .filter_map(|follower| self.broker_settled_at(follower, signs, readings))
+            .fold(leads_since, Ord::max);
+
+        let settled_at = self.broker_settled_at(leader, signs, readings)?;
+        Some(settled_at.max(disturbed_until))
+    }
+
+    /// Returns from when on a partition has no harmless reason to wait. `None` if its leader or an
+    /// awaited follower does not answer.
+    fn partition_settled_at(
+        &self,
+        waiting: &WaitingPartition<'_>,
+        signs: &BTreeMap<BrokerId, BrokerSigns>,
+        readings: &Readings,
+    ) -> Option<Timestamp> {
+        let mut latest = self
+            .partitions_settled_at
+            .get(&waiting.id)
+            .copied()
+            .unwrap_or_default();
+        for broker in waiting.followers.iter().chain(&waiting.partition.leader) {
+            latest = latest.max(self.broker_settled_at(*broker, signs, readings)?);
+        }
+
+        Some(latest)
     }
 
     /// Returns from when on a broker has no harmless reason to hold back writes. That can be in the
@@ -316,30 +349,21 @@ impl GrayFailures {
             return Vec::new();
         }
 
-        let answers = |broker: &BrokerId| {
-            signs
-                .get(broker)
-                .is_some_and(|own| own.answers_since.is_some())
-        };
         let mut sample = samples::of_high_watermarks(now, &self.partitions_settled_at, readings);
         let mut probes = Vec::new();
-        for (broker, lag) in self
-            .lags
-            .iter()
-            .filter(|(broker, lag)| answers(broker) && lag.is_suspicious(now))
-        {
-            let is_known = self
-                .current
-                .get(broker)
-                .is_some_and(|judged| judged.kind == FindingKind::DiskStalled);
+        for (broker, lag) in &self.lags {
+            if !answers(*broker, signs) || !lag.is_suspicious(now) {
+                continue;
+            }
+
             let busy = samples::of_lagging_broker(*broker, *lag, now, readings);
-            if !is_known && !busy.is_empty() {
+            if !self.has_stalled_disk(*broker) && !busy.is_empty() {
                 sample.entry(*broker).or_default().extend(busy);
                 probes.push(ProbeRequest::Forwarding(*broker));
             }
         }
 
-        sample.retain(|broker, _| answers(broker));
+        sample.retain(|broker, _| answers(*broker, signs));
         if !sample.is_empty() {
             self.sample_due_at = now.plus(COPIED_WITHIN);
             probes.push(ProbeRequest::Sample(sample));
@@ -357,6 +381,7 @@ impl GrayFailures {
             acks_one_records,
         } = *self.current.get(&broker)?;
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
+
         Some(GrayFailure {
             kind,
             lasts: truncate_to_ms(now.since(since)),
@@ -375,12 +400,30 @@ impl GrayFailures {
 }
 
 fn followers_of(leader: BrokerId, readings: &Readings) -> BTreeSet<BrokerId> {
-    let partitions = readings
-        .topology()
-        .into_iter()
-        .flat_map(|topology| topology.partitions.values());
-    let led = partitions.filter(|partition| partition.leader == Some(leader));
-    led.flat_map(|partition| partition.isr.iter().copied())
+    let Some(topology) = readings.topology() else {
+        return BTreeSet::new();
+    };
+
+    topology
+        .partitions
+        .values()
+        .filter(|partition| partition.leader == Some(leader))
+        .flat_map(|partition| partition.isr.iter().copied())
         .filter(|member| *member != leader)
         .collect()
+}
+
+fn answers(broker: BrokerId, signs: &BTreeMap<BrokerId, BrokerSigns>) -> bool {
+    signs
+        .get(&broker)
+        .is_some_and(|own| own.answers_since.is_some())
+}
+
+/// Returns the parts of the evidence whose change the other nodes should learn at once.
+fn votes(
+    evidence: &BTreeMap<BrokerId, GrayEvidence>,
+) -> impl Iterator<Item = (BrokerId, FindingKind, bool)> {
+    evidence
+        .iter()
+        .map(|(broker, evidence)| (*broker, evidence.kind, evidence.is_certain))
 }

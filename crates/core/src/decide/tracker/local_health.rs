@@ -39,7 +39,7 @@ impl LocalHealth {
     }
 
     pub(super) fn tick(&mut self, now: Timestamp, unreachable: usize, brokers: usize) {
-        if brokers < 2 * unreachable {
+        if 2 * unreachable > brokers {
             if self
                 .many_unreachable_at
                 .is_none_or(|at| now.since(at) >= STEP_INTERVAL)

@@ -79,10 +79,11 @@ impl MetadataLagTracker {
 
         self.sent_at = reading.sent_at;
         self.arrived_at = Some(at);
+
         let now = HighestOffsets::from_reading(at, reading);
         self.follow_controller(reading, &now);
         if let Some((highest, _)) = now.first
-            && self.highest_offset < highest
+            && highest > self.highest_offset
         {
             self.highest_offset = highest;
             self.new_records = self.new_records.saturating_add(1);
@@ -115,6 +116,7 @@ impl MetadataLagTracker {
             let tracked = self.brokers.entry(broker).or_default();
             let position = reading.log_ends.get(&broker).map(|offset| offset.0);
             tracked.set_baseline(reading.sent_at, &now);
+
             let others_earlier = earlier.and_then(|earlier| earlier.excluding(broker));
             if is_settled {
                 tracked.compare(position, now.excluding(broker), others_earlier)
@@ -130,6 +132,7 @@ impl MetadataLagTracker {
         if self.controller == controller {
             return;
         }
+
         self.controller = controller;
         self.new_records = 0;
         self.highest_offset = now.first.map_or(0, |(highest, _)| highest);
@@ -198,6 +201,7 @@ impl BrokerPosition {
         } else {
             self.stalled_since.get_or_insert(at);
         }
+
         self.metadata_lag.stalled_for = self
             .stalled_since
             .map_or(Duration::ZERO, |since| truncate_to_ms(at.since(since)));
@@ -214,7 +218,7 @@ impl BrokerPosition {
     fn set_baseline(&mut self, sent_at: Timestamp, now: &HighestOffsets) {
         if let Some(since) = &mut self.unreachable
             && since.baseline.is_none()
-            && since.at <= sent_at
+            && sent_at >= since.at
         {
             since.baseline = now.first.map(|(highest, _)| highest);
         }
@@ -241,7 +245,7 @@ impl BrokerPosition {
         if self.metadata_lag.state.is_lagging() {
             self.count_lagging(others_earlier.or(others_now).unwrap_or_default());
         } else if let (Some(position), Some(now)) = (position, others_now)
-            && now <= position
+            && position >= now
         {
             self.count_caught_up(now);
         }
@@ -249,15 +253,17 @@ impl BrokerPosition {
 
     fn count_lagging(&mut self, offset: u64) {
         self.metadata_lag.caught_up_records = 0;
+
         let is_first_since_failure =
             self.unreachable.is_some() && self.metadata_lag.records_since_unreachable == 0;
-        if self.judged_offset < offset || is_first_since_failure {
+        if offset > self.judged_offset || is_first_since_failure {
             self.judged_offset = self.judged_offset.max(offset);
             self.metadata_lag.records_since_unreachable = self
                 .metadata_lag
                 .records_since_unreachable
                 .saturating_add(1);
         }
+
         self.metadata_lag.lagged_since_unreachable |= self.unreachable.is_some();
     }
 
@@ -269,7 +275,7 @@ impl BrokerPosition {
         self.judged_offset = offset;
         let counts = match self.unreachable {
             None => true,
-            Some(since) => since.baseline.is_some_and(|baseline| baseline < offset),
+            Some(since) => since.baseline.is_some_and(|baseline| offset > baseline),
         };
         if counts {
             self.metadata_lag.records_since_unreachable = self

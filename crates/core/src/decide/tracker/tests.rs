@@ -413,7 +413,10 @@ fn missing_log_ends_are_requested_at_once() {
     let mut story = Story::healthy();
     story.tracker.readings.log_ends.remove(&BrokerId(2));
     refused_twice(&mut story);
-    let requests_six = |probe: &ProbeRequest| matches!(probe, ProbeRequest::Offsets { partitions, .. } if partitions.len() == 6);
+    let requests_six = |probe: &ProbeRequest| match probe {
+        ProbeRequest::Offsets { partitions, .. } => partitions.len() == 6,
+        _ => false,
+    };
     assert!(story.probes.iter().any(requests_six), "{:?}", story.probes);
 }
 

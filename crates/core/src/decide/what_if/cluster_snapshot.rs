@@ -19,6 +19,8 @@ use tanist_model::time::Millis;
 
 const FORMAT: &str = "tanist-snapshot";
 
+/// The state of the cluster and Tanist's settings at one moment. A forecast needs nothing else, so
+/// it also works from a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSnapshot {
     /// When it was taken, in milliseconds since 1970 UTC.
@@ -42,6 +44,8 @@ struct Header {
     sha256: Digest,
 }
 
+/// Why a snapshot file cannot be read. In the messages, "it" is the file, which the caller must
+/// name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotFileError {
     #[error("it is not a file of `tanist snapshot`")]
@@ -64,6 +68,8 @@ pub enum SnapshotFileError {
 }
 
 impl ClusterSnapshot {
+    /// Completes a snapshot with the session timeout and the controllers from `readings`. `wall_ms`
+    /// is in milliseconds since 1970 UTC.
     pub fn new(
         snapshot: Snapshot,
         failures: FreshFailures,
@@ -106,13 +112,10 @@ impl ClusterSnapshot {
                 .map(|number| Rack(format!("r{number}")));
         }
 
-        for observation in self
-            .snapshot
-            .reports
-            .values_mut()
-            .flat_map(|received| received.report.brokers.values_mut())
-        {
-            observation.listener = Listener("listener".into());
+        for received in self.snapshot.reports.values_mut() {
+            for observation in received.report.brokers.values_mut() {
+                observation.listener = Listener("listener".into());
+            }
         }
 
         self.policy.change.owners.clear();
@@ -131,12 +134,13 @@ impl ClusterSnapshot {
         Ok(format!("{}\n{body}\n", serde_json::to_string(&header)?))
     }
 
+    /// Reads what [`Self::to_text`] has written. Fails if the format, the version or the checksum
+    /// is wrong, or if the second line is not a snapshot.
     pub fn from_file_content(content: &[u8]) -> Result<Self, SnapshotFileError> {
         let mut lines = content.splitn(2, |byte| *byte == b'\n');
         let header = lines
             .next()
-            .and_then(|line| serde_json::from_slice::<Header>(line).ok());
-        let header = header
+            .and_then(|line| serde_json::from_slice::<Header>(line).ok())
             .filter(|header| header.format == FORMAT)
             .ok_or(SnapshotFileError::OtherFormat)?;
         if header.version != RECORD_VERSION {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{DryRun, Failure};
+use super::{DryRun, Failure, has_plan_to_run, is_held};
 use crate::decide::detect::detect_broker;
 use crate::decide::evaluate::{
-    EvaluatedFinding, Remedy, conclusion, evaluate_finding, evaluate_together,
+    EvaluatedFinding, PlanningResult, evaluate_finding, evaluate_together, summarize,
 };
 use crate::decide::review::{build_brief, plan_rule_check, skipped_review};
 use crate::decide::together::group;
@@ -73,20 +73,14 @@ impl Failovers {
             .filter(|broker| !dry_run.is_down(*broker))
             .collect();
         failovers.decide_together(&mut waiting, dry_run, question, &mut snapshot);
-        loop {
-            let decided = waiting
-                .iter()
-                .map(|broker| failovers.decide_about(*broker, dry_run, question, &mut snapshot));
-            let (held, others): (Vec<_>, Vec<_>) = decided.partition(|decision| {
-                matches!(
-                    decision.conclusion.reaction,
-                    ActionSummary::DoesNotAct(Inaction::Held(_))
-                )
-            });
 
-            let has_acted = others
+        loop {
+            let (held, others): (Vec<_>, Vec<_>) = waiting
                 .iter()
-                .any(|decision| decision.conclusion.reaction.has_plan_to_run());
+                .map(|broker| failovers.decide_about(*broker, dry_run, question, &mut snapshot))
+                .partition(is_held);
+
+            let has_acted = others.iter().any(has_plan_to_run);
             failovers.decisions.extend(others);
             if !has_acted {
                 failovers.decisions.extend(held);
@@ -111,10 +105,11 @@ impl Failovers {
             .filter_map(|broker| detect_broker(*broker, snapshot, policy))
             .collect();
 
-        for group in group(findings, snapshot, policy)
-            .into_iter()
-            .filter(|group| group.len() > 1)
-        {
+        for group in group(findings, snapshot, policy) {
+            if group.len() <= 1 {
+                continue;
+            }
+
             let brokers: Vec<BrokerId> = group.iter().map(|finding| finding.broker).collect();
             snapshot.topology = Arc::new(self.topology_of(&brokers, dry_run));
             let Some(joint) = evaluate_together(&group, snapshot, policy) else {
@@ -128,13 +123,13 @@ impl Failovers {
                 question,
                 snapshot,
             );
-            let conclusion = first.conclusion.clone();
+            let summary = first.conclusion.clone();
             self.decisions.push(first);
 
             for &broker in brokers.iter().skip(1) {
                 self.decisions.push(ForecastDecision {
                     broker,
-                    conclusion: conclusion.clone(),
+                    conclusion: summary.clone(),
                     left_in_isr: Vec::new(),
                     plan: None,
                 });
@@ -153,11 +148,11 @@ impl Failovers {
     ) -> ForecastDecision {
         let policy = &dry_run.cluster.policy;
         snapshot.topology = Arc::new(self.topology_of(&[broker], dry_run));
-        let evaluation = detect_broker(broker, snapshot, policy)
+        let evaluated = detect_broker(broker, snapshot, policy)
             .map(|finding| evaluate_finding(finding, snapshot, policy));
         self.forecast(
             broker,
-            evaluation.map(without_shutdown),
+            evaluated.map(without_shutdown),
             dry_run,
             question,
             snapshot,
@@ -168,42 +163,43 @@ impl Failovers {
     fn forecast(
         &mut self,
         broker: BrokerId,
-        evaluation: Option<EvaluatedFinding>,
+        evaluated: Option<EvaluatedFinding>,
         dry_run: &DryRun<'_>,
         question: &WhatIf,
         snapshot: &mut Snapshot,
     ) -> ForecastDecision {
         let policy = &dry_run.cluster.policy;
-        let (finding, remedy) = evaluation
-            .map(|evaluation| (evaluation.finding, evaluation.remedy))
+        let (finding, planned) = evaluated
+            .map(|evaluated| (evaluated.finding, evaluated.planned))
             .unzip();
-        let reaction = match &remedy {
-            Some(remedy) => {
-                ActionSummary::of(policy.mode, remedy.ruling(), remedy.inaction().as_ref())
+        let action = match &planned {
+            Some(planned) => {
+                ActionSummary::of(policy.mode, planned.ruling(), planned.inaction().as_ref())
             }
             None => ActionSummary::DoesNotNotice,
         };
 
-        let conclusion = conclusion(
+        let summary = summarize(
             finding.as_ref(),
-            remedy.as_ref().and_then(Remedy::plan),
-            reaction,
+            planned.as_ref().and_then(PlanningResult::plan),
+            action,
         );
         let mut decision = ForecastDecision {
             broker,
-            conclusion,
+            conclusion: summary,
             left_in_isr: Vec::new(),
             plan: None,
         };
 
-        let Some(Remedy::Plan(guarded)) = remedy else {
+        let Some(PlanningResult::Plan(guarded)) = planned else {
             return decision;
         };
 
         let plan = guarded.plan;
         let is_listed = question.details && self.scores.len() < DETAILED_PARTITIONS_MAX;
         self.note_scores(&plan);
-        if decision.conclusion.reaction.has_plan_to_run() {
+
+        if has_plan_to_run(&decision) {
             if question.review && self.review.is_none() {
                 let mut brief = build_brief(finding.as_ref(), &plan, snapshot);
                 brief.rule_check =
@@ -229,35 +225,37 @@ impl Failovers {
             .collect();
         hosted.sort();
 
-        let partition = |id: &PartitionId| {
-            Some((
-                *id,
-                self.changed.get(id).or(whole.partitions.get(id))?.clone(),
-            ))
-        };
-        let topic = |of_topic: &[PartitionId]| whole.topics.get_key_value(&of_topic.first()?.topic);
         let topics = hosted
             .chunk_by(|one, next| one.topic == next.topic)
-            .filter_map(topic);
+            .filter_map(|of_topic| whole.topics.get_key_value(&of_topic.first()?.topic))
+            .map(|(id, topic)| (*id, topic.clone()))
+            .collect();
+        let partitions = hosted
+            .iter()
+            .filter_map(|id| {
+                let partition = self.changed.get(id).or(whole.partitions.get(id))?;
+                Some((*id, partition.clone()))
+            })
+            .collect();
 
         Topology {
             cluster: whole.cluster.clone(),
             brokers: whole.brokers.clone(),
-            topics: topics.map(|(id, topic)| (*id, topic.clone())).collect(),
-            partitions: hosted.iter().filter_map(partition).collect(),
+            topics,
+            partitions,
         }
     }
 
     fn note_scores(&mut self, plan: &Plan) {
         for choice in &plan.choices {
-            let scored = choice
+            let mut scored: Vec<_> = choice
                 .candidates
                 .iter()
                 .filter_map(|candidate| match candidate.result {
                     CandidateResult::Score(score) => Some((candidate.broker, score)),
                     CandidateResult::Ineligible(_) => None,
-                });
-            let mut scored: Vec<_> = scored.collect();
+                })
+                .collect();
             scored.sort_by_key(|(broker, score)| score.key(*broker));
             let scores: Vec<_> = scored
                 .iter()
@@ -274,27 +272,25 @@ impl Failovers {
     fn carry_out(&mut self, plan: &Plan, dry_run: &DryRun<'_>, snapshot: &mut Snapshot) {
         for step in &plan.steps {
             self.has_fast_failover |= matches!(step.action, Action::RemoveFromIsr { .. });
-            for (moved, id) in step
-                .action
-                .moves()
-                .iter()
-                .flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
-            {
-                let Some(before) = dry_run.topology.partitions.get(&id) else {
-                    continue;
-                };
 
-                let partition = self.changed.entry(id).or_insert_with(|| before.clone());
-                dry_run.move_load(
-                    &id,
-                    partition.leader,
-                    Some(moved.new_leader),
-                    &mut snapshot.loads,
-                );
-                partition.leader = Some(moved.new_leader);
-                partition.replicas.clone_from(&moved.new_replicas);
-                if let Action::RemoveFromIsr { broker, .. } = &step.action {
-                    partition.isr.remove(broker);
+            for moved in step.action.moves() {
+                for id in moved.partitions.iter() {
+                    let Some(before) = dry_run.topology.partitions.get(&id) else {
+                        continue;
+                    };
+
+                    let partition = self.changed.entry(id).or_insert_with(|| before.clone());
+                    dry_run.move_load(
+                        &id,
+                        partition.leader,
+                        Some(moved.new_leader),
+                        &mut snapshot.loads,
+                    );
+                    partition.leader = Some(moved.new_leader);
+                    partition.replicas.clone_from(&moved.new_replicas);
+                    if let Action::RemoveFromIsr { broker, .. } = &step.action {
+                        partition.isr.remove(broker);
+                    }
                 }
             }
         }
@@ -303,12 +299,12 @@ impl Failovers {
 
 /// A broker that dies while it is in no ISR looks as if it had been shut down. People have asked
 /// about a failure, though.
-fn without_shutdown(mut evaluation: EvaluatedFinding) -> EvaluatedFinding {
-    if evaluation.finding.kind == FindingKind::BrokerShutDown {
-        evaluation.finding.kind = FindingKind::BrokerCrashed;
-        evaluation.remedy = Remedy::NoPlan(Inaction::NoPlan(NoPlan::NothingAffected));
+fn without_shutdown(mut evaluated: EvaluatedFinding) -> EvaluatedFinding {
+    if evaluated.finding.kind == FindingKind::BrokerShutDown {
+        evaluated.finding.kind = FindingKind::BrokerCrashed;
+        evaluated.planned = PlanningResult::NoPlan(Inaction::NoPlan(NoPlan::NothingAffected));
     }
-    evaluation
+    evaluated
 }
 
 /// Returns the snapshot in which each node has seen the failure.
@@ -320,20 +316,20 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     constraints.isolation = None;
 
     // An earlier outage would give the new one its name.
-    for (_, record) in constraints
-        .brokers
-        .iter_mut()
-        .filter(|(broker, _)| failure.brokers.contains(broker))
-    {
-        record.outage = None;
+    for (broker, record) in &mut constraints.brokers {
+        if failure.brokers.contains(broker) {
+            record.outage = None;
+        }
     }
 
     let has_other_traffic = dry_run.topology.partitions.iter().any(|(id, partition)| {
-        let other = partition
-            .leader
-            .filter(|leader| !failure.brokers.contains(leader) && partition.isr.len() > 1);
-        other.is_some_and(|leader| snapshot.records_in_per_sec.get(id, leader).is_some())
+        partition.leader.is_some_and(|leader| {
+            !failure.brokers.contains(&leader)
+                && partition.isr.len() > 1
+                && snapshot.records_in_per_sec.get(id, leader).is_some()
+        })
     });
+
     for received in snapshot.reports.values_mut() {
         received.report.reaches_controller &= failure.controllers != ControllersAfter::LoseMajority;
         for (broker, observation) in &mut received.report.brokers {
@@ -373,13 +369,16 @@ fn awaited_log_ends(
             continue;
         };
 
-        let in_sync = || partition.isr.iter().copied();
-        let is_awaited = |broker: &BrokerId| {
-            log_ends.get(id, *broker).is_none() && !missing.contains(&MissingData::LogEnds(*broker))
-        };
-        for broker in in_sync().filter(is_awaited) {
-            let longest = in_sync()
-                .filter_map(|other| log_ends.get(id, other))
+        for &broker in &partition.isr {
+            if log_ends.get(id, broker).is_some() || missing.contains(&MissingData::LogEnds(broker))
+            {
+                continue;
+            }
+
+            let longest = partition
+                .isr
+                .iter()
+                .filter_map(|other| log_ends.get(id, *other))
                 .max_by_key(|end| end.offset);
             awaited.insert(
                 (*id, broker),
@@ -404,28 +403,24 @@ fn observe(
     has_other_traffic: bool,
     observation: &mut BrokerObservation,
 ) {
-    let gray = |kind, is_certain| {
-        Some(GrayFailure {
-            kind,
-            lasts: LASTED,
-            partitions: led,
-            is_certain,
-            acks_one_records: 0,
-        })
+    observation.reachability = match fault {
+        BrokerFailure::Crash => Reachability::Refused,
+        BrokerFailure::Hang | BrokerFailure::ClientsCutOff => Reachability::TimedOut,
+        BrokerFailure::DiskStalled | BrokerFailure::FollowersCutOff => Reachability::Reachable,
     };
 
-    (observation.reachability, observation.gray_failure) = match fault {
-        BrokerFailure::Crash => (Reachability::Refused, None),
-        BrokerFailure::Hang | BrokerFailure::ClientsCutOff => (Reachability::TimedOut, None),
-        BrokerFailure::DiskStalled => (
-            Reachability::Reachable,
-            gray(FindingKind::DiskStalled, true),
-        ),
-        BrokerFailure::FollowersCutOff => (
-            Reachability::Reachable,
-            gray(FindingKind::FollowersCutOff, has_other_traffic),
-        ),
+    let gray = match fault {
+        BrokerFailure::Crash | BrokerFailure::Hang | BrokerFailure::ClientsCutOff => None,
+        BrokerFailure::DiskStalled => Some((FindingKind::DiskStalled, true)),
+        BrokerFailure::FollowersCutOff => Some((FindingKind::FollowersCutOff, has_other_traffic)),
     };
+    observation.gray_failure = gray.map(|(kind, is_certain)| GrayFailure {
+        kind,
+        lasts: LASTED,
+        partitions: led,
+        is_certain,
+        acks_one_records: 0,
+    });
 
     let lags = fault.stops_copying();
     observation.metadata_lag = MetadataLag {

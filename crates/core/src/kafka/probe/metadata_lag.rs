@@ -25,13 +25,19 @@ impl<N: Network> Client<N> {
         for offset in 0.. {
             let began = self.network.now();
             let mut brokers = self.known.candidate_brokers(offset, &BTreeSet::new());
-            let is_free = |broker: &BrokerId| self.known.is_free(*broker, began);
+            let first_free = brokers
+                .iter()
+                .position(|broker| self.known.is_free(*broker, began));
+            if let Some(position) = first_free {
+                brokers.swap(0, position);
+            }
+
             let is_overdue = began.since(asked_at) >= READING_GAP_MAX && !brokers.is_empty();
-            if let Some(first) = brokers.iter().position(is_free).or(is_overdue.then_some(0)) {
-                brokers.swap(0, first);
+            if first_free.is_some() || is_overdue {
                 asked_at = began;
                 self.probe_metadata_lag(brokers).await;
             }
+
             self.wait_for_next(began, self.intervals.quorum).await;
         }
     }
@@ -67,6 +73,7 @@ impl<N: Network> Client<N> {
             } else {
                 self.within(HEDGE_AFTER, replies.next()).await
             };
+
             match reply {
                 Some(Some(Ok(Reply::Quorum(mut reading)))) => {
                     // A combined node is a voter and a broker. A standby controller can be an
@@ -76,7 +83,9 @@ impl<N: Network> Client<N> {
                     return self.network.report(Fact::Quorum(reading)).await;
                 }
                 Some(Some(other)) => error = error_of(other),
+                // All brokers have been asked, and all requests have failed.
                 Some(None) => return self.report_error(None, ProbeKind::Quorum, error).await,
+                // No answer yet: ask the next broker too.
                 None => {}
             }
         }

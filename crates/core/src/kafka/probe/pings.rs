@@ -65,6 +65,7 @@ impl<N: Network> Client<N> {
         self.network
             .sleep(self.intervals.new_connection * group / NEW_CONNECTION_GROUPS)
             .await;
+
         let mut last_error = None;
         loop {
             self.wait_for_takeover().await;
@@ -104,24 +105,27 @@ impl<N: Network> Pinger<'_, N> {
         let mut attempts = 0_u32;
         let mut refused = 0_u32;
         let mut capped = 0_u32;
+
         loop {
             let began = self.client.network.now();
             let error = match self.open().await {
-                Ok(connection) => {
-                    self.report_opened(connection.1).await;
-                    return connection;
+                Ok((connection, greeting)) => {
+                    self.report_opened(greeting).await;
+                    return (connection, greeting);
                 }
                 Err(error) => error,
             };
-            attempts = attempts.saturating_add(1);
-            let is_capped = error == Cause::Other(ProbeError::ConnectionLimit);
-            capped = if is_capped {
-                capped.saturating_add(1)
-            } else {
-                0
-            };
 
-            refused = refused.saturating_add(u32::from(error == Cause::ConnectionRefused));
+            attempts = attempts.saturating_add(1);
+            if error == Cause::ConnectionRefused {
+                refused = refused.saturating_add(1);
+            }
+            if error == Cause::Other(ProbeError::ConnectionLimit) {
+                capped = capped.saturating_add(1);
+            } else {
+                capped = 0;
+            }
+
             // A broker at its connection limit accepts a connection and closes it. A process that
             // is being killed does the same once or twice. Reporting that at once would make a
             // dying broker unknown, so only several such closes in a row are reported.
@@ -187,6 +191,7 @@ impl<N: Network> Pinger<'_, N> {
                 self.report_closed(error).await;
                 return None;
             }
+
             sent_at = self.client.network.now();
             match self.ping(&connection).await {
                 AfterPing::Keep => {}
@@ -206,6 +211,7 @@ impl<N: Network> Pinger<'_, N> {
         let intervals = self.client.intervals;
         let sent_at = self.client.network.now();
         self.client.known.count_request(self.broker, sent_at);
+
         let mut ping = pin!(self.client.network.call(
             connection,
             Request::Ping,
@@ -284,6 +290,7 @@ impl<N: Network> Pinger<'_, N> {
             .network
             .report(Fact::Release { broker, release })
             .await;
+
         self.report_event(ConnectionEvent::Opened).await;
         self.report_answered(greeting.sent_at, greeting.round_trip)
             .await;
@@ -295,12 +302,15 @@ impl<N: Network> Pinger<'_, N> {
             .await;
     }
 
+    fn note_silence(&self) {
+        let now = self.client.network.now();
+        self.client
+            .known
+            .note_silence(self.broker, now, &self.client.intervals);
+    }
+
     async fn report_closed(&self, error: Cause) {
-        self.client.known.note_silence(
-            self.broker,
-            self.client.network.now(),
-            &self.client.intervals,
-        );
+        self.note_silence();
         match error {
             // This node closed the connection itself, for example because it could not log in
             // again.
@@ -315,11 +325,7 @@ impl<N: Network> Pinger<'_, N> {
     /// login, may be a problem of Tanist that all three nodes share. Counting it could start a
     /// failover of a healthy broker, so it makes the broker unknown instead (invariant 5).
     async fn report_failed(&self, error: Cause, began: Timestamp) {
-        self.client.known.note_silence(
-            self.broker,
-            self.client.network.now(),
-            &self.client.intervals,
-        );
+        self.note_silence();
         match error {
             Cause::ConnectionRefused => self.report_event(ConnectionEvent::Refused).await,
             Cause::ConnectTimedOut => self.report_event(ConnectionEvent::TimedOut).await,

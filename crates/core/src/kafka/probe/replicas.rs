@@ -26,29 +26,26 @@ impl<N: Network> Client<N> {
         loop {
             self.wait_for_takeover().await;
             while !self.known.may_ask(broker, self.network.now()) {
-                self.network
-                    .sleep(
-                        DEFERRED_RETRY_AFTER.max(self.known.takeover_remaining(self.network.now())),
-                    )
-                    .await;
+                let takeover = self.known.takeover_remaining(self.network.now());
+                self.network.sleep(DEFERRED_RETRY_AFTER.max(takeover)).await;
             }
 
             let began = self.network.now();
-            let partitions_where = |matches: &(dyn Fn(&Partition) -> bool + Sync)| {
-                let topology = self.known.topology().unwrap_or_default();
-                topology
-                    .partitions
-                    .iter()
-                    .filter(|(_, partition)| matches(partition))
-                    .map(|(id, _)| *id)
-                    .collect()
-            };
-
-            let hosted = partitions_where(&|partition| partition.replicas.contains(&broker));
-            let led = partitions_where(&|partition| partition.leader == Some(broker));
+            let hosted = self.partitions_where(|partition| partition.replicas.contains(&broker));
+            let led = self.partitions_where(|partition| partition.leader == Some(broker));
             self.read_offsets(broker, hosted, led).await;
             self.wait_for_next(began, self.intervals.offsets).await;
         }
+    }
+
+    fn partitions_where(&self, matches: impl Fn(&Partition) -> bool) -> Vec<PartitionId> {
+        let topology = self.known.topology().unwrap_or_default();
+        topology
+            .partitions
+            .iter()
+            .filter(|(_, partition)| matches(partition))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// Reads the log ends of these partitions once, from all brokers that are not excluded. Reads
@@ -63,6 +60,7 @@ impl<N: Network> Client<N> {
             .topology()
             .unwrap_or_default()
             .partitions_by_broker(partitions);
+
         for broker in self.known.candidate_brokers(0, excluded) {
             let Some(partitions) = hosted.remove(&broker) else {
                 continue;
@@ -78,21 +76,20 @@ impl<N: Network> Client<N> {
     /// that it leads.
     pub(super) async fn probe_sample(&self, broker: BrokerId, partitions: BTreeSet<PartitionId>) {
         let topology = self.known.topology().unwrap_or_default();
-        let leads = |id: &&PartitionId| {
-            topology
-                .partitions
-                .get(id)
-                .is_some_and(|known| known.leader == Some(broker))
-        };
-        let led = partitions.iter().filter(leads).copied().collect();
+        let mut led = Vec::new();
+        for id in &partitions {
+            if let Some(partition) = topology.partitions.get(id)
+                && partition.leader == Some(broker)
+            {
+                led.push(*id);
+            }
+        }
         let hosted = partitions.into_iter().collect();
 
         // The regular probes give way to it, so the broker gets no more requests than otherwise.
         self.known.count_request(broker, self.network.now());
-        match self
-            .probe(broker, Purpose::Offsets, Request::Offsets { hosted, led })
-            .await
-        {
+        let request = Request::Offsets { hosted, led };
+        match self.probe(broker, Purpose::Offsets, request).await {
             Ok(Reply::Offsets(reading)) => self.network.report(Fact::Sample(reading)).await,
             other => {
                 self.report_error(Some(broker), ProbeKind::Offsets, error_of(other))
@@ -107,10 +104,8 @@ impl<N: Network> Client<N> {
         hosted: Vec<PartitionId>,
         led: Vec<PartitionId>,
     ) {
-        match self
-            .probe(broker, Purpose::Offsets, Request::Offsets { hosted, led })
-            .await
-        {
+        let request = Request::Offsets { hosted, led };
+        match self.probe(broker, Purpose::Offsets, request).await {
             Ok(Reply::Offsets(reading)) => self.network.report(Fact::Offsets(reading)).await,
             other => {
                 self.report_error(Some(broker), ProbeKind::Offsets, error_of(other))

@@ -12,6 +12,7 @@ use crate::kafka::timing::{BROKERS_PER_QUERY, SECOND_REPLY_WITHIN};
 use crate::kafka::{Client, Network, Purpose, Reply, Request};
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::observation::{Fact, ProbeError, ProbeKind, TopologyReading};
+use tanist_model::time::Timestamp;
 use tanist_model::topology::{Partition, Topology, has_same_brokers};
 
 impl<N: Network> Client<N> {
@@ -51,24 +52,14 @@ impl<N: Network> Client<N> {
     /// Reads the topology once, from the first of these brokers.
     pub(super) async fn probe_topology(self: Arc<Self>, brokers: Vec<BrokerId>) {
         self.watch_new_brokers();
-        let client = &*self;
-        let sent_at = self.network.now();
-        let read = |broker| async move {
-            // Kafka needs two requests for it.
-            (0..2).for_each(|_| client.known.count_request(broker, sent_at));
-            (
-                broker,
-                client
-                    .probe(broker, Purpose::Topology, Request::Topology)
-                    .await,
-            )
-        };
 
+        let sent_at = self.network.now();
         let mut replies: FuturesUnordered<_> = brokers
             .into_iter()
             .take(BROKERS_PER_QUERY)
-            .map(read)
+            .map(|broker| self.read_topology(broker, sent_at))
             .collect();
+
         let mut sources = BTreeSet::new();
         let mut views = Vec::new();
         let mut error = ProbeError::NoAnswer;
@@ -89,11 +80,11 @@ impl<N: Network> Client<N> {
             }
         }
 
-        let Some(topology) = Topology::merge_answers(views).map(|merged| self.complete(merged))
-        else {
+        let Some(merged) = Topology::merge_answers(views) else {
             return self.report_error(None, ProbeKind::Metadata, error).await;
         };
 
+        let topology = self.complete(merged);
         self.learn_topology(&topology);
         self.watch_new_brokers();
         if let Some(source) = sources.first() {
@@ -107,6 +98,22 @@ impl<N: Network> Client<N> {
                 sent_at,
             }))
             .await;
+    }
+
+    /// Asks one broker for the topology. Returns the broker with its reply.
+    async fn read_topology(
+        &self,
+        broker: BrokerId,
+        sent_at: Timestamp,
+    ) -> (BrokerId, Result<Reply, ProbeError>) {
+        // Kafka needs two requests for it.
+        self.known.count_request(broker, sent_at);
+        self.known.count_request(broker, sent_at);
+
+        let reply = self
+            .probe(broker, Purpose::Topology, Request::Topology)
+            .await;
+        (broker, reply)
     }
 
     /// Reads the settings of new topics at once. After a start, all topics are new.
@@ -181,10 +188,15 @@ impl<N: Network> Client<N> {
                 && self.known.takeover_remaining(began).is_zero()
             {
                 let is_due =
-                    all_read_at.is_none_or(|at| self.intervals.background <= began.since(at));
+                    all_read_at.is_none_or(|at| began.since(at) >= self.intervals.background);
                 let may_differ = !self.known.reassigning().is_empty()
                     || has_other_replicas(&listed_for, &topology);
-                if !(is_due || may_differ) || self.read_reassignments(broker).await {
+                let is_list_current = if is_due || may_differ {
+                    self.read_reassignments(broker).await
+                } else {
+                    true
+                };
+                if is_list_current {
                     listed_for = Arc::clone(&topology);
                 }
 
@@ -210,17 +222,24 @@ impl<N: Network> Client<N> {
     /// Asks the first of these brokers for the reassignments in progress, until one of them has
     /// answered.
     pub(super) async fn probe_reassignments(self: Arc<Self>, brokers: Vec<BrokerId>) {
-        let brokers = brokers.into_iter().take(BROKERS_PER_QUERY);
         let mut answers: FuturesUnordered<_> = brokers
+            .into_iter()
+            .take(BROKERS_PER_QUERY)
             .map(|broker| self.read_reassignments(broker))
             .collect();
-        while answers.next().await.is_some_and(|answered| !answered) {}
+
+        while let Some(has_answered) = answers.next().await {
+            if has_answered {
+                break;
+            }
+        }
     }
 
     /// Reads the reassignments in progress from one broker. Returns whether it has answered.
     async fn read_reassignments(&self, broker: BrokerId) -> bool {
         let sent_at = self.network.now();
         self.known.count_request(broker, sent_at);
+
         match self
             .probe(broker, Purpose::Background, Request::ListReassignments)
             .await
@@ -262,6 +281,7 @@ impl<N: Network> Client<N> {
         min_isr.retain(|id, _| topology.topics.contains_key(id));
         min_isr.extend(settings.min_isr);
         self.known.learn_min_isr(min_isr);
+
         self.network
             .report(Fact::TopicSettings {
                 effective: Arc::new(settings.effective),
@@ -284,22 +304,20 @@ fn has_other_replicas(before: &Topology, now: &Topology) -> bool {
 /// reassigned until Kafka has listed its reassignments again. Otherwise, a failover in between
 /// would take old and new replicas for the regular ones.
 fn partitions_with_new_replicas(before: &Topology, now: &Topology) -> Vec<PartitionId> {
-    let has_new_replica = |(id, partition): &(&PartitionId, &Partition)| {
-        let mut behind = partition
-            .replicas
-            .iter()
-            .filter(|broker| !partition.isr.contains(broker));
-        behind.any(|broker| {
-            before
-                .partitions
-                .get(id)
-                .is_some_and(|old| !old.replicas.contains(broker))
-        })
-    };
-
     now.partitions
         .iter()
-        .filter(has_new_replica)
+        .filter(|(id, partition)| has_new_replica(id, partition, before))
         .map(|(id, _)| *id)
         .collect()
+}
+
+fn has_new_replica(id: &PartitionId, partition: &Partition, before: &Topology) -> bool {
+    partition
+        .replicas
+        .iter()
+        .filter(|broker| !partition.isr.contains(broker))
+        .any(|broker| {
+            let old = before.partitions.get(id);
+            old.is_some_and(|old| !old.replicas.contains(broker))
+        })
 }

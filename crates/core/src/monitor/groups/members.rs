@@ -184,7 +184,7 @@ impl Membership {
         let [first, second, _] = *self.ends.as_slice() else {
             return false;
         };
-        last_commit <= Some(first)
+        last_commit.is_none_or(|committed_at| committed_at <= first)
             && written_at <= second
             && now.since(self.turned_at) < CRASH_LOOP_PAUSE_MAX
     }

@@ -34,6 +34,7 @@ const REPARTITION_SUFFIXES: [&str; 3] = [
     "-subscription-response-topic",
 ];
 
+/// The lag and the diagnosis of every consumer group after one reading.
 #[derive(Debug, Default)]
 pub struct GroupReport {
     /// All groups with all their members and partitions.

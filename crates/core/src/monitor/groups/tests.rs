@@ -258,7 +258,9 @@ impl World {
     }
 
     fn stop_consumers(&mut self) {
-        (self.state, self.reads, self.commits) = (GroupState::Empty, [0; 4], self.positions);
+        self.state = GroupState::Empty;
+        self.reads = [0; 4];
+        self.commits = self.positions;
     }
 
     fn break_offsets_topic(&mut self) {
@@ -325,30 +327,37 @@ fn planted_causes_are_named_and_no_others() {
         ("database is slow", |world| world.reads = [20; 4]),
         ("traffic rises", |world| world.writes = [600; 4]),
         ("one key is hot", |world| {
-            (world.writes[1], world.reads[0]) = (900, 15)
+            world.writes[1] = 900;
+            world.reads[0] = 15;
         }),
         ("rebalances", |world| {
-            (world.state, world.reads) = (GroupState::Rebalancing, [0; 4])
+            world.state = GroupState::Rebalancing;
+            world.reads = [0; 4];
         }),
         ("offsets are reset", |world| world.positions = [0; 4]),
         ("transaction hangs", |world| {
             world.open_transaction = Some(world.positions[0])
         }),
         ("leader dies", |world| {
-            (world.dead, world.reads) = (Some(BrokerId(2)), [150, 150, 0, 0])
+            world.dead = Some(BrokerId(2));
+            world.reads = [150, 150, 0, 0];
         }),
         ("coordinator dies", |world| {
-            (world.dead, world.reads) = (Some(BrokerId(1)), [0; 4])
+            world.dead = Some(BrokerId(1));
+            world.reads = [0; 4];
         }),
         ("commits fail", World::break_offsets_topic),
         ("broker is slow", |world| {
-            (world.ping_ms[1], world.reads) = (800, [150, 150, 20, 20])
+            world.ping_ms[1] = 800;
+            world.reads = [150, 150, 20, 20];
         }),
         ("all brokers seem slow", |world| {
-            (world.ping_ms, world.reads) = ([800; 2], [20; 4])
+            world.ping_ms = [800; 2];
+            world.reads = [20; 4];
         }),
         ("only Tanist is cut off", |world| {
-            (world.dead, world.commit_every_s) = (Some(BrokerId(2)), 50)
+            world.dead = Some(BrokerId(2));
+            world.commit_every_s = 50;
         }),
     ];
 
@@ -435,13 +444,16 @@ fn healthy_groups_are_never_accused() {
 fn group_is_not_accused_after_a_fault_of_others() {
     let cases: [Case; 3] = [
         ("coordinator dies", |world| {
-            (world.dead, world.reads) = (Some(BrokerId(1)), [0; 4])
+            world.dead = Some(BrokerId(1));
+            world.reads = [0; 4];
         }),
         ("broker is slow", |world| {
-            (world.ping_ms[1], world.reads) = (800, [150, 150, 20, 20])
+            world.ping_ms[1] = 800;
+            world.reads = [150, 150, 20, 20];
         }),
         ("transaction hangs", |world| {
-            (world.open_transaction, world.reads[0]) = (Some(world.positions[0]), 0)
+            world.open_transaction = Some(world.positions[0]);
+            world.reads[0] = 0;
         }),
     ];
 
@@ -636,7 +648,8 @@ fn every_relation_of_commit_and_log_gets_its_answer() {
             world.uncommitted = [1].into()
         }),
         ("no commit for an empty partition", |world| {
-            (world.uncommitted, world.writes[1]) = ([1].into(), 0)
+            world.uncommitted = [1].into();
+            world.writes[1] = 0;
         }),
         ("no commit and no members", |world| {
             world.uncommitted = [1].into();

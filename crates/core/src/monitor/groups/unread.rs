@@ -57,7 +57,8 @@ impl UnreadEvidence {
             self.reads_to_end = true;
             self.short_commits = 0;
         } else if has_moved && range.offsets_after(committed) == 1 {
-            (self.reads_to_end, self.short_commits) = (false, self.short_commits.saturating_add(1));
+            self.reads_to_end = false;
+            self.short_commits = self.short_commits.saturating_add(1);
         }
 
         let has_grown = before.is_some_and(|before| before.last_stable < range.last_stable);

@@ -299,7 +299,10 @@ impl Cluster {
 }
 
 fn copies(step: &ChangeStep) -> bool {
-    matches!(step, ChangeStep::Reassign { partitions } if partitions.iter().any(|change| change.copies_data()))
+    let ChangeStep::Reassign { partitions } = step else {
+        return false;
+    };
+    partitions.iter().any(|change| change.copies_data())
 }
 
 fn new_partition(replicas: &[BrokerId]) -> Partition {

@@ -65,8 +65,13 @@ fn cluster() -> impl Strategy<Value = String> {
 
 fn request() -> impl Strategy<Value = ChangeRequest> {
     let brokers = || (1..=BROKERS).prop_map(BrokerId);
+    let all_brokers: Vec<_> = (1..=BROKERS).map(BrokerId).collect();
     prop_oneof![
-        4 => (0_u16..7).prop_map(|count| ChangeRequest::Replicas { topic: topic("t1"), count, internal: false }),
+        4 => (0_u16..7).prop_map(|count| ChangeRequest::Replicas {
+            topic: topic("t1"),
+            count,
+            internal: false
+        }),
         1 => (0_u32..20).prop_map(|total| ChangeRequest::Partitions {
             topic: topic("t1"),
             count: PartitionCount::To(total)
@@ -79,7 +84,7 @@ fn request() -> impl Strategy<Value = ChangeRequest> {
             partitions,
             profile: TopicProfile::Standard
         }),
-        3 => (0..4_i32, subsequence((1..=BROKERS).map(BrokerId).collect::<Vec<_>>(), 1..5).prop_shuffle()).prop_map(
+        3 => (0..4_i32, subsequence(all_brokers, 1..5).prop_shuffle()).prop_map(
             |(number, brokers)| ChangeRequest::Reassign {
                 replicas: [(topic("t1"), [(number, brokers)].into())].into()
             }
@@ -102,7 +107,7 @@ fn has_replicas(partition: &Partition, wanted: &[BrokerId]) -> bool {
         && wanted
             .iter()
             .all(|broker| partition.replicas.contains(broker));
-    partition.replicas == wanted || is_same && !partition.isr.contains(&wanted[0])
+    partition.replicas == wanted || (is_same && !partition.isr.contains(&wanted[0]))
 }
 
 proptest! {
@@ -111,33 +116,71 @@ proptest! {
     #[test]
     fn carried_out_plans_are_safe_and_reach_their_goal(text in cluster(), request in request()) {
         let mut cluster = Cluster::parse(&text);
-        let Ok(plan) = cluster.plan(&request) else { return Ok(()) };
+        let Ok(plan) = cluster.plan(&request) else {
+            return Ok(());
+        };
         let before = cluster.topology().clone();
         let change = cluster.carry_out(plan);
         let after = cluster.topology().clone();
+
         for (id, partition) in &after.partitions {
             let distinct: BTreeSet<BrokerId> = partition.replicas.iter().copied().collect();
             prop_assert_eq!(distinct.len(), partition.replicas.len());
-            prop_assert!(distinct.iter().all(|broker| after.brokers.contains_key(broker)));
-            let Some(old) = before.partitions.get(id) else { continue };
+            prop_assert!(
+                distinct
+                    .iter()
+                    .all(|broker| after.brokers.contains_key(broker))
+            );
+            let Some(old) = before.partitions.get(id) else {
+                continue;
+            };
             let min_isr = old.min_isr(before.topics.get(&id.topic)).unwrap();
-            prop_assert!(min_isr.min(old.isr.len()) <= partition.isr.len(), "{:?} became {:?}", old, partition);
+            prop_assert!(
+                min_isr.min(old.isr.len()) <= partition.isr.len(),
+                "{:?} became {:?}",
+                old,
+                partition
+            );
             let racks = racks_in_sync(&before, old).min(partition.replicas.len());
-            prop_assert!(racks <= racks_in_sync(&after, partition), "{:?} became {:?}", old, partition);
+            prop_assert!(
+                racks <= racks_in_sync(&after, partition),
+                "{:?} became {:?}",
+                old,
+                partition
+            );
         }
-        let of_t1 = || after.partitions.iter().filter(|(id, _)| after.topics[&id.topic].name == "t1");
+
+        let of_t1 = || {
+            after
+                .partitions
+                .iter()
+                .filter(|(id, _)| after.topics[&id.topic].name == "t1")
+        };
         match &request {
             ChangeRequest::Replicas { count, .. } => {
-                prop_assert!(of_t1().all(|(_, partition)| partition.replicas.len() == usize::from(*count)));
+                prop_assert!(
+                    of_t1().all(|(_, partition)| partition.replicas.len() == usize::from(*count))
+                );
             }
-            ChangeRequest::Partitions { count: PartitionCount::To(total), .. } => {
+            ChangeRequest::Partitions {
+                count: PartitionCount::To(total),
+                ..
+            } => {
                 prop_assert_eq!(of_t1().count(), *total as usize);
             }
             ChangeRequest::Drain { broker } => {
-                prop_assert!(after.partitions.values().all(|partition| !partition.replicas.contains(broker)));
+                prop_assert!(
+                    after
+                        .partitions
+                        .values()
+                        .all(|partition| !partition.replicas.contains(broker))
+                );
             }
             ChangeRequest::Create { partitions, .. } => {
-                prop_assert_eq!(after.partitions.len() - before.partitions.len(), *partitions as usize);
+                prop_assert_eq!(
+                    after.partitions.len() - before.partitions.len(),
+                    *partitions as usize
+                );
             }
             ChangeRequest::Reassign { replicas } => {
                 let (number, wanted) = replicas[&topic("t1")].first_key_value().unwrap();
@@ -146,11 +189,17 @@ proptest! {
             }
             _ => {}
         }
+
         if let Ok(undo) = cluster.plan(&ChangeRequest::Undo { change }) {
             cluster.carry_out(undo);
             for (id, partition) in &cluster.topology().partitions {
                 let old = &before.partitions[id].replicas;
-                prop_assert!(has_replicas(partition, old), "{:?}, not {:?}", partition, old);
+                prop_assert!(
+                    has_replicas(partition, old),
+                    "{:?}, not {:?}",
+                    partition,
+                    old
+                );
             }
         }
     }

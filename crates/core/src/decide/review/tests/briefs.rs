@@ -338,7 +338,8 @@ proptest! {
         prop_assert_eq!(&message, &sent(&plain()));
         // Small models need about a second for 500 characters.
         let (finding, plan, snapshot) = world(&plain(), 2, 1);
-        let length = system_message(&build_brief(Some(&finding), &plan, &snapshot)).len() + message.len();
+        let brief = build_brief(Some(&finding), &plan, &snapshot);
+        let length = system_message(&brief).len() + message.len();
         prop_assert!(length < 1_200, "{length} characters");
     }
 }

@@ -240,7 +240,11 @@ fn schema_lists_the_statements_in_field_order() {
 
 proptest! {
     #[test]
-    fn reading_arbitrary_replies_never_panics(text in ".*", at in 0..GOOD.len(), with in any::<char>()) {
+    fn reading_arbitrary_replies_never_panics(
+        text in ".*",
+        at in 0..GOOD.len(),
+        with in any::<char>(),
+    ) {
         let _ = evaluate_reply(&fixture(), &text);
         let mut changed = GOOD.to_owned();
         changed.replace_range(at..=at, &with.to_string());

@@ -10,6 +10,7 @@ use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::observation::{LOG_END_INTERVAL, ProbeError, ProbeKind};
 use tanist_model::time::Timestamp;
+use tanist_model::topology::{Partition, Topology};
 
 /// Healthy brokers on a busy machine lag in the metadata log for up to 0.3 s.
 const LAG_SUSPICIOUS_AFTER: Duration = Duration::from_millis(500);
@@ -101,10 +102,10 @@ pub(super) fn stalled_disk(
     }
 
     // The page cache can take records for a while after the lag has begun.
-    let grows = |replica: ReplicaLogEnd| {
-        replica.has_grown_after(lag.since) && replica.still_for() < STALLED_AFTER
-    };
-    if readings.replicas_of(broker).any(grows) {
+    let grows = readings
+        .replicas_of(broker)
+        .any(|replica| replica.has_grown_after(lag.since) && replica.still_for() < STALLED_AFTER);
+    if grows {
         return None;
     }
 
@@ -112,14 +113,10 @@ pub(super) fn stalled_disk(
         .broker_probe_errors
         .get(&(ProbeKind::Offsets, broker))
         == Some(&ProbeError::NoAnswer);
-    let stands_still = |replica: &ReplicaLogEnd| {
-        lag.since <= replica.requested_at && replica.still_for() >= STILL_MIN
-    };
-    let busy = readings
+    let partitions = readings
         .replicas_of(broker)
-        .filter(|replica| was_busy(replica, lag.began_at));
-    let partitions = busy
-        .filter(|replica| is_unreadable || stands_still(replica))
+        .filter(|replica| was_busy(replica, lag.began_at))
+        .filter(|replica| is_unreadable || stands_still(replica, lag.since))
         .count();
 
     (partitions > 0).then_some(GrayEvidence {
@@ -129,6 +126,11 @@ pub(super) fn stalled_disk(
         is_certain: true,
         acks_one_records: 0,
     })
+}
+
+/// Returns whether a reading from `since` or later shows that the log has stopped growing.
+fn stands_still(replica: &ReplicaLogEnd, since: Timestamp) -> bool {
+    replica.requested_at >= since && replica.still_for() >= STILL_MIN
 }
 
 /// Judges the brokers because of which high watermarks have stood still for seconds.
@@ -149,44 +151,48 @@ pub(super) fn replication_failures(
     };
 
     let throttled = maybe_throttled(readings);
-    let has_no_other_reason = |waiting @ WaitingPartition {
-                                   id,
-                                   partition,
-                                   confirmed_at,
-                                   ..
-                               }: &WaitingPartition<'_>| {
-        let may_join =
-            |broker: &BrokerId| !partition.isr.contains(broker) && topology.is_active(*broker);
-        !throttled.contains(&id.topic)
-            && !partition.reassigning
-            && !partition.replicas.iter().any(may_join)
-            && settled_at(waiting).is_some_and(|at| confirmed_at.since(at) >= STOPPED_AFTER)
-    };
-
-    let waiting: Vec<WaitingPartition<'_>> = readings
-        .partitions_that_wait()
-        .filter(has_no_other_reason)
-        .collect();
+    let mut waiting = Vec::new();
+    for candidate in readings.partitions_that_wait() {
+        let has_other_reason = throttled.contains(&candidate.id.topic)
+            || candidate.partition.reassigning
+            || isr_may_grow(candidate.partition, topology);
+        if !has_other_reason
+            && let Some(at) = settled_at(&candidate)
+            && candidate.confirmed_at.since(at) >= STOPPED_AFTER
+        {
+            waiting.push(candidate);
+        }
+    }
     if waiting.is_empty() {
         return BTreeMap::new();
     }
 
     let culprits = FreshFailures::of([], readings).culprits;
-    let slow = culprits
-        .followers
-        .iter()
-        .filter_map(|broker| Some((*broker, slow_follower(*broker, &waiting, readings)?)));
-    let cut_off = culprits.leaders.iter();
-    let cut_off = cut_off.filter_map(|broker| {
-        Some((
-            *broker,
-            followers_cut_off(*broker, &waiting, &culprits.leaders, now, readings)?,
-        ))
-    });
+    let mut failures = BTreeMap::new();
+    for &broker in &culprits.followers {
+        if let Some(evidence) = slow_follower(broker, &waiting, readings) {
+            failures.insert(broker, evidence);
+        }
+    }
 
     // A broker that is cut off in both directions is both. It loses its leadership first, and is
     // then a slow follower.
-    slow.chain(cut_off).collect()
+    for &broker in &culprits.leaders {
+        if let Some(evidence) =
+            followers_cut_off(broker, &waiting, &culprits.leaders, now, readings)
+        {
+            failures.insert(broker, evidence);
+        }
+    }
+
+    failures
+}
+
+fn isr_may_grow(partition: &Partition, topology: &Topology) -> bool {
+    partition
+        .replicas
+        .iter()
+        .any(|broker| !partition.isr.contains(broker) && topology.is_active(*broker))
 }
 
 /// The broker alone holds back the high watermarks of at least two leaders.
@@ -208,8 +214,10 @@ fn slow_follower(
         .min()?
         .plus(COPIED_WITHIN);
 
-    let others = readings.log_ends.keys().filter(|other| **other != broker);
-    let copied: BTreeSet<BrokerId> = others
+    let copied: BTreeSet<BrokerId> = readings
+        .log_ends
+        .keys()
+        .filter(|other| **other != broker)
         .flat_map(|other| readings.copied_by(*other, stopped_at))
         .map(|(_, leader)| leader)
         .collect();
@@ -225,7 +233,7 @@ fn slow_follower(
         .map(|waiting| waiting.partition.leader)
         .collect();
     let since = held_back.iter().map(|waiting| waiting.since).min()?;
-    let judgement = GrayEvidence {
+    let evidence = GrayEvidence {
         kind: FindingKind::SlowFollower,
         since,
         partitions: held_back.len(),
@@ -233,7 +241,7 @@ fn slow_follower(
         acks_one_records: 0,
     };
 
-    (leaders.len() >= 2).then_some(judgement)
+    (leaders.len() >= 2).then_some(evidence)
 }
 
 /// At least two followers wait in vain for the broker, and no follower copies from it.
@@ -259,31 +267,23 @@ fn followers_cut_off(
         .collect();
 
     let since = led.iter().map(|waiting| waiting.since).min()?;
-    let sources = |follower: BrokerId| -> BTreeSet<BrokerId> {
-        readings
-            .copied_by(follower, since.plus(COPIED_WITHIN))
-            .map(|(_, leader)| leader)
-            .collect()
-    };
+    let stopped_at = since.plus(COPIED_WITHIN);
     let is_copied = readings
         .log_ends
         .keys()
-        .any(|follower| sources(*follower).contains(&broker));
+        .any(|follower| sources_of(*follower, stopped_at, readings).contains(&broker));
 
     let is_certain = followers
         .iter()
-        .all(|follower| !sources(*follower).is_empty());
+        .all(|follower| !sources_of(*follower, stopped_at, readings).is_empty());
 
     // A follower that fails with other leaders too is the more likely cause, unless it does copy,
     // and these are cut off themselves.
-    let is_excused =
-        |leader: &BrokerId| *leader == broker || is_certain && blamed_leaders.contains(leader);
-    if readings
-        .broken_pairs()
-        .iter()
-        .any(|(leader, follower)| !is_excused(leader) && followers.contains(follower))
-    {
-        return None;
+    for (leader, follower) in readings.broken_pairs() {
+        let is_excused = leader == broker || (is_certain && blamed_leaders.contains(&leader));
+        if !is_excused && followers.contains(&follower) {
+            return None;
+        }
     }
 
     let is_due = is_certain || now.since(since) >= PROOF_AWAITED_FOR;
@@ -297,14 +297,22 @@ fn followers_cut_off(
         0
     };
 
-    let judgement = GrayEvidence {
+    let evidence = GrayEvidence {
         kind: FindingKind::FollowersCutOff,
         since,
         partitions: led.len(),
         is_certain,
         acks_one_records,
     };
-    (followers.len() >= 2 && !is_copied && is_due).then_some(judgement)
+    (followers.len() >= 2 && !is_copied && is_due).then_some(evidence)
+}
+
+/// Returns the leaders from which a follower has copied records after this time.
+fn sources_of(follower: BrokerId, after: Timestamp, readings: &Readings) -> BTreeSet<BrokerId> {
+    readings
+        .copied_by(follower, after)
+        .map(|(_, leader)| leader)
+        .collect()
 }
 
 /// Judges whether clients have stopped writing to a broker, after a regular reading of its log
@@ -319,28 +327,16 @@ pub(super) fn stopped_writes(
     now: Timestamp,
     readings: &Readings,
 ) -> Option<GrayEvidence> {
-    let written = || {
-        readings
-            .replicas_of(broker)
-            .filter(|replica| replica.growth.grew_after.is_some())
-    };
-    let led = || written().filter(|replica| leader_of(&replica.id, readings) == Some(broker));
-    if led().any(|replica| replica.still_for() < WRITES_STOPPED_AFTER) {
+    if written_as_leader(broker, readings).any(|replica| replica.still_for() < WRITES_STOPPED_AFTER)
+    {
         return None;
     }
 
-    let since = led().map(|replica| replica.growth.still_since).max()?;
-    let has_stopped_with_others = |replica: &ReplicaLogEnd| {
-        let was_steady = replica
-            .growth
-            .still_since
-            .since(replica.growth.steady_since)
-            >= STEADY_WRITES_MIN;
-        was_steady && was_busy(replica, since)
-    };
-
-    let stopped: Vec<PartitionId> = led()
-        .filter(has_stopped_with_others)
+    let since = written_as_leader(broker, readings)
+        .map(|replica| replica.growth.still_since)
+        .max()?;
+    let stopped: Vec<PartitionId> = written_as_leader(broker, readings)
+        .filter(|replica| was_steady(replica) && was_busy(replica, since))
         .map(|replica| replica.id)
         .collect();
     if stopped.len() < 2 {
@@ -349,17 +345,12 @@ pub(super) fn stopped_writes(
 
     // Writes also stop if they wait for followers, or if Kafka refuses them.
     let topology = readings.topology()?;
-    let is_whole = |id: &PartitionId| {
-        topology
-            .partitions
-            .get(id)
-            .is_some_and(|partition| partition.is_fully_in_sync())
-    };
     let throttled = maybe_throttled(readings);
-
-    if !stopped
-        .iter()
-        .all(|id| is_whole(id) && !throttled.contains(&id.topic))
+    let are_undisturbed = stopped.iter().all(|id| {
+        let partition = topology.partitions.get(id);
+        partition.is_some_and(Partition::is_fully_in_sync) && !throttled.contains(&id.topic)
+    });
+    if !are_undisturbed
         || readings
             .uncopied_records()
             .any(|uncopied| uncopied.leader == broker)
@@ -368,11 +359,10 @@ pub(super) fn stopped_writes(
     }
 
     let recently = now.minus(BUSY_WITHIN).max(since);
-    let others = readings
+    let written: BTreeSet<TopicId> = readings
         .log_ends
         .keys()
-        .flat_map(|other| readings.replicas_of(*other));
-    let written: BTreeSet<TopicId> = others
+        .flat_map(|other| readings.replicas_of(*other))
         .filter(|replica| replica.has_grown_after(recently))
         .map(|replica| replica.id.topic)
         .collect();
@@ -388,6 +378,19 @@ pub(super) fn stopped_writes(
         is_certain: false,
         acks_one_records: 0,
     })
+}
+
+/// Returns the replicas that a broker leads, and that this node has seen grow.
+fn written_as_leader(broker: BrokerId, readings: &Readings) -> impl Iterator<Item = ReplicaLogEnd> {
+    readings
+        .replicas_of(broker)
+        .filter(|replica| replica.growth.grew_after.is_some())
+        .filter(move |replica| leader_of(&replica.id, readings) == Some(broker))
+}
+
+fn was_steady(replica: &ReplicaLogEnd) -> bool {
+    let growth = replica.growth;
+    growth.still_since.since(growth.steady_since) >= STEADY_WRITES_MIN
 }
 
 fn maybe_throttled(readings: &Readings) -> BTreeSet<TopicId> {

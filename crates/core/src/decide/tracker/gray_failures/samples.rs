@@ -12,6 +12,7 @@ use crate::decide::readings::{Readings, ReplicaLogEnd, UncopiedRecords};
 use crate::decide::timing::{COPIED_WITHIN, STILL_MIN};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::time::Timestamp;
+use tanist_model::topology::Topology;
 
 /// The partitions to read from each broker.
 type Sample = BTreeMap<BrokerId, BTreeSet<PartitionId>>;
@@ -42,58 +43,40 @@ pub(super) fn of_high_watermarks(
         return sample;
     };
 
-    let is_open = |uncopied: &UncopiedRecords| {
-        // With too few replicas in sync, a high watermark stands still although all of them copy
-        // (KIP-966).
-        let may_move = topology
-            .partitions
-            .get(&uncopied.id)
-            .is_some_and(|partition| {
-                let min_isr = partition.min_isr(topology.topics.get(&uncopied.id.topic));
-                partition.leader == Some(uncopied.leader) && min_isr <= Some(partition.isr.len())
-            });
-
-        let since = uncopied
-            .since
-            .max(settled_at.get(&uncopied.id).copied().unwrap_or_default());
-        may_move && now >= since && now.since(since) < SAMPLED_FOR
-    };
-
-    let mut open: Vec<UncopiedRecords> = readings.uncopied_records().filter(is_open).collect();
+    let mut open: Vec<UncopiedRecords> = readings
+        .uncopied_records()
+        .filter(|uncopied| may_move(uncopied, topology) && is_recent(uncopied, settled_at, now))
+        .collect();
     let stands_still = open.iter().any(|uncopied| uncopied.still_for >= STILL_MIN);
-    open.retain(|uncopied| {
-        stands_still || uncopied.is_regular && now.since(uncopied.since) >= COPIED_WITHIN
-    });
+    if !stands_still {
+        open.retain(|uncopied| uncopied.is_regular && now.since(uncopied.since) >= COPIED_WITHIN);
+    }
+
     open.sort_by_key(|uncopied| (uncopied.leader, uncopied.since));
-    let of_each_leader = open.chunk_by(|one, next| one.leader == next.leader);
-    for UncopiedRecords { id, leader, .. } in
-        of_each_leader.flat_map(|own| own.iter().take(PARTITIONS_MAX))
-    {
-        sample.entry(*leader).or_default().insert(*id);
+    for of_leader in open.chunk_by(|one, next| one.leader == next.leader) {
+        for uncopied in of_leader.iter().take(PARTITIONS_MAX) {
+            sample
+                .entry(uncopied.leader)
+                .or_default()
+                .insert(uncopied.id);
+        }
     }
 
     if !stands_still {
         return sample;
     }
 
-    let isr = |id: &PartitionId| {
-        topology
-            .partitions
-            .get(id)
-            .into_iter()
-            .flat_map(|partition| &partition.isr)
-            .copied()
-    };
     let mut partitions: BTreeSet<PartitionId> = sample.values().flatten().copied().collect();
-    let involved: BTreeSet<BrokerId> = partitions.iter().flat_map(isr).collect();
-    partitions.extend(
-        involved
-            .into_iter()
-            .flat_map(|broker| copied_by(broker, now, readings)),
-    );
+    let involved: BTreeSet<BrokerId> = partitions
+        .iter()
+        .flat_map(|id| isr_of(*id, topology))
+        .collect();
+    for broker in involved {
+        partitions.extend(copied_by(broker, now, readings));
+    }
 
     for id in partitions {
-        for broker in isr(&id) {
+        for broker in isr_of(id, topology) {
             sample.entry(broker).or_default().insert(id);
         }
     }
@@ -101,13 +84,43 @@ pub(super) fn of_high_watermarks(
     sample
 }
 
+/// Returns whether the high watermark can move. With too few replicas in sync, it stands still
+/// although all of them copy (KIP-966). An unknown minimum counts as met.
+fn may_move(uncopied: &UncopiedRecords, topology: &Topology) -> bool {
+    let Some(partition) = topology.partitions.get(&uncopied.id) else {
+        return false;
+    };
+
+    let min_isr = partition.min_isr(topology.topics.get(&uncopied.id.topic));
+    partition.leader == Some(uncopied.leader)
+        && min_isr.is_none_or(|min_isr| partition.isr.len() >= min_isr)
+}
+
+/// Returns whether the partition has settled, and has since waited for less than [`SAMPLED_FOR`].
+fn is_recent(
+    uncopied: &UncopiedRecords,
+    settled_at: &BTreeMap<PartitionId, Timestamp>,
+    now: Timestamp,
+) -> bool {
+    let settled_at = settled_at.get(&uncopied.id).copied().unwrap_or_default();
+    let since = uncopied.since.max(settled_at);
+    now >= since && now.since(since) < SAMPLED_FOR
+}
+
+fn isr_of(id: PartitionId, topology: &Topology) -> impl Iterator<Item = BrokerId> {
+    topology
+        .partitions
+        .get(&id)
+        .into_iter()
+        .flat_map(|partition| &partition.isr)
+        .copied()
+}
+
 /// Returns busy partitions that a broker copies, each from another leader.
 fn copied_by(broker: BrokerId, now: Timestamp, readings: &Readings) -> Vec<PartitionId> {
     let mut leaders = BTreeSet::from([broker]);
-    let has_new_leader =
-        |id: &PartitionId| leader_of(id, readings).is_some_and(|leader| leaders.insert(leader));
     busiest(broker, now, readings)
-        .filter(has_new_leader)
+        .filter(|id| leader_of(id, readings).is_some_and(|leader| leaders.insert(leader)))
         .take(SOURCES_MAX)
         .collect()
 }
