@@ -7,6 +7,12 @@ use nix::time::{ClockId, clock_gettime};
 
 use tanist_model::time::Timestamp;
 
+/// The monotonic clock that goes on while the machine sleeps. On macOS, the ordinary one does.
+#[cfg(target_os = "linux")]
+const CLOCK_WITH_SUSPEND: ClockId = ClockId::CLOCK_BOOTTIME;
+#[cfg(target_os = "macos")]
+const CLOCK_WITH_SUSPEND: ClockId = ClockId::CLOCK_MONOTONIC;
+
 /// Returns the current time of the process's monotonic clock.
 #[expect(
     clippy::disallowed_methods,
@@ -54,7 +60,7 @@ pub(super) fn wall_time(wall_ms: u64) -> jiff::Timestamp {
 /// intents as current. Returns 0 if the clock does not exist, which happens only before Linux
 /// 2.6.39.
 pub fn timestamp() -> Timestamp {
-    let since_boot = clock_gettime(ClockId::CLOCK_BOOTTIME).map_or(Duration::ZERO, Duration::from);
+    let since_boot = clock_gettime(CLOCK_WITH_SUSPEND).map_or(Duration::ZERO, Duration::from);
     Timestamp::default().plus(since_boot)
 }
 

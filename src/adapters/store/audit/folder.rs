@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! <dir>/store/          the store in use: sled's files and `identity`
-//! <dir>/store.new/      a store that is being created; it is renamed to `store` when it is complete
+//! <dir>/store.new/      a store that is being created; it is renamed to `store` when complete
 //! <dir>/quarantined-1/  a damaged store, with the reason in `WHY`
 //! ```
 //!
@@ -206,8 +206,8 @@ pub(super) struct SpaceShortage {
 }
 
 fn free_bytes(dir: &Path) -> io::Result<u64> {
-    let disk = nix::sys::statvfs::statvfs(dir)?;
-    Ok(disk.blocks_available().saturating_mul(disk.fragment_size()))
+    let disk = rustix::fs::statvfs(dir)?;
+    Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
 fn identity_bytes(identity: &Identity) -> Vec<u8> {
