@@ -7,6 +7,7 @@ SHELL := bash
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 # Tests that this machine cannot run add a line to this file (tests/common/skip.rs).
 SKIPPED := $(TARGET)/tmp/skipped.txt
+TEST_LOG := $(TARGET)/tmp/tests.log
 LAB := $(TARGET)/release/tanist-lab
 # The program with optimised simulations, which run six times faster. It shares all dependencies with the debug build.
 SIMULATOR := $(TARGET)/simulator/debug/tanist
@@ -32,17 +33,17 @@ COMPILE_TESTS := cargo test --locked --workspace --tests --bench core --bench ba
 test: setup ## runs every check and test, with a few cases on real Kafka clusters
 	cargo fmt --all --check
 	$(COMPILE_TESTS)
-	@mkdir -p $(TARGET)/tmp && : >$(SKIPPED)
+	@mkdir -p $(TARGET)/tmp && : >$(SKIPPED) && : >$(TEST_LOG)
 	$(MAKE) --no-print-directory --keep-going --jobs="$$(nproc)" test-programs test-simulations
 	@sort $(SKIPPED) | uniq -c | sed 's/^/skipped on this machine: /'
 
 test-programs:
-	cargo test --locked --workspace --no-fail-fast
+	cargo test --locked --workspace --no-fail-fast 2>&1 | tee $(TEST_LOG)
 
-# The other tests mostly wait for Kafka, so the simulations run beside them, at the lowest priority. The pause lets `cargo test`
-# take Cargo's lock first: it needs it for a second, and this build for minutes.
+# The other tests mostly wait for Kafka, so the simulations run beside them, at the lowest priority. Their build holds Cargo's
+# lock for minutes, so it begins when `cargo test` has had that lock, which its first line shows.
 test-simulations:
-	@sleep 5
+	@head --lines=1 <(tail --follow --pid=$$$$ $(TEST_LOG)) >/dev/null
 	nice -n 19 $(MAKE) --no-print-directory scenarios
 	nice -n 19 tests/setup/random_worlds.py $(SIMULATOR) 200 1
 

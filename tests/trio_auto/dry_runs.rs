@@ -171,10 +171,10 @@ pub(crate) async fn forecasts_for_one_broker_come_true(testbed: &Testbed) {
         .await;
     tokio::time::sleep(crate::gray::SEEN_TO_GROW).await;
     for (question, fault) in [
-        ("b1 --fault followers", "replication-freeze b1"),
-        ("b2 --fault disk", "disk-freeze b2"),
-        ("b4 --fault clients", "client-cut b4"),
-        ("b5 --fault hang", "stop b5"),
+        ("b1 --fault replication-freeze", "replication-freeze b1"),
+        ("b2 --fault disk-stall", "disk-freeze b2"),
+        ("b4 --fault client-cut", "client-cut b4"),
+        ("b5 --fault hang", "hang b5"),
         ("b1", "kill b1"),
     ] {
         comes_true(testbed, &loaded, question, fault).await;

@@ -57,7 +57,7 @@ pub(crate) async fn killed_leader_is_replaced_until_it_returns(testbed: &Testbed
 
 pub(crate) async fn frozen_leader_is_replaced_until_it_returns(testbed: &Testbed) {
     let loaded = testbed.load_topic("stop").await;
-    let fault = Fault::stop(VICTIM);
+    let fault = Fault::hang(VICTIM);
     let at = testbed.cluster.inject(&fault).unwrap();
     let took = testbed.serves(&loaded, Acks::All, at).await;
     assert!(took < STOP_WITHIN, "acks=all after {took:?}");
@@ -184,7 +184,9 @@ impl OngoingFault {
 /// Waits until a node has recorded a successful plan about the victim, and returns it.
 async fn await_done(testbed: &Testbed, loaded: &LoadedTopic, id: u8) -> Intent {
     let began = clock::now();
-    let about_victim = |intent: &Intent| matches!(intent.plan.origin, Origin::Finding { broker, .. } if broker == VICTIM);
+    let about_victim = |intent: &Intent| -> bool {
+        matches!(intent.plan.origin, Origin::Finding { broker, .. } if broker == VICTIM)
+    };
     let intent = testbed
         .await_records(
             id,
@@ -235,4 +237,12 @@ fn stages(intent: &Intent) -> String {
         .map(|mark| format!("{:?} {} ms", mark.stage, mark.after_us / 1_000))
         .collect::<Vec<_>>()
         .join(", ")
+}
+
+/// A broker stays behind a firewall for a minute. Tanist replaces it once, and then leaves it
+/// alone.
+pub(crate) async fn broker_behind_a_firewall_stays_replaced(testbed: &Testbed) {
+    let ongoing = OngoingFault::with_cut_clients(testbed).await;
+    ongoing.check_unchanged(testbed, BrokerState::Fenced).await;
+    ongoing.heal(testbed).await;
 }

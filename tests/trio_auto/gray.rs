@@ -306,7 +306,7 @@ pub(crate) async fn only_a_long_hang_is_isolated(testbed: &Testbed) {
     assert!(refusal("b9", 2).await.contains("b9"));
 
     let loaded = spread_load(testbed, "isolate").await;
-    let (fault, _) = inject(testbed, "stop b1");
+    let (fault, _) = inject(testbed, "hang b1");
     tokio::time::sleep(Duration::from_secs(6)).await;
     testbed.cluster.heal(&fault).unwrap();
     testbed.failed_back(&loaded).await;

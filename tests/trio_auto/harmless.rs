@@ -99,7 +99,7 @@ pub(crate) async fn only_tanist_cannot_reach_a_broker(testbed: &Testbed) {
 
     sleep(LASTS / 2).await;
 
-    let pause: Fault = "stop b3".parse().unwrap();
+    let pause: Fault = "hang b3".parse().unwrap();
     testbed.cluster.inject(&pause).unwrap();
     sleep(Duration::from_millis(1200)).await;
     testbed.cluster.heal(&pause).unwrap();
@@ -209,9 +209,9 @@ pub(crate) async fn nodes_are_starved(testbed: &Testbed) {
 pub(crate) async fn brokers_pause(testbed: &Testbed) {
     let loaded = known_load(testbed, "pauses").await;
     for broker in [1, 1, 2, 3, 2, 3].map(BrokerId) {
-        testbed.cluster.inject(&Fault::stop(broker)).unwrap();
+        testbed.cluster.inject(&Fault::hang(broker)).unwrap();
         sleep(Duration::from_secs(2)).await;
-        testbed.cluster.heal(&Fault::stop(broker)).unwrap();
+        testbed.cluster.heal(&Fault::hang(broker)).unwrap();
         sleep(Duration::from_secs(5)).await;
     }
     nothing_was_done(testbed, loaded).await;

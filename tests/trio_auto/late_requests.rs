@@ -125,7 +125,7 @@ async fn freeze_with_request(testbed: &Testbed, name: &str) {
             testbed.cluster.held_reassignment()
         })
         .await;
-        let stop = Fault::stop(holder);
+        let stop = Fault::hang(holder);
         let began = testbed.cluster.inject(&stop).unwrap();
         hold(false);
 

@@ -1,10 +1,11 @@
 //! Three real Tanist nodes in mode `auto` next to a real Kafka cluster. The cases check how Tanist
 //! handles each failure, what it leaves alone, and that no record with acks=all is lost.
 //!
-//! Most cases share a cluster with three brokers. If a case fails, the next one still runs. While
-//! the cases with six brokers run on a second cluster, a broker of the first one stays behind a
-//! firewall for a minute. `TANIST_CASES=kill,stop` runs only these cases. Time limits are long,
-//! because the machine may be busy. The output shows the measured times.
+//! The cases of a [`Group`] share a cluster, so they run one after the other. Without the feature
+//! `soak`, all but the quick ones are ignored. To run some by name:
+//! `cargo test --test trio_auto -- --include-ignored racks::`.
+//!
+//! Time limits are long, because the machine may be busy. The output shows the measured times.
 #![cfg(test)]
 
 #[path = "../common/alone.rs"]
@@ -25,291 +26,159 @@ mod rolling;
 mod skip;
 mod testbed;
 
-use std::future::Future;
-use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+mod runner;
 
-use futures::FutureExt;
-use futures::future::LocalBoxFuture;
-use tanist::adapters::clock;
-use tanist_lab::trio::TrioOptions;
-use tanist_lab::{Cluster, ClusterOptions, DiskKind, LabError};
-use tanist_model::topology::BrokerState;
+use std::process::ExitCode;
 
-use faults::OngoingFault;
-use testbed::{Testbed, mode_auto, slow_copies};
+use tanist_lab::{ClusterOptions, DiskKind};
 
-type Case = for<'a> fn(&'a Testbed) -> LocalBoxFuture<'a, ()>;
-type Cases = &'static [(&'static str, Case)];
+use runner::{Case, Group, Runner};
+use testbed::{mode_auto, slow_copies};
 
-macro_rules! cases {
-    ($($name:literal => $case:path),* $(,)?) => {
-        &[$(($name, (|stage| Box::pin($case(stage))) as Case)),*]
+/// Names a case after its function.
+macro_rules! case {
+    ($function:path) => {
+        Case::new(stringify!($function), |testbed| {
+            Box::pin($function(testbed))
+        })
     };
 }
 
-/// For three brokers. Gray failures come first, because Tanist does not look for them in the minute
-/// after a restart.
-const FULL: Cases = cases! {
-    "cut-off" => gray::leader_without_followers_is_replaced,
-    "slow-follower" => gray::follower_that_does_not_copy_leaves_the_isrs,
-    "no-proof" => gray::without_other_traffic_a_person_decides,
-    "no-clients" => gray::leader_without_clients_needs_a_person,
-    "slow" => gray::ticket_about_a_slow_broker_demotes_it,
-    "second-fault" => gray::next_failover_spares_the_cut_off_broker,
-    "kill" => faults::killed_leader_is_replaced_until_it_returns,
-    "stop" => faults::frozen_leader_is_replaced_until_it_returns,
-    "client-cut" => faults::broker_without_clients_is_replaced,
-    "terminate" => restarts::controlled_shutdown_is_left_to_kafka,
-    "demote" => rolling::demoted_broker_leads_nothing_until_it_is_promoted,
-    "next-restart" => restarts::next_restart_waits_until_the_last_broker_is_in_sync,
-    "reborn" => restarts::restarted_broker_keeps_its_replicas,
-    "one-view" => limits::failure_seen_by_one_node_is_ignored,
-    "warned" => limits::warnings_are_reported_without_action,
-    "attacked" => attacks::strangers_cannot_stop_a_failover,
-    "many" => replicas::three_crashes_in_a_row_keep_all_replicas,
-    "late" => late_requests::cut_off_broker_costs_no_replica,
-    "late-cuts" => late_requests::cuts_of_any_length_cost_no_replica,
-    "late-frozen" => late_requests::broker_that_freezes_with_the_request_costs_no_replica,
-    "random" => replicas::random_faults_leave_nothing_behind,
-    "two-dead" => limits::two_dead_brokers_of_three_need_a_person,
-    "thin" => limits::topics_with_little_redundancy_lose_nothing,
+/// Gray failures come first, because Tanist does not look for them in the minute after a restart.
+const THREE_BROKERS: Group = Group {
+    name: "auto",
+    cluster: ClusterOptions::default,
+    trio: |_| mode_auto(),
+    cases: &[
+        case!(gray::leader_without_followers_is_replaced).quick(),
+        case!(gray::follower_that_does_not_copy_leaves_the_isrs),
+        case!(gray::without_other_traffic_a_person_decides),
+        case!(gray::leader_without_clients_needs_a_person),
+        case!(gray::ticket_about_a_slow_broker_demotes_it),
+        case!(gray::next_failover_spares_the_cut_off_broker),
+        case!(faults::killed_leader_is_replaced_until_it_returns).quick(),
+        case!(faults::frozen_leader_is_replaced_until_it_returns),
+        case!(faults::broker_without_clients_is_replaced),
+        case!(restarts::controlled_shutdown_is_left_to_kafka).quick(),
+        case!(rolling::demoted_broker_leads_nothing_until_it_is_promoted).quick(),
+        case!(restarts::next_restart_waits_until_the_last_broker_is_in_sync),
+        case!(restarts::restarted_broker_keeps_its_replicas),
+        case!(limits::failure_seen_by_one_node_is_ignored),
+        case!(limits::warnings_are_reported_without_action),
+        case!(attacks::strangers_cannot_stop_a_failover),
+        case!(replicas::three_crashes_in_a_row_keep_all_replicas).quick(),
+        case!(late_requests::cut_off_broker_costs_no_replica).quick(),
+        case!(late_requests::cuts_of_any_length_cost_no_replica),
+        case!(late_requests::broker_that_freezes_with_the_request_costs_no_replica),
+        case!(replicas::random_faults_leave_nothing_behind),
+        case!(limits::two_dead_brokers_of_three_need_a_person).quick(),
+        case!(limits::topics_with_little_redundancy_lose_nothing),
+        case!(faults::broker_behind_a_firewall_stays_replaced),
+    ],
 };
 
-/// For six brokers in three racks.
-const RACKS: Cases = cases! {
-    "two-racks" => racks::two_dead_brokers_in_two_racks_need_a_person,
-    "rack" => racks::dead_rack_is_replaced,
-    "other-rack" => racks::new_leader_is_in_another_rack,
-    "drain" => drain::broker_is_drained_although_leading_nodes_die,
+/// Six brokers in three racks.
+const RACKS: Group = Group {
+    name: "racks",
+    cluster: || ClusterOptions {
+        brokers: 6,
+        ..ClusterOptions::default()
+    },
+    trio: |_| slow_copies(),
+    cases: &[
+        case!(racks::two_dead_brokers_in_two_racks_need_a_person),
+        case!(racks::dead_rack_is_replaced),
+        case!(racks::new_leader_is_in_another_rack),
+        case!(drain::broker_is_drained_although_leading_nodes_die),
+    ],
 };
 
-/// For brokers with two log directories.
-const TWO_DISKS: Cases = cases! { "new-topic" => limits::failure_right_after_a_topic_was_created };
-
-/// For brokers whose disks can hang, and a trio with an `isolate.command`. They need root.
-const FREEZABLE_DISKS: Cases = cases! {
-    "disk" => gray::stalled_disk_is_replaced_and_isolated,
-    "isolate" => gray::only_a_long_hang_is_isolated,
-};
-
-/// For a trio with an `isolate.command`. Restarts come last, because Tanist judges no broker by its
-/// traffic just after one.
-const HARMLESS: Cases = cases! {
-    "producers-stop" => harmless::producers_stop,
-    "only-tanist" => harmless::only_tanist_cannot_reach_a_broker,
-    "saturated" => harmless::brokers_are_saturated,
-    "reassigned" => harmless::everything_is_reassigned,
-    "starved" => harmless::nodes_are_starved,
-    "pauses" => harmless::brokers_pause,
-    "rolling" => harmless::brokers_are_restarted,
-};
-
-/// For six brokers whose disks can hang, and a trio that leaves the failback to a person.
-const FORECASTS: Cases = cases! {
-    "forecast-one" => dry_runs::forecasts_for_one_broker_come_true,
-    "forecast-several" => dry_runs::forecasts_for_several_brokers_come_true,
-    "forecast-few" => dry_runs::forecast_for_few_replicas_comes_true,
-};
-
-/// Runs one case. If it fails, prints the logs and the state of the trio.
-async fn attempt<T>(testbed: &Testbed, name: &str, case: impl Future<Output = T>) -> Option<T> {
-    let began = clock::now();
-    let ended = AssertUnwindSafe(case).catch_unwind().await;
-    println!(
-        "{name}: {} after {:?}",
-        if ended.is_ok() { "ok" } else { "FAILED" },
-        began.elapsed()
-    );
-    if ended.is_err() {
-        testbed.print_diagnosis().await;
-    }
-    ended.ok()
-}
-
-/// Runs the selected cases and returns the names of those that failed.
-async fn play(testbed: &Testbed, cases: Cases) -> Vec<&'static str> {
-    let mut failed = Vec::new();
-    for (name, case) in cases.iter().filter(|(name, _)| wanted(name)) {
-        if attempt(testbed, name, case(testbed)).await.is_none() {
-            failed.push(*name);
-        }
-        if attempt(testbed, "heal", testbed.heal_all()).await.is_none() {
-            failed.push(*name);
-            break;
-        }
-    }
-    failed
-}
-
-async fn play_with(
-    cluster: &Arc<Cluster>,
-    options: TrioOptions,
-    cases: Cases,
-    name: &str,
-) -> Vec<&'static str> {
-    if !cases.iter().any(|(name, _)| wanted(name)) {
-        return Vec::new();
-    }
-    let testbed = Testbed::start(cluster, options).await;
-    let failed = play(&testbed, cases).await;
-    testbed
-        .keep_history(&format!("history-{name}.ndjson"))
-        .await;
-    failed
-}
-
-async fn play_two_disks() -> Vec<&'static str> {
-    if !TWO_DISKS.iter().any(|(name, _)| wanted(name)) {
-        return Vec::new();
-    }
-    let cluster = testbed::cluster(ClusterOptions {
+/// Kafka learns only later in which directory a new replica is.
+const TWO_DISKS: Group = Group {
+    name: "two-disks",
+    cluster: || ClusterOptions {
         log_directories: 2,
         ..ClusterOptions::default()
-    })
-    .await;
-    play_with(&cluster, mode_auto(), TWO_DISKS, "two-disks").await
-}
+    },
+    trio: |_| mode_auto(),
+    cases: &[case!(limits::failure_right_after_a_topic_was_created)],
+};
 
-/// Returns a cluster whose disks can hang. Returns `None` if none of the cases is selected, or this
-/// machine cannot run them.
-async fn freezable_cluster(brokers: i32, cases: Cases) -> Option<Arc<Cluster>> {
-    let names: Vec<&str> = cases
-        .iter()
-        .map(|(name, _)| *name)
-        .filter(|name| wanted(name))
-        .collect();
-    if names.is_empty() {
-        return None;
-    }
+/// The trio has an `isolate.command`.
+const STALLED_DISK: Group = Group {
+    name: "disk",
+    cluster: || freezable_disks(3),
+    trio: gray::with_isolation,
+    cases: &[case!(gray::stalled_disk_is_replaced_and_isolated)],
+};
 
-    match Cluster::start(ClusterOptions {
+/// A group of its own, because a broker that has hung three times does not lead again for ten
+/// minutes.
+const LONG_HANG: Group = Group {
+    name: "isolate",
+    cluster: || freezable_disks(3),
+    trio: gray::with_isolation,
+    cases: &[case!(gray::only_a_long_hang_is_isolated)],
+};
+
+/// Restarts come last, because Tanist judges no broker by its traffic just after one.
+const HARMLESS: Group = Group {
+    name: "harmless",
+    cluster: ClusterOptions::default,
+    trio: gray::with_isolation,
+    cases: &[
+        case!(harmless::producers_stop),
+        case!(harmless::only_tanist_cannot_reach_a_broker),
+        case!(harmless::brokers_are_saturated),
+        case!(harmless::everything_is_reassigned),
+        case!(harmless::nodes_are_starved),
+        case!(harmless::brokers_pause),
+        case!(harmless::brokers_are_restarted),
+    ],
+};
+
+/// The trio leaves the failback to a person.
+const FORECASTS: Group = Group {
+    name: "forecasts",
+    cluster: || freezable_disks(6),
+    trio: |_| mode_auto().with_setting("act.failback_after", "\"1h\""),
+    cases: &[
+        case!(dry_runs::forecasts_for_one_broker_come_true),
+        case!(dry_runs::forecasts_for_several_brokers_come_true),
+        case!(dry_runs::forecast_for_few_replicas_comes_true),
+    ],
+};
+
+/// Such a cluster needs root.
+fn freezable_disks(brokers: i32) -> ClusterOptions {
+    ClusterOptions {
         brokers,
         disk: DiskKind::Freezable,
         ..ClusterOptions::default()
-    })
-    .await
-    {
-        Err(LabError::Skipped(reason)) => {
-            skip::skip(&names.join(", "), &reason);
-            None
-        }
-        started => Some(Arc::new(started.unwrap())),
     }
 }
 
-async fn play_forecasts() -> Vec<&'static str> {
-    let Some(cluster) = freezable_cluster(6, FORECASTS).await else {
-        return Vec::new();
-    };
-    play_with(
-        &cluster,
-        mode_auto().with_setting("act.failback_after", "\"1h\""),
-        FORECASTS,
-        "forecasts",
-    )
-    .await
-}
-
-async fn play_freezable_disks() -> Vec<&'static str> {
-    let Some(cluster) = freezable_cluster(3, FREEZABLE_DISKS).await else {
-        return Vec::new();
-    };
-    // Each case has a trio of its own, because a broker that has hung three times does not lead
-    // again for ten minutes.
-    let mut failed = Vec::new();
-    for case in FREEZABLE_DISKS.chunks(1) {
-        failed.extend(play_with(&cluster, gray::with_isolation(&cluster), case, case[0].0).await);
-    }
-    failed
-}
-
-async fn play_harmless() -> Vec<&'static str> {
-    if !HARMLESS.iter().any(|(name, _)| wanted(name)) {
-        return Vec::new();
-    }
-    let cluster = testbed::cluster(ClusterOptions::default()).await;
-    play_with(
-        &cluster,
-        gray::with_isolation(&cluster),
+fn main() -> ExitCode {
+    let mut runner = Runner::new();
+    for group in [
+        TWO_DISKS,
+        STALLED_DISK,
+        LONG_HANG,
         HARMLESS,
-        "harmless",
-    )
-    .await
-}
-
-async fn play_racks() -> Vec<&'static str> {
-    if !RACKS.iter().any(|(name, _)| wanted(name)) {
-        return Vec::new();
+        FORECASTS,
+        THREE_BROKERS,
+        RACKS,
+    ] {
+        runner.add_group(group);
     }
-    let six = testbed::cluster(ClusterOptions {
-        brokers: 6,
-        ..ClusterOptions::default()
-    })
-    .await;
-    play_with(&six, slow_copies(), RACKS, "racks").await
-}
+    runner.add_with_own_cluster(
+        "rolling::six_brokers_are_restarted_without_a_failed_write",
+        rolling::six_brokers_are_restarted_without_a_failed_write,
+    );
+    runner.add_with_own_cluster(
+        "rolling::restart_goes_on_after_its_call_and_a_node_have_died",
+        rolling::restart_goes_on_after_its_call_and_a_node_have_died,
+    );
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn trio_handles_failures_without_losing_records() {
-    let _turn = alone::alone();
-    let mut failed = play_two_disks().await;
-    failed.extend(play_freezable_disks().await);
-    failed.extend(play_harmless().await);
-    failed.extend(play_forecasts().await);
-    let cluster = testbed::cluster(ClusterOptions::default()).await;
-    let testbed = Testbed::start(&cluster, mode_auto()).await;
-    failed.extend(play(&testbed, FULL).await);
-
-    // The broker stays behind the firewall while the cases with six brokers run.
-    let name = "firewall";
-    let ongoing = if wanted(name) {
-        attempt(&testbed, name, OngoingFault::with_cut_clients(&testbed)).await
-    } else {
-        None
-    };
-    let unchanged = async {
-        let ongoing = ongoing?;
-        attempt(
-            &testbed,
-            name,
-            ongoing.check_unchanged(&testbed, BrokerState::Fenced),
-        )
-        .await?;
-        Some(ongoing)
-    };
-
-    let (ongoing, failed_with_six) = tokio::join!(unchanged, play_racks());
-    failed.extend(failed_with_six);
-    let healed = match ongoing {
-        Some(ongoing) => attempt(&testbed, name, ongoing.heal(&testbed)).await,
-        None => None,
-    };
-    if wanted(name) && healed.is_none() {
-        failed.push(name);
-    }
-
-    testbed.heal_all().await;
-    testbed.keep_history("history-auto.ndjson").await;
-    assert!(failed.is_empty(), "failed: {failed:?}");
-}
-
-/// Returns whether a case runs: those named in `TANIST_CASES`, otherwise the quick ones, or all
-/// with the feature `soak`.
-#[expect(clippy::disallowed_methods, reason = "only selects cases by hand")]
-fn wanted(name: &str) -> bool {
-    const QUICK: [&str; 7] = [
-        "cut-off",
-        "kill",
-        "terminate",
-        "demote",
-        "many",
-        "late",
-        "two-dead",
-    ];
-
-    match std::env::var("TANIST_CASES") {
-        Ok(names) => names.split(',').any(|selected| selected == name),
-        Err(_) => cfg!(feature = "soak") || QUICK.contains(&name),
-    }
+    runner.run()
 }

@@ -192,7 +192,7 @@ pub(crate) async fn random_faults_leave_nothing_behind(testbed: &Testbed) {
         println!(
             "random: round {round}, {:?}: {} n{node}",
             began.elapsed(),
-            if frozen { "stop" } else { "kill" }
+            if frozen { "hang" } else { "kill" }
         );
         if frozen {
             testbed.trio.signal(node, Signal::SIGSTOP)

@@ -176,10 +176,7 @@ pub(crate) async fn demoted_broker_leads_nothing_until_it_is_promoted(testbed: &
     no_write_failed(testbed, "demote", loaded.load).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
-async fn six_brokers_are_restarted_without_a_failed_write() {
-    let _turn = crate::alone::alone();
+pub(crate) async fn six_brokers_are_restarted_without_a_failed_write() {
     let six = cluster(ClusterOptions {
         brokers: 6,
         ..recommended()
@@ -244,10 +241,7 @@ async fn six_brokers_are_restarted_without_a_failed_write() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
-async fn restart_goes_on_after_its_call_and_a_node_have_died() {
-    let _turn = crate::alone::alone();
+pub(crate) async fn restart_goes_on_after_its_call_and_a_node_have_died() {
     let combined = cluster(ClusterOptions {
         kraft_mode: KraftMode::Combined,
         ..recommended()

@@ -411,7 +411,7 @@ impl Testbed {
             }
 
             if self.cluster.broker_pid(broker).is_some() {
-                self.cluster.heal(&Fault::stop(broker)).unwrap();
+                self.cluster.heal(&Fault::hang(broker)).unwrap();
             }
 
             self.cluster.restart(broker).await.unwrap();

@@ -1,0 +1,175 @@
+//! Turns cases into tests of `libtest-mimic`, and keeps the cluster that they share.
+
+use std::panic::AssertUnwindSafe;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use tanist::adapters::clock;
+use tanist_lab::trio::TrioOptions;
+use tanist_lab::{Cluster, ClusterOptions, LabError};
+use tokio::runtime::Runtime;
+use tokio::sync::Mutex;
+
+use crate::testbed::Testbed;
+use crate::{alone, skip};
+
+type CaseFunction = for<'a> fn(&'a Testbed) -> LocalBoxFuture<'a, ()>;
+
+pub(crate) struct Case {
+    name: &'static str,
+    function: CaseFunction,
+    is_quick: bool,
+}
+
+impl Case {
+    pub(crate) const fn new(name: &'static str, function: CaseFunction) -> Self {
+        Self {
+            name,
+            function,
+            is_quick: false,
+        }
+    }
+
+    /// Lets `make test` run this case too.
+    pub(crate) const fn quick(self) -> Self {
+        Self {
+            is_quick: true,
+            ..self
+        }
+    }
+}
+
+/// Cases that share a cluster and a trio.
+#[derive(Clone, Copy)]
+pub(crate) struct Group {
+    /// Its audit log is kept in `target/tmp/history-NAME.ndjson`.
+    pub(crate) name: &'static str,
+    pub(crate) cluster: fn() -> ClusterOptions,
+    pub(crate) trio: fn(&Cluster) -> TrioOptions,
+    pub(crate) cases: &'static [Case],
+}
+
+/// The healthy testbed that the last case has left, with the name of its group.
+type KeptTestbed = Option<(&'static str, Testbed)>;
+
+pub(crate) struct Runner {
+    runtime: Runtime,
+    kept: Arc<Mutex<KeptTestbed>>,
+    trials: Vec<Trial>,
+}
+
+impl Runner {
+    pub(crate) fn new() -> Self {
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build()
+            .unwrap();
+
+        Self {
+            runtime,
+            kept: Arc::default(),
+            trials: Vec::new(),
+        }
+    }
+
+    pub(crate) fn add_group(&mut self, group: Group) {
+        for case in group.cases {
+            self.add(case.name, case.is_quick, async move |kept| {
+                play(group, case, kept).await
+            });
+        }
+    }
+
+    /// Adds a test for `make soak` that starts its cluster by itself.
+    pub(crate) fn add_with_own_cluster(
+        &mut self,
+        name: &'static str,
+        test: impl AsyncFnOnce() + Send + 'static,
+    ) {
+        self.add(name, false, async move |kept| {
+            stop(kept).await;
+            test().await;
+            Ok(Completion::Completed)
+        });
+    }
+
+    fn add(
+        &mut self,
+        name: &'static str,
+        is_quick: bool,
+        test: impl AsyncFnOnce(&mut KeptTestbed) -> Result<Completion, Failed> + Send + 'static,
+    ) {
+        let runtime = self.runtime.handle().clone();
+        let kept = Arc::clone(&self.kept);
+        let trial = Trial::ignorable_test(name, move || {
+            let began = clock::now();
+            let result = runtime.block_on(test(&mut kept.blocking_lock()));
+            print!("{name} took {:.1?}: ", began.elapsed());
+            result
+        });
+
+        self.trials
+            .push(trial.with_ignored_flag(!is_quick && !cfg!(feature = "soak")));
+    }
+
+    /// Runs the tests that the command line selects, in the order in which they were added.
+    pub(crate) fn run(self) -> ExitCode {
+        let mut arguments = Arguments::from_args();
+        arguments.test_threads = Some(1);
+        let _turn = (!arguments.list).then(alone::alone);
+
+        let conclusion = libtest_mimic::run(&arguments, self.trials);
+        self.runtime.block_on(stop(&mut self.kept.blocking_lock()));
+        conclusion.exit_code()
+    }
+}
+
+/// Runs a case and heals its faults. If healing fails, the next case gets a new cluster.
+async fn play(group: Group, case: &Case, kept: &mut KeptTestbed) -> Result<Completion, Failed> {
+    let testbed = match kept.take_if(|(name, _)| *name == group.name) {
+        Some((_, testbed)) => testbed,
+        None => {
+            stop(kept).await;
+            let cluster = match Cluster::start((group.cluster)()).await {
+                Err(LabError::Skipped(reason)) => {
+                    skip::skip(case.name, &reason);
+                    return Ok(Completion::ignored_with(reason));
+                }
+                started => Arc::new(started.unwrap()),
+            };
+            Testbed::start(&cluster, (group.trio)(&cluster)).await
+        }
+    };
+
+    let result = attempt(&testbed, "the case", (case.function)(&testbed)).await;
+    attempt(&testbed, "healing", testbed.heal_all()).await?;
+    *kept = Some((group.name, testbed));
+
+    result.map(|()| Completion::Completed)
+}
+
+/// If `step` panics, prints the logs and the state of the trio.
+async fn attempt(
+    testbed: &Testbed,
+    what: &str,
+    step: impl Future<Output = ()>,
+) -> Result<(), Failed> {
+    if AssertUnwindSafe(step).catch_unwind().await.is_ok() {
+        return Ok(());
+    }
+
+    testbed.print_diagnosis().await;
+    Err(format!("{what} has panicked; the message and the nodes' logs are above").into())
+}
+
+async fn stop(kept: &mut KeptTestbed) {
+    if let Some((group, testbed)) = kept.take() {
+        testbed
+            .keep_history(&format!("history-{group}.ndjson"))
+            .await;
+    }
+}
