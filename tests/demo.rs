@@ -3,7 +3,7 @@
 #![cfg(test)]
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -37,7 +37,7 @@ impl RunningDemo {
 
     fn start_with_speed(speed: &str, more: &[&str]) -> Self {
         let mut child = Command::new(env!("CARGO_BIN_EXE_tanist"))
-            .args(["demo", "--speed", speed])
+            .args(["demo", "--browser", "--speed", speed])
             .args(more)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -105,6 +105,81 @@ impl Drop for RunningDemo {
             );
             let _ = self.child.wait();
         }
+    }
+}
+
+/// Runs the README's first command without a terminal, and returns what it has printed.
+async fn first_command(more: &[&str]) -> String {
+    let running = tokio::process::Command::new(env!("CARGO_BIN_EXE_tanist"))
+        .arg("demo")
+        .args(more)
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output();
+    let output = tokio::time::timeout(LINE_TIMEOUT, running)
+        .await
+        .expect("it ends by itself")
+        .expect("the binary starts");
+
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+#[tokio::test]
+async fn first_command_plays_a_failover_and_ends() {
+    let printed = first_command(&[]).await;
+
+    let mut rest = printed.as_str();
+    for part in [
+        "b1 is killed",
+        "n1 refused",
+        "confirm the failure",
+        "two brokers show the new leaders",
+        "b3: score",
+        "WHAT HAPPENED",
+        "complete and unchanged",
+        "ms with Tanist",
+        " s with Kafka alone",
+        "--llm-url",
+        "demo --browser",
+        "make demo",
+    ] {
+        let Some((_, after)) = rest.split_once(part) else {
+            panic!("{part:?} is missing or too early in\n{printed}")
+        };
+        rest = after;
+    }
+    assert!(printed.lines().count() <= 80, "{printed}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_command_shows_the_review_of_a_model() {
+    let veto = r#"{"assessment":"Flaky.","because":[],"breaks":["R1"],"verdict":"veto"}"#;
+    let model = mock::Mock::start(move |_: &serde_json::Value| mock::said(veto)).await;
+
+    let printed = first_command(&["--llm-url", &model.base_url, "--llm-model", "scripted"]).await;
+    assert!(printed.contains("Flaky."), "{printed}");
+}
+
+#[test]
+fn pages_listen_on_the_ports_of_the_ssh_command() {
+    // These are below the ports that the system gives to other tests.
+    let port = (20_000..30_000)
+        .find(|first| (0..4).all(|next| TcpListener::bind(("127.0.0.1", first + next)).is_ok()))
+        .expect("four free ports");
+    let mut demo = RunningDemo::start(&["--port", &port.to_string()]);
+    demo.wait_for("Type `kill b1`");
+
+    for port in port..port + 4 {
+        let address = format!("127.0.0.1:{port}");
+        assert!(
+            demo.seen.contains(&format!("-L {port}:{address}")),
+            "{}",
+            demo.seen
+        );
+        // Behind `ssh -L`, the browser can name another port.
+        let page = fetch(&address, "/", "localhost:8080");
+        assert!(page.starts_with("HTTP/1.1 200"), "{page}");
     }
 }
 
@@ -480,6 +555,7 @@ fn commands_of_the_readme_work() {
             ] => {
                 format!("--server {server}")
             }
+            ["cargo", "install", ..] => continue,
             ["tanist", ..] => "--help".to_owned(),
             _ => panic!("how can {command} be tested?"),
         };

@@ -195,7 +195,7 @@ def lose_the_majority(browser: Browser) -> None:
     cluster.locator("#b1 summary").click()
     demo = open_page(browser, DEMO)
     for node in ("n2", "n3"):
-        demo.get_by_role("row", name=node).get_by_role("button", name=f"Kill {node}").click()
+        demo.get_by_role("row", name=node).get_by_role("button", name=f"Crash {node}").click()
     expect(cluster.locator("h1")).to_have_text(re.compile("cannot (act|reach)"))
     expect(cluster.locator("#b1")).to_have_attribute("open", "")
     cluster.screenshot(path=FOLDER / "no-majority.png", full_page=True)

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tanist_core::control::Now;
 use tanist_core::decide::policy::{Mode, Policy};
+use tanist_core::kafka::ElectionKind;
 use tanist_core::monitor::SharedMonitor;
 use tanist_model::ids::{BrokerId, NodeId, RecordIndex};
 use tanist_model::operator::{OperatorRequest, OperatorResponse};
@@ -22,7 +23,9 @@ use super::kafka::fault::{Fault, FaultTarget};
 use super::kafka::protocol::Acks;
 use super::net::Cut;
 use super::reviewer::{OpenReview, SimulatedReviewer};
-use super::scenario::{Command, CommandParser, NodeAction, Player, ScenarioError, WorldSettings};
+use super::scenario::{
+    Command, CommandParser, ExternalChange, NodeAction, Player, ScenarioError, WorldSettings,
+};
 use super::world::World;
 use example::Example;
 pub use race::{Race, WritePause};
@@ -31,7 +34,7 @@ pub use view::{DemoBroker, DemoCluster, DemoView, NodeState, PartitionState};
 /// The commands of the demo.
 pub const HELP: &str = "\
 kill b1           kill a broker (also: k101 to k103, the Kafka controllers)
-stop b1           make a broker hang
+hang b1           make a broker hang
 terminate b1      shut a broker down in a controlled way
 heal b1           end all faults of a broker (also: heal all)
 crash n1          kill a Tanist node; restart n1 starts it again
@@ -41,6 +44,10 @@ approve, reject   decide about the newest plan that waits for approval
 status            show the state of all brokers
 help, q           show this help; end the demo
 simulations/README.md lists more faults, such as client-cut b1 from tanist2";
+
+/// How long brokers and Tanist need to notice that a broker has started, or that leaders have
+/// changed.
+const SETTLES_WITHIN: Duration = Duration::from_secs(2);
 
 /// The Tanist nodes.
 pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -169,6 +176,7 @@ impl Demo {
             .unwrap_or_default()
     }
 
+    /// Passes a real model's answer to the node that has asked.
     pub fn answer_review(&mut self, question: &OpenReview, review: Review) {
         if let Some(world) = self.player.world_mut() {
             world.answer_review(question, review, Duration::ZERO);
@@ -254,6 +262,9 @@ impl Demo {
             if self.active_faults.contains(fault) {
                 return DemoReply::Invalid("this fault is already there".to_owned());
             }
+            if self.active_faults.is_empty() {
+                self.give_both_the_same_leaders();
+            }
             self.begin_race(fault);
         }
 
@@ -277,6 +288,34 @@ impl Demo {
             let _ = self.alone.play(command);
         }
         self.player.play(command)
+    }
+
+    /// Gives the cluster without Tanist the leaders of the other one, so that a fault hits the same
+    /// partitions in both. After an earlier fault, Kafka alone returns the leadership only minutes
+    /// later.
+    fn give_both_the_same_leaders(&mut self) {
+        let wanted = leaders_first(&self.player);
+        let present = leaders_first(&self.alone);
+        if wanted == present {
+            return;
+        }
+
+        let mut commands = Vec::new();
+        for (number, replicas) in (0..).zip(wanted) {
+            commands.push(Command::ExternalChange(ExternalChange::Reassign(
+                number, replicas,
+            )));
+        }
+        commands.extend([
+            Command::Run(SETTLES_WITHIN),
+            Command::ExternalChange(ExternalChange::Elect(ElectionKind::Preferred)),
+            Command::Run(SETTLES_WITHIN),
+        ]);
+
+        for command in commands {
+            // Only the first cluster is described in the terminal.
+            let _ = self.alone.play(&command);
+        }
     }
 
     /// Begins to measure how long both clusters refuse writes.
@@ -427,6 +466,22 @@ impl Demo {
         };
         format!("{lost}. Tanist sent {changes} changes to Kafka in {seconds} s.")
     }
+}
+
+/// Returns the replicas of each partition, beginning with its leader.
+fn leaders_first(player: &Player) -> Vec<Vec<BrokerId>> {
+    let Some(world) = player.world() else {
+        return Vec::new();
+    };
+    let truth = world.kafka().truth();
+
+    let mut lists = Vec::new();
+    for id in truth.partitions() {
+        let mut replicas = truth.replicas(id).unwrap_or_default().to_vec();
+        replicas.sort_by_key(|broker| truth.leader(id) != Some(*broker));
+        lists.push(replicas);
+    }
+    lists
 }
 
 #[cfg(test)]

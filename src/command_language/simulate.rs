@@ -15,10 +15,17 @@ const SIMULATED_HOURS_MAX: u64 = 23_990;
 
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct DemoArguments {
+    /// Break the cluster yourself, in a browser or by typing commands
+    #[arg(long)]
+    pub browser: bool,
+    /// Serve the page on this port of localhost, and the nodes on the next three (implies
+    /// --browser) [default: free ports]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65532))]
+    pub port: Option<u16>,
     /// Seed of the random numbers; the same seed gives the same simulation
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// Speed of the simulation as a multiple of real time, if the machine is fast enough
+    /// Speed in the browser as a multiple of real time, if the machine is fast enough
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub speed: u32,
     /// Simulate this many partitions
@@ -40,7 +47,11 @@ pub struct DemoArguments {
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct SimulateArguments {
     /// Run this scenario
-    #[arg(value_name = "FILE", required_unless_present_any = ["random", "injected_bugs"], conflicts_with_all = ["random", "injected_bugs"])]
+    #[arg(
+        value_name = "FILE",
+        required_unless_present_any = ["random", "injected_bugs"],
+        conflicts_with_all = ["random", "injected_bugs"]
+    )]
     file: Option<PathBuf>,
     /// Write the output into the scenario file, below its commands
     #[arg(long, conflicts_with_all = ["random", "injected_bugs"])]
@@ -60,22 +71,55 @@ pub struct SimulateArguments {
     )]
     seed: u64,
     /// Number of random runs; stops at the first failure
-    #[arg(long, default_value_t = 1, conflicts_with = "file", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(
+        long,
+        default_value_t = 1,
+        conflicts_with = "file",
+        value_parser = clap::value_parser!(u64).range(1..)
+    )]
     seeds: u64,
     /// Inject faults for this many simulated minutes
-    #[arg(long, default_value_t = 10, conflicts_with_all = ["hours", "file"], value_parser = clap::value_parser!(u64).range(..=SIMULATED_HOURS_MAX * 60))]
+    #[arg(
+        long,
+        default_value_t = 10,
+        conflicts_with_all = ["hours", "file"],
+        value_parser = clap::value_parser!(u64).range(..=SIMULATED_HOURS_MAX * 60)
+    )]
     minutes: u64,
     /// Inject faults for this many simulated hours
-    #[arg(long, requires = "random", conflicts_with = "file", value_parser = clap::value_parser!(u64).range(..=SIMULATED_HOURS_MAX))]
+    #[arg(
+        long,
+        requires = "random",
+        conflicts_with = "file",
+        value_parser = clap::value_parser!(u64).range(..=SIMULATED_HOURS_MAX)
+    )]
     hours: Option<u64>,
     /// Simulate this many brokers
-    #[arg(long, default_value_t = 5, requires = "random", conflicts_with = "file", value_parser = clap::value_parser!(u16).range(1..=400))]
+    #[arg(
+        long,
+        default_value_t = 5,
+        requires = "random",
+        conflicts_with = "file",
+        value_parser = clap::value_parser!(u16).range(1..=400)
+    )]
     brokers: u16,
     /// Simulate this many partitions
-    #[arg(long, default_value_t = 24, requires = "random", conflicts_with = "file", value_parser = clap::value_parser!(u32).range(1..=400_000))]
+    #[arg(
+        long,
+        default_value_t = 24,
+        requires = "random",
+        conflicts_with = "file",
+        value_parser = clap::value_parser!(u32).range(1..=400_000)
+    )]
     partitions: u32,
     /// Add this deliberate bug to Tanist, to see whether the checks find it
-    #[arg(long, default_value = "none", requires = "random", conflicts_with = "file", value_parser = parse_injected_bug)]
+    #[arg(
+        long,
+        default_value = "none",
+        requires = "random",
+        conflicts_with = "file",
+        value_parser = parse_injected_bug
+    )]
     injected_bug: InjectedBug,
     /// Report which check finds which deliberate bug, in the scenarios of this folder and in random
     /// runs
@@ -133,6 +177,7 @@ pub enum ScenarioOutput {
 }
 
 impl SimulateArguments {
+    /// Returns the simulation that the arguments ask for.
     pub fn into_simulation(self) -> Simulation {
         if let Some(file) = self.file {
             let output = match (self.rewrite, self.no_summary) {

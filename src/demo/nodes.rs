@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::fs::DirBuilder;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -14,9 +15,11 @@ use tokio::task::{JoinHandle, JoinSet};
 use uuid::Uuid;
 
 use super::groups::simulate_groups;
+use super::{listen, program};
 use crate::adapters::language_model::LanguageModel;
 use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
 use crate::adapters::store::events::EventFiles;
+use crate::command_language::respondent::request_id;
 use crate::config::sections::LlmSection;
 use crate::config::{self, Settings};
 use crate::driver::{self, PendingRequest};
@@ -42,11 +45,14 @@ use tanist_core::control::Now;
 use tanist_model::canonical_json::to_canonical_bytes;
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{ClusterId, NodeId, Person};
-use tanist_model::operator::{OperatorResponse, UserRole};
+use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, UserRole};
 use tanist_model::review::Review;
 use tanist_model::tanist_setting::ChangedSettings;
 use tanist_sim::demo::{Demo, NODES};
 use tanist_sim::reviewer::OpenReview;
+
+/// How often the simulation goes on while a question waits for its answer.
+const ANSWER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) struct SimulatedNodes {
     nodes: BTreeMap<NodeId, SimulatedNode>,
@@ -74,6 +80,7 @@ struct SharedByNodes {
 }
 
 struct SimulatedNode {
+    handler: Arc<RequestHandler>,
     clock: watch::Sender<Now>,
     changed_settings: watch::Sender<ChangedSettings>,
     /// Requests for the controller.
@@ -92,7 +99,12 @@ impl Drop for SimulatedNode {
 }
 
 impl SimulatedNodes {
-    pub(super) async fn start(demo: &Demo, llm: &LlmSection) -> anyhow::Result<Self> {
+    /// Starts the nodes. Their pages get the ports after `demo_port`, or free ones.
+    pub(super) async fn start(
+        demo: &Demo,
+        llm: &LlmSection,
+        demo_port: Option<u16>,
+    ) -> anyhow::Result<Self> {
         let model = language_model(llm)?;
         let mut settings = Settings {
             llm: llm.clone(),
@@ -122,10 +134,8 @@ impl SimulatedNodes {
         let heads = watch::Sender::default();
         let mut nodes = BTreeMap::new();
         let mut pages = BTreeMap::new();
-        for id in NODES {
-            let http = HttpServer::bind((Ipv4Addr::LOCALHOST, 0).into())
-                .await
-                .context("cannot listen on 127.0.0.1")?;
+        for (offset, id) in (1..).zip(NODES) {
+            let http = listen(demo_port.map(|port| port.saturating_add(offset))).await?;
             pages.insert(id, (http.address()?, http));
         }
 
@@ -179,12 +189,13 @@ impl SimulatedNodes {
         let Some(first) = self.nodes.values().next() else {
             return Vec::new();
         };
+        let program = program();
         let server = format!("--server unix:{}", first.socket.display());
         vec![
             format!("See what a Tanist node shows: http://{}", first.pages),
             "The three nodes also answer commands. In another terminal, try:".to_owned(),
-            format!("  tanist status {server}"),
-            format!("  tanist chat {server}"),
+            format!("  {program} status {server}"),
+            format!("  {program} chat {server}"),
             format!("  curl http://{}/metrics", first.pages),
         ]
     }
@@ -214,6 +225,35 @@ impl SimulatedNodes {
 
         self.exchange_reviews(demo);
         self.store_records(demo).await
+    }
+
+    /// Asks the first node as the command line would. The simulation runs meanwhile, because its
+    /// controller may have to answer.
+    pub(super) async fn ask(
+        &mut self,
+        body: RequestBody,
+        demo: &mut Demo,
+    ) -> anyhow::Result<OperatorResponse> {
+        let first = self.nodes.values().next().context("the demo has no node")?;
+        let handler = Arc::clone(&first.handler);
+        let request = OperatorRequest {
+            id: request_id(),
+            by: Person("you".to_owned()),
+            body,
+        };
+
+        let mut answer = std::pin::pin!(handler.handle(request));
+        loop {
+            if let Ok(answer) = tokio::time::timeout(ANSWER_POLL_INTERVAL, &mut answer).await {
+                return Ok(answer);
+            }
+            demo.advance(ANSWER_POLL_INTERVAL);
+            self.exchange(demo).await?;
+        }
+    }
+
+    pub(super) fn awaits_review(&self) -> bool {
+        !self.reviews.is_empty()
     }
 
     fn exchange_reviews(&mut self, demo: &mut Demo) {
@@ -337,8 +377,11 @@ impl SimulatedNode {
             chat_model: model.clone(),
         });
 
-        let monitoring =
-            MonitoringPages::new(handler, Box::new(BTreeMap::new), settings.metrics.topics);
+        let monitoring = MonitoringPages::new(
+            Arc::clone(&handler),
+            Box::new(BTreeMap::new),
+            settings.metrics.topics,
+        );
         // The servers run until the process ends.
         let site = SiteOptions {
             settings: config::values(settings),
@@ -355,6 +398,7 @@ impl SimulatedNode {
         );
 
         Ok(Self {
+            handler,
             clock,
             changed_settings,
             questions,

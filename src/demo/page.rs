@@ -55,20 +55,20 @@ const FAULTS: [FaultText; 4] = [
         effect: "Its process dies.",
     },
     FaultText {
-        name: "stop",
-        button: "Freeze",
+        name: "hang",
+        button: "Hang",
         state: "hangs",
         effect: "Its process hangs. Its connections stay open.",
     },
     FaultText {
         name: "client-cut",
-        button: "Cut off",
+        button: "Client cut",
         state: "cut off",
         effect: "Clients cannot connect to it. Other brokers can.",
     },
     FaultText {
         name: "disk-stall",
-        button: "Stall disk",
+        button: "Disk stall",
         state: "disk hangs",
         effect: "It answers, but stores nothing. Kafka alone never notices.",
     },
@@ -144,11 +144,15 @@ impl DemoPage {
             script src="/tanist.js" defer {}
             div.notice id="notice" role="status" tabindex="-1" hidden { div {
                 b { "This page was last updated " span id="age" { "0\u{a0}s" } " ago." }
-                " The demo has ended. Start it again with " code { "tanist demo" } "."
+                " The demo has ended. Start it again with " code { "tanist demo --browser" } "."
             } }
             (self.header(&view))
             main.page id="main" data-live="/" { @for part in self.parts(&view) { (part) } }
-            footer.foot { p { "Kafka and its clients are simulated. The three Tanist nodes run the real code." } }
+            footer.foot {
+                p {
+                    "Kafka and its clients are simulated. The three Tanist nodes run the real code."
+                }
+            }
         };
         frame::document(&title(&view), &content)
     }
@@ -156,7 +160,9 @@ impl DemoPage {
     fn header(&self, view: &DemoView) -> Markup {
         html! {
             header.top id="top" {
-                a.brand href="/" { svg.mark aria-hidden="true" { use href="#mark" {} } b { "Tanist demo" } }
+                a.brand href="/" {
+                    svg.mark aria-hidden="true" { use href="#mark" {} } b { "Tanist demo" }
+                }
                 @if let Some(address) = self.living_node(view) {
                     a.button href={ "http://" (address) "/" } { "Open the cluster page" }
                 }
@@ -202,20 +208,34 @@ impl DemoPage {
     fn review(&self, view: &DemoView) -> Markup {
         let plan = view.story.as_ref().and_then(|story| story.plan.as_ref());
         html! { section.part id="review" {
-            (parts::heading("What the language model says", "It holds each plan against your house rules. A failover never waits for it."))
+            (parts::heading(
+                "What the language model says",
+                "It holds each plan against your house rules. A failover never waits for it.",
+            ))
             @if let Some(model) = &self.model {
                 @for line in plan.iter().flat_map(|plan| &plan.review) { p { (line) } }
-                @if plan.is_none() { p.soft { "Nothing yet. Break b2, whose partitions can go to b4." } }
+                @if plan.is_none() {
+                    p.soft { "Nothing yet. Break b2, whose partitions can go to b4." }
+                }
                 p.soft { (model) " knows these example rules:" }
                 ol.rules { @for rule in EXAMPLE_RULES { li { (rule) } } }
                 @if let Some(address) = self.living_node(view) {
-                    p { "Ask it in the " a href={ "http://" (address) "/chat" } { "chat" } " to keep orders for one day." }
+                    p {
+                        "Ask it in the "
+                        a href={ "http://" (address) "/chat" } { "chat" }
+                        " to keep orders for one day."
+                    }
                 }
             } @else {
                 p.soft {
                     "Its review would stand here. To see it, start the demo with your own model, \
                      for example from Ollama:" }
-                p { code { "tanist demo --llm-url http://localhost:11434/v1 --llm-model qwen3:8b" } }
+                p {
+                    code {
+                        "tanist demo --browser --llm-url http://localhost:11434/v1 \
+                         --llm-model qwen3:8b"
+                    }
+                }
             }
         } }
     }
@@ -228,14 +248,20 @@ impl DemoPage {
                 header {
                     div { h2 { "What Tanist did" } " " p { "Times count from the failure." } }
                     @if let Some((story, address)) = link {
-                        a href={ "http://" (address) "/incidents/" (story.report.id) } { "Open the incident" }
+                        a href={ "http://" (address) "/incidents/" (story.report.id) } {
+                            "Open the incident"
+                        }
                     }
                 }
                 @let stages = view.story.as_ref().map_or(&[][..], |story| &story.stages);
-                @if let (Some(story), []) = (&view.story, stages) { p { (story.headline) " " (story.reason.plain()) } }
+                @if let (Some(story), []) = (&view.story, stages) {
+                    p { (story.headline) " " (story.reason.plain()) }
+                }
                 @if view.story.is_none() { p.soft { "Nothing yet. It watches all brokers." } }
                 @if !stages.is_empty() { table.table { tbody {
-                    @for stage in stages { tr { td.num.nowrap { (render::duration(stage.after)) } td { (stage.text) } } }
+                    @for stage in stages {
+                        tr { td.num.nowrap { (render::duration(stage.after)) } td { (stage.text) } }
+                    }
                 } } }
             }
         }
@@ -279,8 +305,8 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
         .collect();
 
     if broken.len() > 1 && cluster.refusing > 0 {
-        let more = "Kafka needs two replicas in sync for each write, so a failover cannot always help: \
-                    repair a broker.";
+        let more = "Kafka needs two replicas in sync for each write, so a failover cannot always \
+                    help: repair a broker.";
         return (
             Sign::Bad,
             format!("{} are broken at once.", join_and(broken)),
@@ -355,7 +381,7 @@ fn happened(race: &Race) -> String {
     let broker = race.broker;
     match <&str>::from(race.kind) {
         "kill" => format!("{broker} died"),
-        "stop" => format!("{broker} hangs"),
+        "hang" => format!("{broker} hangs"),
         "client-cut" => format!("Clients cannot connect to {broker}"),
         "disk-stall" => format!("The disk of {broker} hangs"),
         other => format!("{broker} has a fault ({other})"),
@@ -424,10 +450,16 @@ fn cluster(
         section id=(id) aria-labelledby=(head) {
             div.row.total {
                 b.at.bad[is_ongoing] { (short(time)) }
-                " " div { h2 id=(head) { (name) } " " p { @match (cluster.refusing, cluster.partitions) {
-                    (0, _) => { "All partitions accept writes." },
-                    (refusing, all) => { (refusing) " of " (all) " refuse writes." },
-                } } }
+                " "
+                div {
+                    h2 id=(head) { (name) } " "
+                    p {
+                        @match (cluster.refusing, cluster.partitions) {
+                            (0, _) => { "All partitions accept writes." },
+                            (refusing, all) => { (refusing) " of " (all) " refuse writes." },
+                        }
+                    }
+                }
                 " " svg.lane aria-hidden="true" { @if !time.is_zero() {
                     rect class=(bar) fill=[fill] width=(SCALE.percent(time)) height="100%" {}
                     @if time < Duration::from_secs(7) {
@@ -463,21 +495,29 @@ fn broker(one: &DemoBroker, cluster: &DemoCluster) -> Markup {
                 b { (one.id) } " "
                 @match state {
                     Some(state) => span.bad { (state) },
-                    None => span.soft { @if one.leads.is_empty() { "leads nothing yet" } @else { "leads" } },
+                    None => span.soft {
+                        @if one.leads.is_empty() { "leads nothing yet" } @else { "leads" }
+                    },
                 }
             }
-            @if one.fault.is_some() && one.leads.is_empty() { p.soft { (new_leaders_text(cluster)) } }
+            @if one.fault.is_some() && one.leads.is_empty() {
+                p.soft { (new_leaders_text(cluster)) }
+            }
             p.tiles { @for (number, state) in one.leads.iter().take(TILES_MAX) {
                 @match state {
                     PartitionState::Serves => b.tile { "p" (number) },
-                    PartitionState::ServesElsewhere => b.tile.did { "p" (number) span.visually-hidden { " moved" } },
+                    PartitionState::ServesElsewhere => b.tile.did {
+                        "p" (number) span.visually-hidden { " moved" }
+                    },
                     PartitionState::RefusesWrites => {
                         b.tile.stopped { "p" (number) span.visually-hidden { " refuses writes" } }
                     },
                 }
                 " "
             } }
-            @if TILES_MAX < one.leads.len() { p.soft { "and " (one.leads.len() - TILES_MAX) " more" } }
+            @if TILES_MAX < one.leads.len() {
+                p.soft { "and " (one.leads.len() - TILES_MAX) " more" }
+            }
         }
     }
 }
@@ -507,14 +547,22 @@ fn new_leaders_text(cluster: &DemoCluster) -> String {
 /// A button that sends a command. The updates show its effect.
 fn button(command: &str, label: &str, subject: &str, is_main: bool) -> Markup {
     let class = if is_main { "button main" } else { "button" };
-    html! { button class=(class) name="do" value=(command) { (label) span.visually-hidden { " " (subject) } } " " }
+    html! {
+        button class=(class) name="do" value=(command) {
+            (label) span.visually-hidden { " " (subject) }
+        }
+        " "
+    }
 }
 
 fn faults(view: &DemoView) -> Markup {
     let [with, _] = &view.clusters;
     html! {
         section.part id="faults" {
-            (parts::heading("Break it yourself", "Both clusters are simulated. They get the same fault at the same time."))
+            (parts::heading(
+                "Break it yourself",
+                "Both clusters are simulated. They get the same leaders, then the same fault.",
+            ))
             form.desk method="post" action="/do" data-stay {
                 @for one in &with.brokers { fieldset id={ "break-" (one.id) } {
                     legend { (one.id) }
@@ -522,7 +570,12 @@ fn faults(view: &DemoView) -> Markup {
                         @let label = if fault == "kill" { "Start" } else { "Repair" };
                         (button(&format!("heal {}", one.id), label, &one.id.to_string(), true))
                     } @else { @for fault in &FAULTS {
-                        (button(&format!("{} {}", fault.name, one.id), fault.button, &one.id.to_string(), false))
+                        (button(
+                            &format!("{} {}", fault.name, one.id),
+                            fault.button,
+                            &one.id.to_string(),
+                            false,
+                        ))
                     } }
                 } }
             }
@@ -533,7 +586,10 @@ fn faults(view: &DemoView) -> Markup {
 fn nodes(view: &DemoView) -> Markup {
     html! {
         section.part {
-            (parts::heading("Tanist can fail, too", "Two of its three nodes are enough. Kill one, then a broker."))
+            (parts::heading(
+                "Tanist can fail, too",
+                "Two of its three nodes are enough. Kill one, then a broker.",
+            ))
             form method="post" action="/do" data-stay { table.table {
                 thead { tr {
                     th scope="col" { "Node" }
@@ -551,11 +607,15 @@ fn nodes(view: &DemoView) -> Markup {
                             NodeState::CutOff => span.bad { "cut off" },
                         } }
                         td.num { div.actions { @match state {
-                            NodeState::Dead => (button(&format!("restart {id}"), "Start", &name, true)),
-                            NodeState::CutOff => (button(&format!("join {id}"), "Connect", &name, true)),
+                            NodeState::Dead => {
+                                (button(&format!("restart {id}"), "Start", &name, true))
+                            },
+                            NodeState::CutOff => {
+                                (button(&format!("join {id}"), "Connect", &name, true))
+                            },
                             NodeState::Leader | NodeState::Follower => {
-                                (button(&format!("crash {id}"), "Kill", &name, false))
-                                (button(&format!("cut {id}"), "Cut off", &name, false))
+                                (button(&format!("crash {id}"), "Crash", &name, false))
+                                (button(&format!("cut {id}"), "Cut", &name, false))
                             },
                         } } }
                     }
@@ -585,7 +645,7 @@ fn results(view: &DemoView) -> Markup {
         Some(WritePause::Ongoing(_)) => html! { "still waiting" },
         Some(WritePause::Over(time)) => html! { (short(*time)) },
         // Kafka would have noticed these faults later.
-        Some(WritePause::UntilRepaired(time)) if matches!(name, "kill" | "stop") => {
+        Some(WritePause::UntilRepaired(time)) if matches!(name, "kill" | "hang") => {
             html! { "more than " (short(*time)) }
         }
         Some(WritePause::UntilRepaired(_)) => html! { "until the repair" },

@@ -6,14 +6,11 @@
 
 use std::time::Duration;
 
-use super::{Demo, DemoReply};
+use super::{Demo, DemoReply, SETTLES_WITHIN};
 use crate::world::World;
 use tanist_model::ids::BrokerId;
 
 const VICTIM: BrokerId = BrokerId(2);
-
-/// Tanist leaves a starting broker alone, and needs a moment to see that it has started.
-const SETTLES_WITHIN: Duration = Duration::from_secs(2);
 
 /// An example whose broker is not in sync again yet.
 #[derive(Debug, Default)]
@@ -138,6 +135,17 @@ mod tests {
                 "{race:?}"
             );
         }
+    }
+
+    #[test]
+    fn second_fault_hits_the_same_leaders_in_both_clusters() {
+        let mut demo = example();
+        advance_until(&mut demo, |demo| demo.example.is_none());
+        demo.advance(Duration::from_secs(35));
+
+        demo.execute("client-cut b2");
+        let [with, alone] = demo.view().clusters;
+        assert_eq!([with.refusing, alone.refusing], [2, 2]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use tanist_model::operator::AuditEntry;
 use tanist_model::record::Body;
 use tanist_text::render::{IncidentStory, incident_story};
 
+/// A copy of everything that the page shows, so that the simulation can go on meanwhile.
 #[derive(Debug, Clone)]
 pub struct DemoView {
     pub race: Option<Race>,
@@ -28,6 +29,7 @@ pub struct DemoView {
     pub results: BTreeMap<&'static str, [WritePause; 2]>,
 }
 
+/// One of the two clusters as it really is, whatever Tanist has seen of it.
 #[derive(Debug, Clone)]
 pub struct DemoCluster {
     pub brokers: Vec<DemoBroker>,
@@ -36,6 +38,7 @@ pub struct DemoCluster {
     pub refusing: usize,
 }
 
+/// The card of a broker on the page.
 #[derive(Debug, Clone)]
 pub struct DemoBroker {
     pub id: BrokerId,
@@ -45,6 +48,7 @@ pub struct DemoBroker {
     pub leads: Vec<(i32, PartitionState)>,
 }
 
+/// Whether a partition accepts writes with `acks=all`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PartitionState {
     Serves,
@@ -53,6 +57,7 @@ pub enum PartitionState {
     RefusesWrites,
 }
 
+/// A Tanist node's role in Raft, or its fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeState {
     Leader,
@@ -62,6 +67,7 @@ pub enum NodeState {
 }
 
 impl Demo {
+    /// Describes both clusters now. This reads all partitions.
     pub fn view(&self) -> DemoView {
         let clusters = [&self.player, &self.alone].map(|player| self.cluster(player.world()));
         DemoView {
