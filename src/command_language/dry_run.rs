@@ -21,9 +21,9 @@ pub(super) struct WhatIfArguments {
     /// Try each broker and each rack alone, and list the worst first
     #[arg(long, conflicts_with = "failed")]
     all: bool,
-    /// How they fail: crash, hang, disk (it hangs), followers (cannot copy) or clients (cannot
-    /// connect)
-    #[arg(long, value_enum, default_value = "crash", hide_possible_values = true)]
+    /// How they fail: kill, hang, disk-stall, replication-freeze (followers cannot copy) or
+    /// client-cut (clients cannot connect)
+    #[arg(long, value_enum, default_value = "kill", hide_possible_values = true)]
     fault: BrokerFailure,
     /// Also show the whole plan, with all parts of the scores
     #[arg(long, requires = "failed")]

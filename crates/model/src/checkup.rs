@@ -49,6 +49,7 @@ pub struct Checkup {
     pub settings: CheckupSettings,
 }
 
+/// The settings of Tanist on which the results of `tanist doctor` depend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CheckupSettings {
     pub mode: Mode,
@@ -109,7 +110,7 @@ pub enum Access {
     Unanswered(String),
 }
 
-/// A failure of one broker.
+/// A failure of one broker. On the command line, it has the name of its fault in scenarios.
 #[derive(
     Debug,
     Clone,
@@ -127,13 +128,14 @@ pub enum Access {
 #[serde(rename_all = "snake_case")]
 pub enum BrokerFailure {
     #[default]
+    #[value(name = "kill")]
     Crash,
     Hang,
-    #[value(name = "clients")]
+    #[value(name = "client-cut")]
     ClientsCutOff,
-    #[value(name = "disk")]
+    #[value(name = "disk-stall")]
     DiskStalled,
-    #[value(name = "followers")]
+    #[value(name = "replication-freeze")]
     FollowersCutOff,
 }
 
@@ -175,6 +177,7 @@ impl Outage {
     }
 }
 
+/// How long clients would wait after one kind of failure, with Tanist and without it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Outlook {
     pub failure: BrokerFailure,
@@ -248,6 +251,7 @@ pub enum Improvement {
 }
 
 impl Ability {
+    /// Every ability: first those that read, then those that change Kafka.
     pub const ALL: [Self; 12] = [
         Self::ReadMetadata,
         Self::ReadTopicSettings,
@@ -369,6 +373,7 @@ impl Checkup {
         missing.map(|(ability, _)| *ability)
     }
 
+    /// Returns whether Kafka is known to allow this. An unchecked ability counts as not allowed.
     pub fn may(&self, ability: Ability) -> bool {
         self.access.get(&ability) == Some(&Access::Allowed)
     }

@@ -18,6 +18,7 @@ use tanist_model::ids::{BrokerId, ControllerId, NodeId};
 /// Each Tanist node has its own listener on every broker.
 pub const TANIST_NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
+/// One kind of failure, with the brokers or controllers that it affects.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Fault {
@@ -26,6 +27,7 @@ pub struct Fault {
     pub targets: BTreeSet<FaultTarget>,
 }
 
+/// The broker or controller that a fault affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FaultTarget {
     /// `b1`.
@@ -43,6 +45,7 @@ pub enum Listener {
     Clients,
 }
 
+/// The client listeners of a broker to which a network fault applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum AffectedListeners {
     #[default]
@@ -82,8 +85,9 @@ pub enum FaultKind {
     Kill,
     /// SIGTERM, a controlled shutdown. Healing starts the process again.
     Terminate,
-    /// SIGSTOP. Healing sends SIGCONT.
-    Stop,
+    /// SIGSTOP. Healing sends SIGCONT. Scenarios in bug reports may call it after the signal.
+    #[strum(to_string = "hang", serialize = "stop")]
+    Hang,
     /// Client listeners reset their connections and refuse new ones.
     ClientCut(AffectedListeners),
     /// Packets to and from client listeners do not arrive until the fault is healed.
@@ -113,9 +117,9 @@ pub enum FaultKind {
     ControllerFreeze(Direction),
     /// The path from the target to all controllers resets connections and refuses new ones.
     ControllerCut,
-    /// [`Self::Stop`], from the moment when a fast failover arrives at the target. Only simulated
+    /// [`Self::Hang`], from the moment when a fast failover arrives at the target. Only simulated
     /// clusters have this fault.
-    StopAtFailover,
+    HangAtFailover,
     /// [`Self::ControllerCut`], from that moment. Only simulated clusters have this fault.
     CutAtFailover,
     /// All log directories of the target are cordoned, from Kafka 4.3 on. Only simulated clusters
@@ -133,6 +137,7 @@ pub enum FaultKind {
     DiskFail,
 }
 
+/// A fault cannot be applied to one of its targets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{fault} is impossible: there is no {target}")]
 pub struct ImpossibleFault {
@@ -140,6 +145,7 @@ pub struct ImpossibleFault {
     pub target: FaultTarget,
 }
 
+/// The text of a fault has a wrong or missing word.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{word:?}: expected {expected}")]
 pub struct FaultParseError {
@@ -149,6 +155,7 @@ pub struct FaultParseError {
 }
 
 impl Fault {
+    /// Returns a fault with a single target.
     pub fn at(kind: FaultKind, target: impl Into<FaultTarget>) -> Self {
         Self {
             kind,
@@ -156,14 +163,17 @@ impl Fault {
         }
     }
 
+    /// Returns the fault that ends a broker's process without a controlled shutdown.
     pub fn kill(broker: BrokerId) -> Self {
         Self::at(FaultKind::Kill, broker)
     }
 
-    pub fn stop(broker: BrokerId) -> Self {
-        Self::at(FaultKind::Stop, broker)
+    /// Returns the fault that suspends a broker's process while its connections stay open.
+    pub fn hang(broker: BrokerId) -> Self {
+        Self::at(FaultKind::Hang, broker)
     }
 
+    /// Returns the fault that cuts all client listeners of a broker.
     pub fn client_cut(broker: BrokerId) -> Self {
         Self::at(FaultKind::ClientCut(AffectedListeners::All), broker)
     }
@@ -182,6 +192,7 @@ impl From<ControllerId> for FaultTarget {
 }
 
 impl Listener {
+    /// Returns the listener of each Tanist node, then the one for all other clients.
     pub fn all() -> impl Iterator<Item = Self> {
         TANIST_NODES
             .into_iter()
@@ -189,6 +200,7 @@ impl Listener {
             .chain([Self::Clients])
     }
 
+    /// Returns the listener that a client uses. Only Tanist nodes have their own.
     pub fn from_client(client: Client) -> Self {
         match client {
             Client::Node(node) => Self::Tanist(node),
@@ -198,6 +210,7 @@ impl Listener {
 }
 
 impl AffectedListeners {
+    /// Returns whether the fault applies to this listener.
     pub fn includes(self, listener: Listener) -> bool {
         match self {
             Self::All => true,
@@ -218,7 +231,7 @@ impl FaultKind {
     /// Returns the fault that begins when a fast failover arrives, if this one waits for that.
     pub(crate) fn at_failover(self) -> Option<Self> {
         match self {
-            Self::StopAtFailover => Some(Self::Stop),
+            Self::HangAtFailover => Some(Self::Hang),
             Self::CutAtFailover => Some(Self::ControllerCut),
             _ => None,
         }
@@ -228,7 +241,7 @@ impl FaultKind {
     pub(crate) fn needs_live_process(self) -> bool {
         matches!(
             self,
-            Self::Kill | Self::Terminate | Self::Stop | Self::DiskFail
+            Self::Kill | Self::Terminate | Self::Hang | Self::DiskFail
         )
     }
 
@@ -256,7 +269,7 @@ impl FaultKind {
     fn can_affect(self, target: FaultTarget) -> bool {
         match target {
             FaultTarget::Broker(_) => true,
-            FaultTarget::Controller(_) => matches!(self, Self::Kill | Self::Terminate | Self::Stop),
+            FaultTarget::Controller(_) => matches!(self, Self::Kill | Self::Terminate | Self::Hang),
         }
     }
 
@@ -297,9 +310,9 @@ impl FaultKind {
             },
             Self::Kill
             | Self::Terminate
-            | Self::Stop
+            | Self::Hang
             | Self::ControllerCut
-            | Self::StopAtFailover
+            | Self::HangAtFailover
             | Self::CutAtFailover
             | Self::Cordon
             | Self::FetchFreeze
@@ -507,7 +520,7 @@ mod tests {
         for text in [
             "kill b1",
             "terminate b1,b2",
-            "stop k101",
+            "hang k101",
             "client-cut b1 from tanist2",
             "client-freeze b1,b3 from clients inbound",
             "client-freeze b1 outbound",
@@ -536,7 +549,7 @@ mod tests {
         for (text, expected) in [
             (
                 "maim b1",
-                "\"maim\": expected a fault: kill, terminate, stop, client-cut, ",
+                "\"maim\": expected a fault: kill, terminate, hang, client-cut, ",
             ),
             (
                 "kill",

@@ -35,7 +35,7 @@ impl Kafka {
                 self.kill_broker(id)
             }
             (FaultTarget::Broker(id), FaultKind::Terminate) => self.terminate_broker(id),
-            (FaultTarget::Broker(id), FaultKind::Stop) => self.stop_broker(id),
+            (FaultTarget::Broker(id), FaultKind::Hang) => self.stop_broker(id),
             (FaultTarget::Broker(id), FaultKind::DiskFreeze) => {
                 self.set_disk(id, DiskState::Blocked)
             }
@@ -65,7 +65,7 @@ impl Kafka {
             (FaultTarget::Broker(id), FaultKind::ControllerCut) => {
                 self.set_controller_link(id, Connectivity::Cut)
             }
-            (FaultTarget::Broker(id), FaultKind::StopAtFailover | FaultKind::CutAtFailover) => {
+            (FaultTarget::Broker(id), FaultKind::HangAtFailover | FaultKind::CutAtFailover) => {
                 self.set_fault_at_failover(id, kind.at_failover());
             }
             (FaultTarget::Broker(id), FaultKind::Cordon) => {
@@ -78,7 +78,7 @@ impl Kafka {
             (FaultTarget::Controller(id), FaultKind::Terminate) => {
                 self.end_controller(id, Duration::ZERO, timing::QUORUM_RESIGNATION);
             }
-            (FaultTarget::Controller(id), FaultKind::Stop) => self.stop_controller(id),
+            (FaultTarget::Controller(id), FaultKind::Hang) => self.stop_controller(id),
             // The parser rejects these combinations.
             (FaultTarget::Controller(_), _) => {}
         }
@@ -93,7 +93,7 @@ impl Kafka {
                 FaultTarget::Broker(id),
                 FaultKind::Kill | FaultKind::Terminate | FaultKind::DiskFail,
             ) => self.start_broker(id),
-            (FaultTarget::Broker(id), FaultKind::Stop) => self.continue_broker(id),
+            (FaultTarget::Broker(id), FaultKind::Hang) => self.continue_broker(id),
             (FaultTarget::Broker(id), FaultKind::DiskFreeze | FaultKind::DiskStall) => {
                 self.set_disk(id, DiskState::Healthy)
             }
@@ -112,7 +112,7 @@ impl Kafka {
             ) => {
                 self.set_controller_link(id, Connectivity::Open);
             }
-            (FaultTarget::Broker(id), FaultKind::StopAtFailover | FaultKind::CutAtFailover) => {
+            (FaultTarget::Broker(id), FaultKind::HangAtFailover | FaultKind::CutAtFailover) => {
                 self.set_fault_at_failover(id, None);
                 kind.at_failover()
                     .into_iter()
@@ -125,7 +125,7 @@ impl Kafka {
             (FaultTarget::Controller(id), FaultKind::Kill | FaultKind::Terminate) => {
                 self.start_controller(id)
             }
-            (FaultTarget::Controller(id), FaultKind::Stop) => self.continue_controller(id),
+            (FaultTarget::Controller(id), FaultKind::Hang) => self.continue_controller(id),
             (FaultTarget::Controller(_), _) => {}
         }
 

@@ -306,7 +306,10 @@ impl Memory {
                 .filter_map(filled)
                 .map(GuessedMeaning::Explanation);
             for (place, mut meaning) in (0..).zip(commands.chain(explanation)) {
-                let is_change = matches!(&meaning, GuessedMeaning::Command(command) if is_about_change(command));
+                let is_change = matches!(
+                    &meaning,
+                    GuessedMeaning::Command(command) if is_about_change(command)
+                );
                 if entry.deletes {
                     meaning.preview_only();
                 }

@@ -16,6 +16,7 @@ pub struct Names {
 }
 
 impl Names {
+    /// Collects the names of topics and racks. The groups stay empty, because a topology has none.
     pub fn of(topology: &Topology) -> Self {
         Self {
             topics: topology

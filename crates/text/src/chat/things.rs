@@ -566,7 +566,12 @@ fn combine_times(items: Vec<Item>, now: DateTime) -> Vec<Item> {
         })
     };
     for item in items {
-        let at_hour = |combined: &[Item]| matches!(combined, [.., Item::Thing(Thing { kind: Kind::Time, .. }), Item::Word(at)] if at == "at");
+        let at_hour = |combined: &[Item]| {
+            matches!(
+                combined,
+                [.., Item::Thing(Thing { kind: Kind::Time, .. }), Item::Word(at)] if at == "at"
+            )
+        };
         match (&item, combined.last()) {
             (
                 Item::Thing(Thing {

@@ -41,7 +41,11 @@ fn describe_quorum(lab: &mut Lab, id: i32) -> Option<ClientEvent> {
 }
 
 fn is_standby(event: Option<ClientEvent>) -> bool {
-    matches!(event, Some(ClientEvent::Answered { answer, .. }) if *answer == Answer::Error(ResponseError::NotLeaderOrFollower))
+    matches!(
+        event,
+        Some(ClientEvent::Answered { answer, .. })
+            if *answer == Answer::Error(ResponseError::NotLeaderOrFollower)
+    )
 }
 
 fn quorum(lab: &mut Lab) -> Quorum {
@@ -97,7 +101,7 @@ fn broker_and_controller_in_one_process_die_together() {
 
 #[test]
 fn broker_and_controller_in_one_process_stop_together() {
-    for fault in ["stop b1", "stop k1"] {
+    for fault in ["hang b1", "hang k1"] {
         let mut lab = lab();
         lab.inject(fault);
         assert_eq!(active(&lab), None, "{fault}");

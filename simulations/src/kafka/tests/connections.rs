@@ -27,7 +27,7 @@ fn kill_closes_connections_but_stop_does_not() {
     let open = lab.kafka.connect(lab.now, connection_id(0));
     lab.run(secs(0.1));
     assert_eq!(lab.events[&open].1, ClientEvent::Opened);
-    lab.inject("stop b1");
+    lab.inject("hang b1");
     lab.run(secs(5.0));
     assert_eq!(lab.events[&open].1, ClientEvent::Opened);
     let second = lab.kafka.connect(lab.now, connection_id(1));
@@ -148,9 +148,10 @@ fn clients_see_denials_throttles_and_connection_limits() {
         ClusterRequest::ApiVersions,
     );
     lab.run(secs(0.1));
-    assert!(
-        matches!(&lab.events[&call].1, ClientEvent::Answered { throttle_time: Some(span), .. } if *span == secs(0.4))
-    );
+    assert!(matches!(
+        &lab.events[&call].1,
+        ClientEvent::Answered { throttle_time: Some(span), .. } if *span == secs(0.4)
+    ));
     lab.heal("client-throttle b1 400ms");
     lab.inject("client-cap b1");
     let connection_id = ConnectionId::new(Client::Node(NodeId(3)), Endpoint::Broker(BrokerId(1)));
@@ -245,7 +246,7 @@ fn requests_wait_while_controllers_lack_majority() {
 fn stopped_broker_executes_request_when_it_continues() {
     let mut lab = Lab::new(&usual(Version::V4_3, 1), 2);
     let partition = lab.partitions()[0];
-    lab.inject("stop b1");
+    lab.inject("hang b1");
     let connection_id = ConnectionId::new(Client::Application(9), Endpoint::Broker(BrokerId(1)));
     let record = RecordId(77);
     lab.kafka.send_request(
@@ -263,7 +264,7 @@ fn stopped_broker_executes_request_when_it_continues() {
     lab.run(secs(3.0));
     lab.kafka.close(lab.now, connection_id);
     assert_eq!(lab.kafka.truth().records(partition), []);
-    lab.heal("stop b1");
+    lab.heal("hang b1");
     lab.run(secs(0.5));
     assert_eq!(lab.kafka.truth().records(partition).len(), 1);
 }
@@ -320,9 +321,9 @@ fn writes_at_a_constant_rate_need_no_event_per_record() {
 fn same_seed_gives_same_events() {
     let play = |seed| {
         let mut lab = Lab::new(&usual(Version::V4_3, 20), seed);
-        lab.inject("stop b1");
+        lab.inject("hang b1");
         lab.first_writes(lab.now, lab.now.plus(secs(12.0)));
-        lab.heal("stop b1");
+        lab.heal("hang b1");
         lab.run(secs(20.0));
         format!("{:?}", lab.events)
     };

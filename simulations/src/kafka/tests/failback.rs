@@ -17,9 +17,9 @@ fn time_until_a_broker_rejoins_the_isrs_matches_measurements() {
     // it: measured, range
     let rows = "kill b1        | unregister | 3 1.8-3.9
                 kill b1        | fence      | 8 5.2-9.9
-                stop b1        | fence      | 1 0-1.2
-                stop b1        | unregister | never
-                stop b1        | evict      | gone
+                hang b1        | fence      | 1 0-1.2
+                hang b1        | unregister | never
+                hang b1        | evict      | gone
                 disk-freeze b1 | evict      | gone
                 disk-freeze b1 | fence      | 1 0-1.2
                 client-cut b1  | fence      | 0 0-0.1";
@@ -178,7 +178,7 @@ fn metadata_lag(lab: &mut Lab) -> BTreeMap<i32, u64> {
 fn metadata_lag_grows_only_if_process_or_disk_hangs() {
     for (fault, after, least, most) in [
         ("kill b1", 1.1, 2, 3),
-        ("stop b1", 1.1, 2, 3),
+        ("hang b1", 1.1, 2, 3),
         ("disk-freeze b1", 3.1, 6, 7),
         ("controller-freeze b1", 3.1, 6, 7),
         ("client-cut b1", 3.1, 0, 0),
@@ -203,7 +203,7 @@ fn metadata_lag_grows_only_if_process_or_disk_hangs() {
 fn answered_reorder_shows_which_broker_lags() {
     for (fault, least, most) in [
         ("kill b1", 1, 8),
-        ("stop b1", 1, 8),
+        ("hang b1", 1, 8),
         ("disk-freeze b1", 1, 8),
         ("client-cut b1", 0, 0),
     ] {

@@ -65,7 +65,7 @@ impl Run {
 
     /// Returns whether a process was killed or stopped and only Kafka reacted.
     fn is_left_to_kafka(&self) -> bool {
-        ["kill", "stop"].contains(&self.fault.as_str())
+        ["kill", "hang"].contains(&self.fault.as_str())
             && self.action.as_deref().is_none_or(|action| action == "none")
     }
 }

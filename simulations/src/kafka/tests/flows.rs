@@ -204,7 +204,7 @@ fn new_leader_removes_followers_that_never_reach_it() {
 
 /// Each fault lasts 2.5 s and is followed by 2.5 s without a fault.
 const FAULTS: [&str; 10] = [
-    "stop b1",
+    "hang b1",
     "client-freeze b1",
     "client-cut b2",
     "client-delay b1 50ms",

@@ -358,8 +358,10 @@ impl Writes {
                 self.refusing.remove(&leader);
             }
 
-            if matches!(event, ClientEvent::Answered { answer, .. } if matches!(**answer, Answer::Produced { .. }))
-            {
+            if matches!(
+                event,
+                ClientEvent::Answered { answer, .. } if matches!(**answer, Answer::Produced { .. })
+            ) {
                 self.accepted.entry((acks, partition)).or_insert(*at);
             }
         }

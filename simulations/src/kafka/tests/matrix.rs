@@ -136,7 +136,7 @@ fn tolerance(cell: &Cell) -> (Duration, Duration) {
     // Leaders look for lagging followers every half of `replica.lag.time.max.ms`.
     let lag = if tuned { secs(2.5) } else { secs(15.0) };
     let ends_by_itself =
-        action == "none" || (action == "elect" && ["kill", "stop"].contains(&fault.as_str()));
+        action == "none" || (action == "elect" && ["kill", "hang"].contains(&fault.as_str()));
     let all = if ends_by_itself {
         heartbeat + backoff
     } else if action == "elect" && fault == "disk-freeze" {

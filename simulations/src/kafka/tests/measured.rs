@@ -19,7 +19,7 @@ fn outages_without_tanist_match_measurements() {
     check(
         Version::V4_3,
         "kill b1                     | none 0         | 8.5 7.0-10.3  | 8.5 7.0-10.3
-         stop b1                     | none 0         | 8.6 7.0-10.3  | 8.5 7.0-10.3
+         hang b1                     | none 0         | 8.6 7.0-10.3  | 8.5 7.0-10.3
          client-cut b1               | none 0         | never         | never
          client-freeze b1            | none 0         | never         | never
          replication-freeze b1       | none 0         | never         | 0 0-0.1
@@ -34,7 +34,7 @@ fn election_leaves_old_leader_in_isr() {
     check(
         Version::V4_3,
         "kill b1                     | reorder+prefer 1  | 8.6 7.0-10.3  | 1.3 1.0-1.6
-         stop b1                     | reorder+prefer 1  | 8.2 7.0-10.3  | 1.3 1.0-1.6
+         hang b1                     | reorder+prefer 1  | 8.2 7.0-10.3  | 1.3 1.0-1.6
          client-cut b1               | reorder+prefer 1  | 1.3 1.0-1.6   | 1.3 1.0-1.6
          client-freeze b1            | reorder+prefer 1  | 1.4 1.0-1.6   | 1.3 1.0-1.6
          replication-freeze b1       | reorder+prefer 5  | 5.3 5.0-5.6   | 0 0-0.1
@@ -50,9 +50,9 @@ fn removing_broker_from_isr_restores_writes() {
          kill b1                     | unregister 1   | 1.3 1.0-1.6   | 1.3 1.0-1.6
          kill b1                     | fence 1        | 1.3 1.0-1.6   | 1.3 1.0-1.6
          kill b1                     | reorder+unregister 1 | 1.27 1.0-1.6 | 1.27 1.0-1.6
-         stop b1                     | evict 1        | 1.3 1.0-1.6   | 1.3 1.0-1.6
-         stop b1                     | unregister 1   | 1.3 1.0-1.6   | 1.3 1.0-1.6
-         stop b1                     | fence 1        | 1.3 1.0-1.6   | 1.3 1.0-1.6
+         hang b1                     | evict 1        | 1.3 1.0-1.6   | 1.3 1.0-1.6
+         hang b1                     | unregister 1   | 1.3 1.0-1.6   | 1.3 1.0-1.6
+         hang b1                     | fence 1        | 1.3 1.0-1.6   | 1.3 1.0-1.6
          replication-freeze b1       | evict 5        | 5.3 5.0-5.6   | 0 0-0.1
          replication-freeze b1       | fence 5        | 5.3 5.0-5.6   | 0 0-0.1
          replication-freeze b1       | fence 50       | 50.3 50-50.9  | 0 0-0.1
@@ -68,14 +68,14 @@ fn removing_broker_from_isr_restores_writes() {
 #[test]
 fn outages_on_kafka_3_9_and_4_1_match_measurements() {
     let rows = "kill b1                     | unregister 1   | 1.3 1.0-1.6   | 1.3 1.0-1.6
-                stop b1                     | fence 1        | 1.3 1.0-1.6   | 1.3 1.0-1.6
+                hang b1                     | fence 1        | 1.3 1.0-1.6   | 1.3 1.0-1.6
                 disk-freeze b1              | fence 3        | 3.35 3.0-3.6  | 3.35 3.0-3.6
                 kill b1                     | none 0         | 8.5 7.0-10.3  | 8.5 7.0-10.3";
     check(Version::V4_1, rows);
 
     // Brokers of 3.9 apply a change up to 0.5 s later (before KIP-1166).
     let rows = "kill b1                     | unregister 1   | 1.3 1.0-2.1   | 1.3 1.0-2.1
-                stop b1                     | fence 1        | 1.3 1.0-2.1   | 1.3 1.0-2.1
+                hang b1                     | fence 1        | 1.3 1.0-2.1   | 1.3 1.0-2.1
                 disk-freeze b1              | fence 3        | 3.35 3.0-4.1  | 3.35 3.0-4.1
                 kill b1                     | none 0         | 8.5 7.0-10.8  | 8.5 7.0-10.8";
     check(Version::V3_9, rows);
@@ -101,7 +101,7 @@ fn tuned_settings_shorten_outages() {
     check_with(
         &tuned,
         "kill b1        | none 0            | 3.3 2.5-4.0   | 3.3 2.5-4.0
-         stop b1        | none 0            | 3.3 2.5-4.0   | 3.3 2.5-4.0
+         hang b1        | none 0            | 3.3 2.5-4.0   | 3.3 2.5-4.0
          client-cut b1  | none 0            | never         | never
          disk-freeze b1 | none 0            | never         | never
          disk-freeze b1 | reorder+prefer 3  | 9.3 8-11      | 3.3 3.0-3.6",
@@ -114,7 +114,7 @@ fn many_partitions_prolong_outages() {
                 kill b1 | fence 0.3                | 1.25 1.0-1.9  | 1.25 1.0-1.9
                 kill b1 | reorder+fence 0.3        | 1.5 1.2-2.4   | 1.5 1.2-2.4
                 kill b1 | reorder+prefer+fence 0.3 | 1.6 1.4-2.8   | 1.6 1.2-2.8
-                stop b1 | fence 0.3                | 1.57 1.0-1.9  | 1.57 1.0-1.9";
+                hang b1 | fence 0.3                | 1.57 1.0-1.9  | 1.57 1.0-1.9";
     check_with(&usual(Version::V4_3, 500), rows);
     let rows = "kill b1 | none 0                   | 12.0 10.8-15  | 12.0 10.8-15
                 kill b1 | fence 0.3                | 5.3 4.3-6.0   | 5.3 4.3-6.0";
@@ -162,6 +162,7 @@ fn within(range: &str, figure: Option<Duration>) -> bool {
         return range == "never" && figure.is_none();
     };
     let (least, most) = range.trim().split_once('-').unwrap();
-    let (least, most): (f64, f64) = (least.parse().unwrap(), most.parse().unwrap());
+    let least: f64 = least.parse().unwrap();
+    let most: f64 = most.parse().unwrap();
     figure.is_some_and(|figure| (least..=most).contains(&figure.as_secs_f64()))
 }

@@ -76,7 +76,7 @@ fn fault_resets_how_long_a_broker_has_read_metadata() {
             .reading_metadata_for(ONE)
             .is_some_and(|span| secs(20.0) <= span)
     );
-    for fault in ["stop b1", "controller-cut b1", "disk-freeze b1"] {
+    for fault in ["hang b1", "controller-cut b1", "disk-freeze b1"] {
         lab.inject(fault);
         assert_eq!(lab.kafka.truth().reading_metadata_for(ONE), None, "{fault}");
         lab.heal(fault);

@@ -103,7 +103,7 @@ fn last_known_leader_is_elected_if_isr_and_elr_are_empty() {
 
 #[test]
 fn removal_of_a_replica_follows_the_rules_of_each_version() {
-    let script = "kill b3; run 12s; show; stop b1; reorder 2,3; show; list; reorder 2; show";
+    let script = "kill b3; run 12s; show; hang b1; reorder 2,3; show; list; reorder 2; show";
     check(
         Version::V4_3,
         script,
@@ -111,7 +111,7 @@ fn removal_of_a_replica_follows_the_rules_of_each_version() {
             kill b3
             run 12s
             show                  b1 leads in e0 of 1,2,3, isr [1,2]
-            stop b1
+            hang b1
             reorder 2,3           done
             show                  b1 leads in e0 of 2,3,1, isr [1,2], removing [1]
             list                  2,3,1 adding  removing 1
@@ -127,7 +127,7 @@ fn removal_of_a_replica_follows_the_rules_of_each_version() {
         kill b3
         run 12s
         show                  b1 leads in e0 of 1,2,3, isr [1,2]
-        stop b1
+        hang b1
         reorder 2,3           done
         show                  b1 leads in e0 of 2,3,1, isr [1,2], removing [1]
         list                  2,3,1 adding  removing 1
@@ -142,7 +142,7 @@ fn new_replica_joins_after_catching_up() {
     check(
         Version::V4_3,
         "reorder 1,2; run 1s; show; produce all b1; reorder 1,2,3; list; run 2s; show; list; \
-         stop b3; reorder 3,2,1; run 1s; show; cancel",
+         hang b3; reorder 3,2,1; run 1s; show; cancel",
         expect![[r#"
             reorder 1,2           done
             run 1s
@@ -153,7 +153,7 @@ fn new_replica_joins_after_catching_up() {
             run 2s
             show                  b1 leads in e1 of 1,2,3, isr [1,2,3]
             list                  nothing
-            stop b3
+            hang b3
             reorder 3,2,1         done
             run 1s
             show                  b1 leads in e1 of 3,2,1, isr [1,2,3]
@@ -166,11 +166,11 @@ fn new_replica_joins_after_catching_up() {
 fn reassignment_can_be_cancelled() {
     check(
         Version::V4_3,
-        "reorder 1,2; run 1s; stop b3; reorder 1,2,3; run 2s; show; list; cancel; show; cancel",
+        "reorder 1,2; run 1s; hang b3; reorder 1,2,3; run 2s; show; list; cancel; show; cancel",
         expect![[r#"
             reorder 1,2           done
             run 1s
-            stop b3
+            hang b3
             reorder 1,2,3         done
             run 2s
             show                  b1 leads in e1 of 1,2,3, isr [1,2], adding [3]
@@ -362,9 +362,9 @@ fn controlled_shutdown_moves_leaders_first() {
 fn hung_broker_delays_shutdown_of_another() {
     check(
         Version::V4_3,
-        "stop b3; terminate b1; run 5s; alive b1; run 7s; alive b1",
+        "hang b3; terminate b1; run 5s; alive b1; run 7s; alive b1",
         expect![[r#"
-        stop b3
+        hang b3
         terminate b1
         run 5s
         alive b1              true
@@ -378,19 +378,19 @@ fn hung_broker_delays_shutdown_of_another() {
 fn configured_unclean_election_waits_for_live_replica() {
     check_set(
         Version::V3_9,
-        "kill b2; kill b3; run 12s; produce one b1; heal kill b2; stop b2; kill b1; run 12s; \
-         show; heal stop b2; run 5s; show",
+        "kill b2; kill b3; run 12s; produce one b1; heal kill b2; hang b2; kill b1; run 12s; \
+         show; heal hang b2; run 5s; show",
         expect![[r#"
             kill b2
             kill b3
             run 12s
             produce one b1        at 0 in e0
             heal kill b2
-            stop b2
+            hang b2
             kill b1
             run 12s
             show                  no leader in e1 of 1,2,3, isr [1]
-            heal stop b2
+            heal hang b2
             run 5s
             show                  b2 leads in e2 of 1,2,3, isr [2]
         "#]],

@@ -41,50 +41,61 @@ pub(super) fn check_set(
 
 fn play(lab: &mut Lab, partition: tanist_model::ids::PartitionId, command: &str) -> String {
     let (word, rest) = command.split_once(' ').unwrap_or((command, ""));
-    let broker = || BrokerId(rest.trim_start_matches('b').parse().unwrap());
-    let request = match word {
+
+    match word {
         "run" => {
             lab.run(Duration::from_secs(
                 rest.trim_end_matches('s').parse().unwrap(),
             ));
-            return String::new();
+            String::new()
         }
         "heal" => {
             lab.heal(rest);
-            return String::new();
+            String::new()
         }
-        "show" => return show(lab, partition),
-        "lost" => {
-            return format!(
-                "{:?}",
-                lab.kafka
-                    .truth()
-                    .lost_ranges()
-                    .iter()
-                    .map(|lost| lost.from..lost.to)
-                    .collect::<Vec<_>>()
-            );
-        }
-        "alive" => return format!("{}", lab.kafka.truth().has_process(broker())),
-        "records" => return format!("{}", lab.kafka.truth().records(partition).len()),
-        "lost-acks-one" => return format!("{}", lab.kafka.truth().lost_unreplicated()),
-        "fetch" => return fetch(lab, partition, rest),
-        "find-leader" => {
-            return describe_answer(lab.request(
-                Endpoint::Broker(broker()),
-                ClusterRequest::FindLeader(partition),
-                Duration::from_secs(1),
-            ));
-        }
-        "produce" => return produce(lab, partition, rest),
-        "cluster" => {
-            let endpoint = Endpoint::Broker(broker());
-            return describe_answer(lab.request(
-                endpoint,
-                Request::DescribeCluster,
-                Duration::from_secs(1),
-            ));
-        }
+        "show" => show(lab, partition),
+        "lost" => format!(
+            "{:?}",
+            lab.kafka
+                .truth()
+                .lost_ranges()
+                .iter()
+                .map(|lost| lost.from..lost.to)
+                .collect::<Vec<_>>()
+        ),
+        "alive" => format!("{}", lab.kafka.truth().has_process(parse_broker(rest))),
+        "records" => format!("{}", lab.kafka.truth().records(partition).len()),
+        "lost-acks-one" => format!("{}", lab.kafka.truth().lost_unreplicated()),
+        "fetch" => fetch(lab, partition, rest),
+        "find-leader" => describe_answer(lab.request(
+            Endpoint::Broker(parse_broker(rest)),
+            ClusterRequest::FindLeader(partition),
+            Duration::from_secs(1),
+        )),
+        "produce" => produce(lab, partition, rest),
+        "cluster" => describe_answer(lab.request(
+            Endpoint::Broker(parse_broker(rest)),
+            Request::DescribeCluster,
+            Duration::from_secs(1),
+        )),
+        _ => match admin_request(lab, partition, word, rest) {
+            Some(request) => describe_answer(lab.admin(request)),
+            None => {
+                lab.inject(command);
+                String::new()
+            }
+        },
+    }
+}
+
+/// Returns `None` if `word` names no admin request.
+fn admin_request(
+    lab: &Lab,
+    partition: tanist_model::ids::PartitionId,
+    word: &str,
+    rest: &str,
+) -> Option<ClusterRequest> {
+    let request = match word {
         "prefer" | "unclean" => {
             let kind = if word == "prefer" {
                 ElectionKind::Preferred
@@ -138,21 +149,21 @@ fn play(lab: &mut Lab, partition: tanist_model::ids::PartitionId, command: &str)
                 .kafka
                 .truth()
                 .registrations()
-                .get(&broker())
+                .get(&parse_broker(rest))
                 .map_or(BrokerEpoch(7), |registration| registration.epoch);
             ClusterRequest::FenceBroker {
-                broker: broker(),
+                broker: parse_broker(rest),
                 epoch,
             }
         }
         "fence-stale" => {
-            let epoch = BrokerEpoch(lab.epoch(broker().0).0 - 1);
+            let epoch = BrokerEpoch(lab.epoch(parse_broker(rest).0).0 - 1);
             ClusterRequest::FenceBroker {
-                broker: broker(),
+                broker: parse_broker(rest),
                 epoch,
             }
         }
-        "unregister" => Request::UnregisterBroker(broker()).into(),
+        "unregister" => Request::UnregisterBroker(parse_broker(rest)).into(),
         "create" => ClusterRequest::CreateTopic(NewTopic {
             name: format!("made-{rest}"),
             assignment: ReplicaAssignment::RoundRobin {
@@ -166,13 +177,14 @@ fn play(lab: &mut Lab, partition: tanist_model::ids::PartitionId, command: &str)
             topic: partition.topic,
             min_isr: rest.parse().unwrap(),
         },
-        _ => {
-            lab.inject(command);
-            return String::new();
-        }
+        _ => return None,
     };
 
-    describe_answer(lab.admin(request))
+    Some(request)
+}
+
+fn parse_broker(name: &str) -> BrokerId {
+    BrokerId(name.trim_start_matches('b').parse().unwrap())
 }
 
 fn produce(lab: &mut Lab, partition: tanist_model::ids::PartitionId, rest: &str) -> String {

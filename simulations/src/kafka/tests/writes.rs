@@ -60,9 +60,13 @@ fn failed_writes(lab: &mut Lab) -> String {
     lab.run(WRITE_TIMEOUT);
     let succeeded = |call: &CallId| {
         let received = lab.events.get(call);
-        received.is_some_and(
-            |(_, event)| matches!(event, ClientEvent::Answered { answer, .. } if matches!(**answer, Answer::Produced { .. })),
-        )
+        received.is_some_and(|(_, event)| {
+            matches!(
+                event,
+                ClientEvent::Answered { answer, .. }
+                    if matches!(**answer, Answer::Produced { .. })
+            )
+        })
     };
     let mut failed_leaders: Vec<String> = calls
         .iter()
@@ -105,7 +109,7 @@ fn check(version: Version, expected: &Expect) {
     for fault in [
         "nothing",
         "kill b2",
-        "stop b2",
+        "hang b2",
         "client-cut b2",
         "client-freeze b2",
         "client-delay b2 200ms",
@@ -142,7 +146,7 @@ fn fault_stops_only_the_writes_that_need_its_broker() {
         &expect![[r#"
         nothing                         acks=1 fails: none; only acks=all fails: none
         kill b2                         acks=1 fails: b2; only acks=all fails: b1>b2 b3>b2
-        stop b2                         acks=1 fails: b2; only acks=all fails: b1>b2 b3>b2
+        hang b2                         acks=1 fails: b2; only acks=all fails: b1>b2 b3>b2
         client-cut b2                   acks=1 fails: b2; only acks=all fails: none
         client-freeze b2                acks=1 fails: b2; only acks=all fails: none
         client-delay b2 200ms           acks=1 fails: none; only acks=all fails: none

@@ -69,16 +69,22 @@ enum BrokerFault {
     #[strum(to_string = "its process hangs")]
     Hang,
     #[strum(to_string = "its disk hangs")]
+    #[value(name = "disk-freeze")]
     Disk,
     #[strum(to_string = "its disk hangs under 16 more producers")]
+    #[value(name = "disk-freeze-crowded")]
     CrowdedDisk,
     #[strum(to_string = "followers cannot copy from it")]
+    #[value(name = "replication-freeze")]
     Followers,
     #[strum(to_string = "it does not copy from others")]
+    #[value(name = "fetch-freeze")]
     SlowFollower,
     #[strum(to_string = "only clients cannot reach it")]
+    #[value(name = "client-freeze")]
     Clients,
     #[strum(to_string = "its answers take 0.6 s")]
+    #[value(name = "client-delay")]
     Slow,
     #[strum(to_string = "it dies")]
     Kill,
@@ -89,7 +95,7 @@ enum BrokerFault {
 impl BrokerFault {
     fn injected(self) -> Result<Fault, LabError> {
         let text = match self {
-            Self::Hang => "stop b1",
+            Self::Hang => "hang b1",
             Self::Disk | Self::CrowdedDisk => "disk-freeze b1",
             Self::Followers => "replication-freeze b1",
             Self::SlowFollower => "fetch-freeze b1",
@@ -138,6 +144,7 @@ impl results::Measurement for Measurement {
     }
 }
 
+/// Runs `bench-clients`. Skips runs that have a result already, and all runs with `--report`.
 pub async fn run(args: ClientsArgs) -> Result<(), LabError> {
     let mut results: Results<Measurement> = args.common.open("clients")?;
     if !args.common.report {

@@ -103,15 +103,15 @@ impl Arm {
 enum LeaderFault {
     /// Kill the process (SIGKILL)
     Kill,
-    /// Freeze the process (SIGSTOP)
-    Stop,
+    /// Make the process hang (SIGSTOP)
+    Hang,
 }
 
 impl LeaderFault {
     fn kind(self) -> FaultKind {
         match self {
             Self::Kill => FaultKind::Kill,
-            Self::Stop => FaultKind::Stop,
+            Self::Hang => FaultKind::Hang,
         }
     }
 }
@@ -147,6 +147,7 @@ pub(crate) fn kafka_baseline(partitions: i32) -> Option<Duration> {
         .map(Duration::from_millis)
 }
 
+/// Runs `bench-failover`. Skips runs that have a result already, and all runs with `--report`.
 pub async fn run(args: FailoverArgs) -> Result<(), LabError> {
     let mut results: Results<FailoverMeasurement> = args.common.open("failover")?;
     if !args.common.report {

@@ -33,6 +33,7 @@ pub struct NodeArgs {
     common: BenchArgs,
 }
 
+/// Runs `bench-node`. Skips runs that have a result already, and all runs with `--report`.
 pub async fn run(args: NodeArgs) -> Result<(), LabError> {
     let mut results: Results<NodeMeasurement> = args.common.open("node")?;
     if !args.common.report {
