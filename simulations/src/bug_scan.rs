@@ -22,18 +22,21 @@ const PARTITIONS: u32 = 24;
 /// Scenario texts by their path below `simulations/`.
 pub type Scenarios = BTreeMap<String, String>;
 
+/// The scenario or the random world in which an injected bug shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reproducer {
     Scenario(String),
     Seed(u64),
 }
 
+/// Whether only one check detects a bug, or another one would detect it too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Uniqueness {
     Unique,
     Redundant,
 }
 
+/// An injected bug, with the invariant that it violates and the run that shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DetectedBug {
     pub bug: InjectedBug,
@@ -44,6 +47,7 @@ pub struct DetectedBug {
     pub first_random_seed: Option<(u64, String)>,
 }
 
+/// A search for the injected bugs in scenarios and random worlds.
 #[derive(Debug, Clone)]
 pub struct BugScan {
     pub scenarios: Scenarios,
@@ -217,6 +221,7 @@ fn settings_for(setting: WorldSettings, bug: InjectedBug) -> WorldSettings {
     }
 }
 
+/// Returns the Markdown page that `make injected-bugs` writes.
 pub fn render_page(rows: &[DetectedBug]) -> String {
     let mut text = String::from(
         "# Injected bugs: which check finds which bug\n\

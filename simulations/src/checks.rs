@@ -46,6 +46,7 @@ pub use detection::DetectionStats;
 use detection::DetectionTracker;
 pub(crate) use expected_findings::{FindingDeadline, finding_deadlines, gray_deadlines};
 
+/// An invariant that a simulation has broken, with the time and the details.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     /// A number from [`INVARIANTS`].

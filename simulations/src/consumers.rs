@@ -279,7 +279,7 @@ impl Consumer {
                     leader_epoch,
                 },
                 known,
-            ) if known <= Some(*leader_epoch) => {
+            ) if known.is_none_or(|known| *leader_epoch >= known) => {
                 self.leader = Some(*leader);
                 self.epoch = Some(*leader_epoch);
                 Vec::new()

@@ -12,6 +12,7 @@ use super::sim_rng::SimRng;
 /// milliseconds.
 const SYNC_TIME: (Duration, Duration) = (Duration::from_micros(150), Duration::from_millis(2));
 
+/// A way in which the disk of a simulated Tanist node fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskFault {
     /// Writes get no answer until the fault ends.

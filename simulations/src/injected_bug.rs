@@ -170,13 +170,18 @@ impl InjectedBug {
         self.into()
     }
 
+    /// Returns the description of the bug, which is the doc comment of its variant.
     pub fn what(self) -> &'static str {
         self.get_documentation().unwrap_or_default().trim()
     }
 }
 
+/// A name that no injected bug has. The message lists the valid names.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown injected bug {0:?}; use one of {names}", names = InjectedBug::ALL.iter().map(|bug| bug.name()).collect::<Vec<_>>().join(", "))]
+#[error(
+    "unknown injected bug {0:?}; use one of {names}",
+    names = InjectedBug::ALL.iter().map(|bug| bug.name()).collect::<Vec<_>>().join(", ")
+)]
 pub struct UnknownInjectedBug(String);
 
 impl FromStr for InjectedBug {

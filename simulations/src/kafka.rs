@@ -115,6 +115,7 @@ pub struct Kafka {
 }
 
 impl Kafka {
+    /// Returns the time of the next scheduled event, or `None` if there is none.
     pub fn next_due(&self) -> Option<Timestamp> {
         self.events.next_at()
     }

@@ -3,6 +3,24 @@
 //!
 //! The controller, the code that talks to Kafka and the Raft code in it are those of the program.
 //! Only the event loop is written again here.
+//!
+//! # Example
+//!
+//! A broker dies, and other brokers lead its partitions within one simulated second:
+//!
+//! ```
+//! let played = tanist_sim::scenario::replay(
+//!     "world seed=7 brokers=4 partitions=6 replication=3\n\
+//!      run 30s\n\
+//!      kill b1\n\
+//!      run 1s\n\
+//!      expect b1 leads nothing",
+//! )?;
+//!
+//! assert!(played.failures.is_empty(), "{}", played.text);
+//! assert!(played.text.contains("b1 LeaderUnreachable"));
+//! # Ok::<(), tanist_sim::scenario::ScenarioError>(())
+//! ```
 
 #![expect(
     clippy::wildcard_enum_match_arm,

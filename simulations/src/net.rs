@@ -11,6 +11,7 @@ use super::sim_rng::SimRng;
 
 const FRAME_DELAY: (Duration, Duration) = (Duration::from_micros(150), Duration::from_micros(700));
 
+/// What goes wrong in one direction between two Tanist nodes. The default is a healthy link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct LinkFault {
     pub cut: Cut,
@@ -22,6 +23,7 @@ pub struct LinkFault {
     pub delay_max: Duration,
 }
 
+/// Whether a link drops all frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Cut {
     #[default]

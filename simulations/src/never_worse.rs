@@ -132,6 +132,7 @@ pub enum Verdict {
     Worse,
 }
 
+/// The result of check S16: how producers fared with Tanist, compared with Kafka alone.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OutageComparison {
     pub verdict: Verdict,

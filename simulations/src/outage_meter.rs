@@ -17,6 +17,7 @@ use super::kafka::truth::WriteOutage;
 /// The smallest step of simulated time.
 const CLOCK_STEP: Duration = Duration::from_micros(1);
 
+/// How long partitions refused writes in one run, and how many records were lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutageSummary {
     /// Partitions without a leader that works. Not even acks=1 writes succeed.
@@ -342,7 +343,7 @@ mod tests {
         }
 
         now = run(&mut kafka, &mut meters, now, 1);
-        let stop: Fault = "stop b1".parse().unwrap();
+        let stop: Fault = "hang b1".parse().unwrap();
         kafka.inject(now, &stop).unwrap();
         now = run(&mut kafka, &mut meters, now, 15);
         kafka.heal(now, &stop).unwrap();

@@ -32,6 +32,7 @@ pub use episodes::Episode;
 use rare_settings::RareSettings;
 pub use shrink::{ShrunkRun, shrink};
 
+/// The inputs of a random simulation. The same values give the same run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RandomWorld {
     pub seed: u64,
@@ -42,6 +43,7 @@ pub struct RandomWorld {
     pub bug: InjectedBug,
 }
 
+/// The result of a random simulation, with counts of what has happened in it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RandomRun {
     pub violation: Option<Violation>,
@@ -67,6 +69,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 const CONTROLLER_ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl RandomWorld {
+    /// Draws the Kafka version and the other settings from the seed.
     pub fn settings(&self) -> WorldSettings {
         let mut rng = SimRng::for_purpose(self.seed, "setting");
         let versions = [Version::V4_4, Version::V4_3, Version::V4_1, Version::V3_9];
@@ -115,6 +118,7 @@ impl RandomWorld {
         }
     }
 
+    /// Draws the faults and operator actions from the seed.
     pub fn episodes(&self) -> Vec<Episode> {
         let mut episodes = episodes::draw_episodes(self);
         let second_faults = second_faults::draw(self);
@@ -127,6 +131,7 @@ impl RandomWorld {
         episodes
     }
 
+    /// Runs the world with these episodes, which may be a subset of [`Self::episodes`].
     pub fn play(&self, episodes: &[Episode]) -> RandomRun {
         self.play_with_progress(episodes, &mut |_| {})
     }
@@ -273,9 +278,12 @@ impl RandomWorld {
     /// Returns the commands that reset what operators have changed.
     fn reset_commands(&self, episodes: &[Episode]) -> Vec<Command> {
         let sets = |matches_change: fn(&ExternalChange) -> bool| {
-            episodes
-                .iter()
-                .any(|episode| matches!(&episode.begin, Command::ExternalChange(change) if matches_change(change)))
+            episodes.iter().any(|episode| {
+                matches!(
+                    &episode.begin,
+                    Command::ExternalChange(change) if matches_change(change)
+                )
+            })
         };
         let throttle = sets(|change| matches!(change, ExternalChange::Throttle(Some(_))))
             .then_some(ExternalChange::Throttle(None));

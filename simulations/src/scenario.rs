@@ -27,6 +27,7 @@ pub use settings::WorldSettings;
 
 pub(crate) use command::{Moment, Span};
 
+/// A played scenario: its text with the new output, and what has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScenarioResult {
     pub text: String,
@@ -117,6 +118,7 @@ pub fn commands_of(text: &str) -> Result<Vec<Command>, ScenarioError> {
         .collect())
 }
 
+/// Writes commands as a scenario without output. The title becomes a comment in the first line.
 pub fn text_of(title: &str, commands: &[Command]) -> String {
     let lines: Vec<String> = commands
         .iter()

@@ -3,12 +3,15 @@
 
 use std::time::Duration;
 
+/// A deterministic stream of random numbers. It is not suitable for secrets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SimRng {
     state: u64,
 }
 
 impl SimRng {
+    /// Starts the stream of this seed. [`Self::for_purpose`] derives separate streams from one
+    /// seed.
     pub fn new(seed: u64) -> Self {
         Self { state: seed }
     }
@@ -41,6 +44,7 @@ impl SimRng {
         self.next_u64().checked_rem(limit).unwrap_or(0)
     }
 
+    /// Draws a duration in whole microseconds. Both ends of the range are included.
     pub fn duration_in(&mut self, range: (Duration, Duration)) -> Duration {
         let micros = |span: Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
         let least = micros(range.0);

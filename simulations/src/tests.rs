@@ -116,7 +116,7 @@ fn trace_depends_only_on_the_seed() {
     let trace = |seed| {
         let mut world = world(seed);
         run(&mut world, 20);
-        world.inflict(&fault("stop b2")).expect("b2 is running");
+        world.inflict(&fault("hang b2")).expect("b2 is running");
         run(&mut world, 20);
         world.trace()
     };
@@ -150,7 +150,7 @@ fn consumers_do_not_change_the_run() {
         });
 
         run(&mut world, 15);
-        for text in ["stop b2", "client-freeze b3", "kill b1"] {
+        for text in ["hang b2", "client-freeze b3", "kill b1"] {
             world.inflict(&fault(text)).expect("the broker is running");
             run(&mut world, 4);
             world.heal(&fault(text)).expect("the fault is active");

@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+/// A 128-bit hash of a run's events, which shows whether two runs were the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceHash {
     high: u64,

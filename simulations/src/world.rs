@@ -76,6 +76,7 @@ pub struct WorldSetup {
 }
 
 impl WorldSetup {
+    /// Returns a setup in mode `auto`, without a reviewer, consumers or an injected bug.
     pub fn new(seed: u64, kafka: ClusterSpec) -> Self {
         Self {
             seed,
@@ -93,6 +94,7 @@ impl WorldSetup {
     }
 }
 
+/// Tanist's nodes and a Kafka cluster on one simulated clock, with the checks that watch them.
 pub struct World {
     now: Timestamp,
     /// What a wall clock that is right showed at the start, in milliseconds since 1970.
@@ -147,6 +149,7 @@ struct WorldRngs {
     reviewer: SimRng,
 }
 
+/// Counts of what has happened in one simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Statistics {
     pub node_steps: u64,
@@ -162,6 +165,7 @@ pub struct Statistics {
     pub unavoidable_losses: u64,
 }
 
+/// Something that has happened in the world, for the output of a scenario.
 #[derive(Debug, Clone, PartialEq)]
 pub enum TimelineEvent {
     RecordCommitted(RecordIndex, Box<Record>),
@@ -435,10 +439,12 @@ impl World {
         Some(self.outage_meter.as_ref()?.summary(&self.kafka, self.now))
     }
 
+    /// Returns the simulated time. The clocks of the nodes can differ from it.
     pub fn now(&self) -> Timestamp {
         self.now
     }
 
+    /// Returns the simulated cluster. [`Kafka::truth`] shows its real state.
     pub fn kafka(&self) -> &Kafka {
         &self.kafka
     }
@@ -448,6 +454,7 @@ impl World {
         self.trace
     }
 
+    /// Returns the counts since the start of the simulation.
     pub fn statistics(&self) -> Statistics {
         let reads = self.consumers.fetches();
         let lost_acks_one = self.kafka.truth().lost_unreplicated();
@@ -474,18 +481,22 @@ impl World {
         self.inbox.begun
     }
 
+    /// Returns how often each check has run.
     pub fn check_counts(&self) -> &BTreeMap<&'static str, u64> {
         self.checks.check_counts()
     }
 
+    /// Returns what the checks have measured about the detection of failures.
     pub fn detection_stats(&self) -> DetectionStats {
         self.checks.detection_stats()
     }
 
+    /// Returns how many requests operators have sent to Tanist.
     pub fn operator_requests(&self) -> u64 {
         self.operator_requests
     }
 
+    /// Removes and returns the events since the last call.
     pub fn take_timeline(&mut self) -> Vec<(Timestamp, TimelineEvent)> {
         std::mem::take(&mut self.timeline)
     }
@@ -508,6 +519,7 @@ impl World {
             .map(|(_, id)| id)
     }
 
+    /// Returns a node's copy of the replicated state, or `None` if the node has no process.
     pub fn state_of(&self, id: NodeId) -> Option<&tanist_core::control::state::State> {
         Some(self.machines.get(&id)?.process.as_ref()?.controller.state())
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+/// The kind of Kafka resource to which an ACL applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
 #[strum(serialize_all = "snake_case")]
 pub enum ResourceType {

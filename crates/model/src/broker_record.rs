@@ -56,6 +56,7 @@ pub struct BrokerOutage {
     pub has_unanswered_failover: bool,
 }
 
+/// How far Tanist is with a failed broker, from the confirmed failure to the failback.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
@@ -73,6 +74,7 @@ pub enum Phase {
     TrialFailed(Trial),
 }
 
+/// A recovered broker leads one partition, before it gets the others back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Trial {
     pub partition: PartitionId,
@@ -173,10 +175,12 @@ impl BrokerRecord {
         }
     }
 
+    /// Returns the phase of the broker's outage, or `None` if it has no outage.
     pub fn phase(&self) -> Option<&Phase> {
         self.outage.as_ref().map(|outage| &outage.phase)
     }
 
+    /// Returns the trial if the outage is in the phase [`Phase::TrialFailed`].
     pub fn failed_trial(&self) -> Option<&Trial> {
         match self.phase()? {
             Phase::TrialFailed(trial) => Some(trial),
@@ -186,12 +190,14 @@ impl BrokerRecord {
 }
 
 impl Eligibility {
+    /// Returns whether the broker needs at least a trial before it leads again.
     pub fn is_suspected(self) -> bool {
         self >= Self::AfterTrial
     }
 }
 
 impl BrokerOutage {
+    /// Returns an outage that has just been confirmed, with no attempt at a failover yet.
     pub fn new(incident: IncidentId, cause: FindingKind, failed_at: LogTime) -> Self {
         Self {
             incident,
@@ -204,6 +210,7 @@ impl BrokerOutage {
         }
     }
 
+    /// Returns whether the outage is past [`Phase::Confirmed`].
     pub fn has_had_plan(&self) -> bool {
         self.phase != Phase::Confirmed
     }

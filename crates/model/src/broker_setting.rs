@@ -15,6 +15,7 @@ pub struct BrokerSetting {
     pub scope: SettingScope,
 }
 
+/// Whether a broker setting may differ between brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SettingScope {
     /// A number of threads, which can differ between brokers. Kafka at most halves or doubles it at
@@ -48,6 +49,7 @@ const fn shared(setting: KafkaSetting) -> BrokerSetting {
     }
 }
 
+/// All broker settings that Tanist can change.
 pub const BROKER_SETTINGS: [BrokerSetting; 9] = [
     threads(
         "num.io.threads",
@@ -100,6 +102,7 @@ pub const BROKER_SETTINGS: [BrokerSetting; 9] = [
     )),
 ];
 
+/// Looks a setting up by Kafka's name. Returns `None` if Tanist cannot change it.
 pub fn broker_setting(name: &str) -> Option<&'static BrokerSetting> {
     BROKER_SETTINGS
         .iter()

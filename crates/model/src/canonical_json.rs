@@ -349,7 +349,11 @@ mod tests {
         }
 
         #[test]
-        fn changed_byte_never_gives_the_same_value(value in any_value(), at in any::<prop::sample::Index>(), with in 1_u8..) {
+        fn changed_byte_never_gives_the_same_value(
+            value in any_value(),
+            at in any::<prop::sample::Index>(),
+            with in 1_u8..
+        ) {
             let bytes = to_canonical_bytes(&value).expect("canonical");
             let mut changed = bytes.clone();
             let at = at.index(changed.len());

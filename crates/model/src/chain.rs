@@ -25,6 +25,7 @@ use super::ids::{Digest, RecordIndex};
 /// The hash before record 1.
 pub const GENESIS_HASH: Digest = Digest([0; 32]);
 
+/// Returns the SHA-256 hash of these bytes alone. [`ChainHead::extend`] hashes a record of a chain.
 pub fn sha256(bytes: &[u8]) -> Digest {
     Digest(Sha256::digest(bytes).into())
 }
@@ -51,6 +52,7 @@ impl ChainHead {
         hash: GENESIS_HASH,
     };
 
+    /// Returns the number that the next record gets. The first record has number 1.
     pub fn next_index(&self) -> RecordIndex {
         RecordIndex(self.index.0.saturating_add(1))
     }
@@ -76,6 +78,7 @@ impl fmt::Display for ChainHead {
     }
 }
 
+/// The text of a chain head does not have the form `INDEX:HASH`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("a head is written INDEX:HASH, a decimal number and 64 lower-case hex digits")]
 pub struct ParseHeadError;
@@ -116,6 +119,7 @@ pub enum Tampering {
     Reordered,
 }
 
+/// The result of computing the hashes of a chain again.
 #[must_use]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChainCheck {

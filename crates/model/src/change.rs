@@ -138,7 +138,12 @@ pub enum ChangeRequest {
         topic: TopicName,
         #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..=10_000))]
         partitions: u32,
-        #[arg(long, value_enum, default_value_t = TopicProfile::Standard, help = "How safe its records are")]
+        #[arg(
+            long,
+            value_enum,
+            default_value_t = TopicProfile::Standard,
+            help = "How safe its records are"
+        )]
         profile: TopicProfile,
     },
     /// Moves partitions to the brokers that somebody has chosen, such as in the JSON file of
@@ -153,6 +158,7 @@ pub enum ChangeRequest {
 }
 
 impl ChangeRequest {
+    /// Returns whether the request begins or ends a demotion of brokers.
     pub fn demotes_or_promotes(&self) -> bool {
         matches!(self, Self::Demote { .. } | Self::Promote { .. })
     }
@@ -173,6 +179,7 @@ impl ChangeRequest {
     }
 }
 
+/// How many partitions a topic should get, as a total or as an increase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PartitionCount {
@@ -182,6 +189,7 @@ pub enum PartitionCount {
     By(u32),
 }
 
+/// What Tanist may move to even out the load of the brokers.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -327,6 +335,7 @@ pub enum ChangeStep {
     },
 }
 
+/// A new topic, with one list of replicas for each partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
 pub struct TopicToCreate {
@@ -336,6 +345,7 @@ pub struct TopicToCreate {
     pub settings: BTreeMap<String, String>,
 }
 
+/// The replica list of one partition before and after a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaChange {
     pub partition: PartitionId,
@@ -345,6 +355,7 @@ pub struct ReplicaChange {
     pub to: Vec<BrokerId>,
 }
 
+/// The value of one Kafka setting before and after a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingChange {
     pub owner: SettingOwner,
@@ -355,6 +366,7 @@ pub struct SettingChange {
     pub to: Option<String>,
 }
 
+/// The topic or the brokers to which a Kafka setting applies.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -367,6 +379,7 @@ pub enum SettingOwner {
 }
 
 impl SettingOwner {
+    /// Returns the broker, or `None` for a topic and for the default of all brokers.
     pub fn broker(self) -> Option<BrokerId> {
         if let Self::Broker(broker) = self {
             Some(broker)
@@ -375,6 +388,7 @@ impl SettingOwner {
         }
     }
 
+    /// Returns the topic, or `None` for a broker setting.
     pub fn topic(self) -> Option<TopicId> {
         match self {
             Self::Topic(topic) => Some(topic),
@@ -384,6 +398,7 @@ impl SettingOwner {
 }
 
 impl ReplicaChange {
+    /// Returns whether a broker gets a replica that it did not have.
     pub fn copies_data(&self) -> bool {
         self.added().next().is_some()
     }
@@ -422,10 +437,12 @@ impl ChangeStep {
             .collect()
     }
 
+    /// Returns `false` only for a change of settings that lists no setting.
     pub fn is_not_empty(&self) -> bool {
         !matches!(self, Self::ChangeSettings { settings } if settings.is_empty())
     }
 
+    /// Returns the kind of the step as one word, without its data.
     pub fn name(&self) -> &'static str {
         self.into()
     }
@@ -470,6 +487,7 @@ pub struct RetentionForecast {
     pub deleted_bytes_max: Option<u64>,
 }
 
+/// How full a broker's disk is before a change, and is expected to be after it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DiskForecast {
     pub broker: BrokerId,

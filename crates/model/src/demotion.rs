@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::ids::{Actor, BrokerId, PartitionId};
 use super::time::{LogTime, Millis};
 
+/// The brokers that are demoted, each with the details of its demotion.
 pub type Demotions = BTreeMap<BrokerId, Demotion>;
 
 /// The replicas of partitions, the preferred leader first.

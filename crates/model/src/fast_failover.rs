@@ -55,9 +55,13 @@ pub enum FastFailover {
 pub struct KafkaRelease(pub i16);
 
 impl KafkaRelease {
+    /// Kafka 3.9.
     pub const V3_9: Self = Self(21);
+    /// Kafka 4.1.
     pub const V4_1: Self = Self(27);
+    /// Kafka 4.3.
     pub const V4_3: Self = Self(30);
+    /// Kafka 4.4.
     pub const V4_4: Self = Self(33);
 
     /// `make differential` has recorded what each of these does with the request.
@@ -68,6 +72,7 @@ impl KafkaRelease {
         (Self::V4_4, "4.4"),
     ];
 
+    /// Returns whether fast failovers were tested with exactly this release.
     pub fn is_tested(self) -> bool {
         Self::TESTED.iter().any(|(tested, _)| *tested == self)
     }
@@ -91,6 +96,7 @@ pub struct LeftInIsr {
     pub partitions: PartitionSet,
 }
 
+/// Why Tanist leaves a failed broker in the ISR of a partition.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]

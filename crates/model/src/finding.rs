@@ -12,6 +12,7 @@ use super::json::is_default;
 use super::observation::{ClientTraffic, MetadataLagState, ProbeError, Reachability};
 use super::time::Millis;
 
+/// The kind of one broker's failure, with its evidence and each node's vote.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
     pub kind: FindingKind,
@@ -115,6 +116,7 @@ pub struct GrayFailure {
     pub acks_one_records: u64,
 }
 
+/// How one node's report counts in the vote on whether a broker is unreachable.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -229,6 +231,7 @@ impl FindingKind {
         self.is_failure() || matches!(self, Self::BrokerShutDown | Self::BrokerRecovering)
     }
 
+    /// Returns the kind as one word, such as `LeaderUnreachable`.
     pub fn name(self) -> &'static str {
         self.into()
     }

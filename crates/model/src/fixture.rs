@@ -38,17 +38,21 @@ use crate::tanist_setting::ChangedSettings;
 use crate::time::{LogTime, Timestamp};
 use crate::topology::{BrokerState, Partition, PartitionSet, Topic, Topology};
 
+/// The ID of the sample topic `orders`.
 pub const ORDERS: TopicId = TopicId([0xaa; 16]);
 const PAYMENTS: TopicId = TopicId([0xbb; 16]);
+/// A made-up digest that stands for a plan in the sample records.
 pub const PLAN: Digest = Digest([0x5e; 32]);
 
 /// 2026-11-22 03:10:00 UTC.
 const START_MS: u64 = 1_795_317_000_000;
 
+/// Returns a broker's ID: `b(1)` is b1.
 pub fn b(id: i32) -> BrokerId {
     BrokerId(id)
 }
 
+/// Returns these partitions of the topic [`ORDERS`].
 pub fn orders(numbers: impl IntoIterator<Item = i32>) -> PartitionSet {
     numbers
         .into_iter()

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::json::serde_as_text;
 
+/// A text is not an ID of the expected kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not {wanted}")]
 pub struct IdError {
@@ -21,7 +22,8 @@ pub struct IdError {
 macro_rules! number_id {
     ($(#[$doc:meta])* $name:ident($inner:ty), $prefix:literal, $called:literal) => {
         $(#[$doc])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize, JsonSchema)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+        #[derive(Serialize, Deserialize, JsonSchema)]
         #[serde(transparent)]
         pub struct $name(pub $inner);
 
@@ -121,6 +123,7 @@ number_id!(
     "a request"
 );
 
+/// The `cluster.id` of a Kafka cluster.
 #[derive(
     Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
 )]
@@ -230,6 +233,7 @@ impl FromStr for TopicId {
     }
 }
 
+/// A partition, identified by its topic's ID. A new topic with an old name has other partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionId {
     pub topic: TopicId,
@@ -271,6 +275,7 @@ impl FromStr for PartitionId {
     }
 }
 
+/// A SHA-256 hash, written as 64 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Digest(pub [u8; 32]);
 

@@ -13,6 +13,20 @@
 //! - **alert**: something that a person should look at.
 //! - **change**: what a person has requested, such as more replicas (`chg-31`).
 //! - **record**: one entry of the audit log, which is replicated and hash-chained.
+//!
+//! # Example
+//!
+//! The head of the audit log depends on every record, so a changed record cannot stay hidden:
+//!
+//! ```
+//! use tanist_model::chain::ChainHead;
+//!
+//! let head = ChainHead::GENESIS.extend(b"ada paused").extend(b"ada resumed");
+//! let forged = ChainHead::GENESIS.extend(b"bob paused").extend(b"ada resumed");
+//!
+//! assert_eq!(forged.index, head.index);
+//! assert_ne!(forged.hash, head.hash);
+//! ```
 
 pub mod acl;
 pub mod action;

@@ -21,6 +21,7 @@ pub enum SaslMechanism {
 }
 
 impl SaslMechanism {
+    /// Returns the name as it stands in Kafka's setting `sasl.mechanism`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",

@@ -30,6 +30,7 @@ pub struct Observation {
     pub fact: Fact,
 }
 
+/// The content of an observation, such as the result of one probe.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Fact {
     /// The result of a ping (`ApiVersions`) on the persistent connection.
@@ -123,6 +124,7 @@ impl Fact {
     }
 }
 
+/// A way in which a node watches Kafka: a connection, or a kind of request.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -213,6 +215,7 @@ impl ProbeError {
     }
 }
 
+/// Whether a broker has answered a ping in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PingOutcome {
     Answered {
@@ -224,6 +227,7 @@ pub enum PingOutcome {
     },
 }
 
+/// What has happened to a connection to a broker, or to an attempt to open one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConnectionEvent {
     /// A new connection was opened and got its first answer.
@@ -235,6 +239,7 @@ pub enum ConnectionEvent {
     TimedOut,
 }
 
+/// The cluster's metadata, merged from the answers of one or more brokers.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopologyReading {
     pub topology: Arc<Topology>,
@@ -243,6 +248,7 @@ pub struct TopologyReading {
     pub sent_at: Timestamp,
 }
 
+/// An answer to `DescribeQuorum`: the active controller, and how far others follow its log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumReading {
     pub sent_at: Timestamp,
@@ -270,6 +276,7 @@ pub struct OffsetsReading {
     pub high_watermarks: BTreeMap<PartitionId, Offset>,
 }
 
+/// The log end offset of one replica, as its broker has reported it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub struct LogEnd {
     pub offset: Offset,
@@ -287,6 +294,7 @@ impl Serialize for LogEnd {
     }
 }
 
+/// One broker's answer to `DescribeLogDirs`: its directories and the sizes of its replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDirsReading {
     pub broker: BrokerId,
@@ -324,6 +332,7 @@ pub struct BrokerSettings {
     pub shared: BTreeMap<String, String>,
 }
 
+/// Delays on this node's own machine, from which its health score is computed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LocalHealthSample {
     pub timer_lag: Duration,
@@ -399,6 +408,7 @@ pub struct BrokerObservation {
     pub healthy_for: Option<Duration>,
 }
 
+/// Whether a broker answers, as one node sees it.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -417,6 +427,7 @@ pub enum Reachability {
 }
 
 impl Reachability {
+    /// Returns whether the broker refuses connections or has timed out. Being late is not enough.
     pub fn is_unreachable(self) -> bool {
         matches!(self, Self::Refused | Self::TimedOut)
     }
@@ -444,6 +455,7 @@ pub struct MetadataLag {
     pub stalled_for: Duration,
 }
 
+/// Whether a broker keeps up with Kafka's metadata log.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
 )]
@@ -460,6 +472,7 @@ pub enum MetadataLagState {
 }
 
 impl MetadataLagState {
+    /// Returns whether the broker is behind or missing. An unknown state does not count.
     pub fn is_lagging(self) -> bool {
         matches!(self, Self::Lagging(_) | Self::Missing)
     }

@@ -60,6 +60,7 @@ use view::{PlanDifference, PlanView, StatusView};
 /// The version of requests and responses. A server refuses newer ones.
 pub const OPERATOR_VERSION: u32 = 1;
 
+/// A question or a command, with the person who has sent it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OperatorRequest {
     /// Repeated requests have the same ID.
@@ -70,6 +71,7 @@ pub struct OperatorRequest {
     pub body: RequestBody,
 }
 
+/// What an operator asks Tanist to show or to do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RequestBody {
@@ -232,6 +234,7 @@ pub struct SampleResult {
     pub problem: Option<String>,
 }
 
+/// The answer to an operator's request. Refusals are answers too.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OperatorResponse {
@@ -328,6 +331,7 @@ impl OperatorResponse {
     }
 }
 
+/// A record with its position in the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditEntry {
     pub index: RecordIndex,
@@ -353,6 +357,7 @@ pub struct Explanation {
     pub has_details: bool,
 }
 
+/// Whether Tanist has found an answer to the question.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
 )]
@@ -363,6 +368,7 @@ pub enum AnswerFound {
     No,
 }
 
+/// What a request has named that does not exist or is ambiguous.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NotFound {
@@ -402,6 +408,7 @@ pub enum NotFound {
     },
 }
 
+/// Why Tanist does not carry out an operator's request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RequestRefusal {

@@ -36,6 +36,7 @@ pub enum PersonSetting {
 }
 
 impl PersonSetting {
+    /// Returns the name of the setting, which ends in the person's name.
     pub fn name(&self) -> String {
         match self {
             Self::Role(person) => format!("{ROLES}{person}"),
@@ -43,6 +44,8 @@ impl PersonSetting {
         }
     }
 
+    /// The inverse of [`Self::name`]. Returns `None` for other settings and for invalid names of
+    /// people.
     pub fn from_name(name: &str) -> Option<Self> {
         let person = |name: &str| is_valid_name(name).then(|| Person(name.to_owned()));
         let role = name.strip_prefix(ROLES).and_then(person).map(Self::Role);
@@ -74,6 +77,7 @@ pub struct PeopleView {
     pub people: BTreeMap<Person, PersonView>,
 }
 
+/// What a person may do, where that is set, and whether they have a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PersonView {
     pub role: UserRole,

@@ -122,9 +122,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn values_survive_a_round_trip(values in prop::collection::btree_map((0_u8..3, 0_i32..40), any::<i64>(), 0..60)) {
+        fn values_survive_a_round_trip(
+            values in prop::collection::btree_map((0_u8..3, 0_i32..40), any::<i64>(), 0..60)
+        ) {
             let column: PerPartition<i64> =
-                values.into_iter().map(|((topic, number), value)| (id(topic, number), value)).collect();
+                values
+                    .into_iter()
+                    .map(|((topic, number), value)| (id(topic, number), value))
+                    .collect();
             let bytes = to_canonical_bytes(&column).expect("canonical");
             prop_assert_eq!(from_canonical_bytes::<PerPartition<i64>>(&bytes), Ok(column));
         }

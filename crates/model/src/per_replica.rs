@@ -15,6 +15,7 @@ use super::per_partition::PerPartition;
 /// The values that one broker reported for its own replicas.
 pub type BrokerValues<T> = Arc<PerPartition<T>>;
 
+/// A map from partition and broker to a value. Clones share the lists of values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PerReplica<T>(
     #[schemars(with = "serde_json::Value")] BTreeMap<BrokerId, BrokerValues<T>>,
@@ -36,10 +37,12 @@ impl<T: Copy> PerReplica<T> {
         }
     }
 
+    /// Returns whether there is no list for any broker.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
+    /// Returns the value of one replica, or `None` if its broker has reported none.
     pub fn get(&self, partition: &PartitionId, broker: BrokerId) -> Option<T> {
         find(self.0.get(&broker)?, partition)
     }
@@ -59,6 +62,7 @@ impl<T: Copy> PerReplica<T> {
         self.0.keys().copied()
     }
 
+    /// Returns a copy that has only the values of these partitions.
     pub fn for_partitions(&self, partitions: &BTreeSet<PartitionId>) -> Self {
         let mut kept = Self::default();
         for (broker, own) in &self.0 {
@@ -216,7 +220,10 @@ mod tests {
             numbers in prop::collection::btree_set(0_i32..60, 0..60),
         ) {
             let values: PerReplica<i32> =
-                replicas.iter().map(|(number, broker)| (id(*number), BrokerId(*broker), number * 10 + broker)).collect();
+                replicas
+                    .iter()
+                    .map(|(number, broker)| (id(*number), BrokerId(*broker), number * 10 + broker))
+                    .collect();
             let mut lookup = values.sorted_lookup();
             for number in numbers {
                 for broker in (1..5).map(BrokerId) {

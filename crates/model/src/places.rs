@@ -18,6 +18,7 @@ pub struct Places<C> {
 }
 
 impl<C> Places<C> {
+    /// Returns `all_max` free places, of which one machine may hold `per_machine_max`.
     pub fn new(all_max: usize, per_machine_max: usize) -> Self {
         Self {
             all_max,

@@ -19,6 +19,7 @@ pub use choice::{
     Candidate, CandidateResult, FailedRack, Ineligible, LeaderChoice, Promotion, Score,
 };
 
+/// Ordered steps that change Kafka, with their preconditions, their risk and an undo.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Plan {
     /// The plan that this plan replaces or follows, if any.
@@ -81,6 +82,7 @@ pub struct RecordsAtRisk {
     pub records: Option<u64>,
 }
 
+/// The failure, recovery or request that has led to a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
@@ -111,6 +113,7 @@ pub enum Origin {
     },
 }
 
+/// What a plan can cost, from the least to the most harm.
 #[derive(
     Debug,
     Clone,
@@ -136,6 +139,7 @@ pub enum Risk {
     DataLoss,
 }
 
+/// One action of a plan, with the conditions under which it is sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Step {
     pub number: u16,
@@ -145,6 +149,7 @@ pub struct Step {
     pub preconditions: Vec<Precondition>,
 }
 
+/// When a step of a plan may be sent.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -163,6 +168,7 @@ pub enum StepCondition {
 /// hundred partitions.
 pub const HEAD_START: Duration = Duration::from_secs(1);
 
+/// What one step of a plan does to the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
@@ -230,6 +236,7 @@ impl Move {
     }
 }
 
+/// Something that must still be true when a step is sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Precondition {
@@ -270,6 +277,7 @@ pub enum ExpectedState {
 }
 
 impl Action {
+    /// Returns what Tanist must see before the action counts as done.
     pub fn expected_state(&self) -> ExpectedState {
         match self {
             Self::RemoveFromIsr { .. }
@@ -280,6 +288,7 @@ impl Action {
         }
     }
 
+    /// Returns the risk of this kind of action. Only moves of leadership count as reversible.
     pub fn risk(&self) -> Risk {
         match self {
             Self::RemoveFromIsr { .. }
@@ -289,6 +298,7 @@ impl Action {
         }
     }
 
+    /// Returns the moves of leadership. Empty for all other actions, including requested changes.
     pub fn moves(&self) -> &[Move] {
         match self {
             Self::RemoveFromIsr { moves, .. }
@@ -298,6 +308,7 @@ impl Action {
         }
     }
 
+    /// Returns the name of the variant, or that of the step for a requested change.
     pub fn name(&self) -> &'static str {
         match self {
             Self::RemoveFromIsr { .. } => "RemoveFromIsr",

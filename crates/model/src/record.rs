@@ -34,6 +34,7 @@ pub const RECORD_VERSION: u16 = 8;
 /// can read the newest one.
 pub const OLDEST_RECORD_VERSION: u16 = RECORD_VERSION;
 
+/// One entry of the audit log, which is replicated and hash-chained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Record {
     pub version: u16,
@@ -51,6 +52,7 @@ pub struct Record {
     pub body: Body,
 }
 
+/// The event that a record describes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Body {
@@ -180,6 +182,7 @@ pub enum Body {
     },
 }
 
+/// Why a plan no longer waits for approval, although nobody has rejected it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Withdrawal {
@@ -192,6 +195,7 @@ pub enum Withdrawal {
     AllNodesDown,
 }
 
+/// Why an incident was closed.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -206,7 +210,9 @@ pub enum Resolution {
     BrokerRemoved,
 }
 
-// A node's pause file pauses automation even if only one node is running.
+/// Whether the file `PAUSE` exists in a node's data directory.
+///
+/// A node's pause file pauses automation even if only one node is running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PauseFile {
@@ -218,6 +224,7 @@ pub enum PauseFile {
 }
 
 impl PauseFile {
+    /// Returns `true` unless the file is known to be absent.
     pub fn pauses(self) -> bool {
         match self {
             Self::Absent => false,
@@ -227,6 +234,7 @@ impl PauseFile {
 }
 
 impl Body {
+    /// Returns a short label for the kind of record, such as "leader elected".
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Initialized { .. } => "initialized",

@@ -48,6 +48,7 @@ pub struct Restart {
     pub last_record_wall_ms: u64,
 }
 
+/// The limits that an operator has set for a rolling restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RestartOptions {
     /// How many brokers may be down together, if they share no partition.
@@ -58,6 +59,7 @@ pub struct RestartOptions {
     pub interruption: Interruption,
 }
 
+/// Whether a rolling restart runs, has stopped or has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartStatus {
@@ -174,6 +176,7 @@ pub enum RestartEvent {
     Step(RestartStep),
 }
 
+/// How far a rolling restart is, and what comes next.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RestartView {
     pub restart: Restart,
@@ -200,6 +203,7 @@ pub enum RestartNext {
     WaitForCheck(Box<RestartCheckView>),
 }
 
+/// Why Tanist refuses a command for a rolling restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartRefusal {
@@ -228,6 +232,7 @@ impl KafkaProcess {
         }
     }
 
+    /// Returns the broker, or `None` for a controller.
     pub fn broker(self) -> Option<BrokerId> {
         if let Self::Broker(broker) = self {
             Some(broker)
@@ -279,6 +284,7 @@ impl RestartPhase {
 }
 
 impl Restart {
+    /// Returns whether the restart is done or cancelled. A stopped one can still be resumed.
     pub fn has_ended(&self) -> bool {
         matches!(self.status, RestartStatus::Done | RestartStatus::Cancelled)
     }

@@ -106,9 +106,14 @@ impl Review {
     /// Returns whether the model doubts the plan because of a statement. Validation keeps only
     /// statements that support its verdict.
     pub fn cites_doubt(&self) -> bool {
-        matches!(&self.answer, ReviewAnswer::Valid(said) if said.verdict != ReviewVerdict::Approve && !said.because.is_empty())
+        matches!(
+            &self.answer,
+            ReviewAnswer::Valid(said)
+                if said.verdict != ReviewVerdict::Approve && !said.because.is_empty()
+        )
     }
 
+    /// Returns whether the model has found at least one broken house rule.
     pub fn breaks_rule(&self) -> bool {
         self.broken().next().is_some()
     }
@@ -127,6 +132,7 @@ impl ReviewOutcome {
         }
     }
 
+    /// Returns whether the review holds the plan back.
     pub fn holds(self) -> bool {
         matches!(self, Self::Hold(_))
     }

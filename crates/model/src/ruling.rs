@@ -11,6 +11,7 @@ use super::plan::Risk;
 use super::time::Millis;
 use super::topology::PartitionSet;
 
+/// The guard's answer about a plan: it may run, it needs approval, or it is held back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[must_use]
@@ -27,6 +28,7 @@ pub enum GuardRuling {
     Held(Vec<Objection>),
 }
 
+/// One reason why the guard stops a plan.
 #[derive(
     Debug,
     Clone,
@@ -140,6 +142,7 @@ impl Objection {
         )
     }
 
+    /// Returns the kind of the objection as one word, without its data.
     pub fn name(&self) -> &'static str {
         self.into()
     }

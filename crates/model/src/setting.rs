@@ -34,6 +34,7 @@ pub struct Setting<'a> {
     set: Box<dyn FnMut(Json) -> Result<(), String> + 'a>,
 }
 
+/// Whether a setting must be given, has a default, or may stay unset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
     Required,
@@ -42,6 +43,8 @@ pub enum Presence {
 }
 
 impl<'a> Setting<'a> {
+    /// Describes the setting that is stored in `field`. A new value must lie in `range`, if there
+    /// is one.
     pub fn new<T: SettingValue + 'a>(
         name: String,
         help: &'static str,
@@ -282,7 +285,8 @@ impl SettingValue for Permille {
 macro_rules! settings {
     ($(#[$attribute:meta])* pub struct $section:ident {
         $( $(#[doc = $help:literal])+ $(#[serde($($serde:tt)+)])?
-           $field:ident $(as $name:literal)?: $kind:ty, $presence:ident $value:expr $(, within $range:expr)?; )+
+           $field:ident $(as $name:literal)?: $kind:ty,
+               $presence:ident $value:expr $(, within $range:expr)?; )+
     }) => {
         $(#[$attribute])*
         #[derive(Debug, Clone, PartialEq, Eq)]
@@ -318,7 +322,9 @@ macro_rules! settings {
     (@presence required) => { $crate::setting::Presence::Required };
     (@presence default) => { $crate::setting::Presence::HasDefault };
     (@example $kind:ty, optional $example:expr) => { serde_json::Value::from($example) };
-    (@example $kind:ty, $presence:ident $value:expr) => { <$kind as $crate::setting::SettingValue>::to_file(&$value) };
+    (@example $kind:ty, $presence:ident $value:expr) => {
+        <$kind as $crate::setting::SettingValue>::to_file(&$value)
+    };
     (@range) => { None };
     (@range $range:expr) => { Some($range) };
 }
@@ -329,10 +335,12 @@ pub const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
+/// Short for [`Duration::from_secs`], for the defaults and ranges of settings.
 pub const fn secs(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
+/// 24 hours, for the defaults and ranges of settings.
 pub const DAY: Duration = secs(86_400);
 
 #[cfg(test)]

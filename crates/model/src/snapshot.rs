@@ -19,6 +19,7 @@ use super::per_replica::PerReplica;
 use super::time::{LogTime, Millis};
 use super::topology::{Partition, PartitionSet, Topology};
 
+/// Everything that one decision depends on, apart from the policy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Snapshot {
     pub taken_at: LogTime,
@@ -92,6 +93,7 @@ impl Snapshot {
             .is_some_and(|topics| topics.contains(&id.topic))
     }
 
+    /// Returns the broker's recorded outage, or `None` if it has none.
     pub fn outage(&self, broker: BrokerId) -> Option<&BrokerOutage> {
         self.constraints.brokers.get(&broker)?.outage.as_ref()
     }
@@ -126,6 +128,7 @@ impl Snapshot {
     }
 }
 
+/// How many partitions, how much data and how much traffic one broker has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct BrokerLoad {
     pub partitions_led: u32,
@@ -171,6 +174,7 @@ pub struct IsolationLimits {
     pub dispensable: BTreeSet<BrokerId>,
 }
 
+/// Something that was not known when a snapshot was taken.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MissingData {
@@ -183,6 +187,7 @@ pub enum MissingData {
     Controller,
 }
 
+/// A node's report, with its age at the time of the snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReceivedReport {
     pub node: NodeId,

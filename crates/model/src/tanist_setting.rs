@@ -38,6 +38,7 @@ const fn setting(name: &'static str, bolder: BolderValue, effect: &'static str) 
     }
 }
 
+/// The settings of the policy that can change while Tanist runs.
 pub const TANIST_SETTINGS: [TanistSetting; 7] = [
     setting(
         "act.mode",
@@ -78,6 +79,7 @@ pub const TANIST_SETTINGS: [TanistSetting; 7] = [
     ),
 ];
 
+/// Looks a name such as `act.mode` up in [`TANIST_SETTINGS`].
 pub fn tanist_setting(name: &str) -> Option<&'static TanistSetting> {
     TANIST_SETTINGS.iter().find(|setting| setting.name == name)
 }

@@ -17,6 +17,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
+    /// Returns the time `span` later, in whole microseconds. Saturates instead of overflowing.
     pub fn plus(self, span: Duration) -> Self {
         Self(self.0.saturating_add(micros(span)))
     }
@@ -43,6 +44,7 @@ impl Timestamp {
 pub struct LogTime(pub u64);
 
 impl LogTime {
+    /// Returns the time `span` later, in whole milliseconds. Saturates instead of overflowing.
     pub fn plus(self, span: Duration) -> Self {
         Self(self.0.saturating_add(millis(span)))
     }
@@ -83,16 +85,19 @@ pub struct Millis;
 pub struct OptionalMillis;
 
 impl Millis {
+    /// Writes a duration as whole milliseconds.
     pub fn serialize<S: Serializer>(span: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_u64(millis(*span))
     }
 
+    /// Reads a duration from whole milliseconds.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
         u64::deserialize(deserializer).map(Duration::from_millis)
     }
 }
 
 impl OptionalMillis {
+    /// Writes a duration as whole milliseconds, and `None` as null.
     pub fn serialize<S: Serializer>(
         span: &Option<Duration>,
         serializer: S,
@@ -100,6 +105,7 @@ impl OptionalMillis {
         span.map(millis).serialize(serializer)
     }
 
+    /// Reads a duration from whole milliseconds, and null as `None`.
     pub fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Option<Duration>, D::Error> {

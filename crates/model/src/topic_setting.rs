@@ -13,6 +13,7 @@ pub struct KafkaSetting {
     danger: Danger,
 }
 
+/// The type and the range of a Kafka setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ValidValues {
     /// In milliseconds. People can also write `7d`. If the smallest value is -1, it means
@@ -67,11 +68,17 @@ pub enum Harm {
     RefusedTimestamps,
 }
 
+/// The setting for how long Kafka keeps records. -1 means without limit.
 pub const RETENTION_MS: &str = "retention.ms";
+/// The setting for how much Kafka keeps of each partition. -1 means without limit.
 pub const RETENTION_BYTES: &str = "retention.bytes";
+/// The setting for how many replicas must be in sync for writes with `acks=all`.
 pub const MIN_ISR: &str = "min.insync.replicas";
+/// The setting for the largest record batch that Kafka accepts.
 pub const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+/// The setting for the size at which Kafka begins a new log file.
 pub const SEGMENT_BYTES: &str = "segment.bytes";
+/// The setting that lets Kafka elect a replica outside the ISR, which can lose records.
 pub const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable";
 const UNLIMITED: i64 = -1;
 pub(super) const INT_MAX: i64 = i32::MAX as i64;
@@ -91,6 +98,7 @@ pub(super) const fn setting(
     }
 }
 
+/// All topic settings that Tanist can change.
 pub const TOPIC_SETTINGS: [KafkaSetting; 16] = [
     setting(
         RETENTION_MS,
@@ -203,6 +211,7 @@ pub const TOPIC_SETTINGS: [KafkaSetting; 16] = [
     ),
 ];
 
+/// Looks a setting up by Kafka's name. Returns `None` if Tanist cannot change it.
 pub fn topic_setting(name: &str) -> Option<&'static KafkaSetting> {
     TOPIC_SETTINGS.iter().find(|setting| setting.name == name)
 }

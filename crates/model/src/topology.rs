@@ -21,8 +21,10 @@ const SIMILAR_MAX: usize = 3;
 /// The topics in which Kafka stores the commits of groups, and the state of transactions. It
 /// creates each at its first use.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// The internal topic in which Kafka's transaction coordinators keep their state (KIP-98).
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
+/// The brokers, topics and partitions of a cluster, according to Kafka's metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Topology {
     pub cluster: ClusterId,
@@ -34,12 +36,14 @@ pub struct Topology {
     pub partitions: BTreeMap<PartitionId, Partition>,
 }
 
+/// What Kafka's metadata says about one broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Registration {
     pub rack: Option<Rack>,
     pub state: BrokerState,
 }
 
+/// The state of a broker's registration. A dead broker stays active until Kafka fences it.
 #[derive(
     Debug,
     Clone,
@@ -75,6 +79,7 @@ impl BrokerState {
     }
 }
 
+/// The properties that all partitions of a topic share.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Topic {
     /// Only for display. It must not change decisions or appear in prompts.
@@ -86,6 +91,7 @@ pub struct Topic {
     pub min_isr: Option<u16>,
 }
 
+/// The leader and the replicas of one partition, according to Kafka's metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Partition {
     /// `None` if the partition has no leader.
@@ -112,6 +118,7 @@ impl Partition {
         self.min_isr(topic).unwrap_or(1) < self.replicas.len()
     }
 
+    /// Returns whether every replica is in the ISR.
     pub fn is_fully_in_sync(&self) -> bool {
         self.replicas
             .iter()
@@ -243,6 +250,7 @@ impl Topology {
 }
 
 impl PartitionSet {
+    /// Returns the partitions one by one, expanding the stored ranges.
     pub fn iter(&self) -> impl Iterator<Item = PartitionId> + '_ {
         self.0.iter().flat_map(|(topic, range)| {
             (range.0..=range.1).map(move |number| PartitionId {
@@ -252,6 +260,7 @@ impl PartitionSet {
         })
     }
 
+    /// Returns the number of partitions. The time grows with the number of stored ranges.
     pub fn len(&self) -> usize {
         self.0
             .iter()
@@ -261,10 +270,12 @@ impl PartitionSet {
             .sum()
     }
 
+    /// Returns whether the set has no partition.
     pub fn is_empty(&self) -> bool {
         self.iter().next().is_none()
     }
 
+    /// Returns whether the partition is in the set. Scans only the ranges of its topic.
     pub fn contains(&self, partition: &PartitionId) -> bool {
         let from = self
             .0

@@ -51,14 +51,17 @@ fn tanist(words: &str, request: impl Into<Option<RequestBody>>) -> Text {
     })
 }
 
+/// Offers `tanist status`.
 pub fn status() -> Text {
     tanist("status", RequestBody::Status)
 }
 
+/// Offers `tanist risks`.
 pub fn risks() -> Text {
     tanist("risks", RequestBody::Risks)
 }
 
+/// Offers `tanist whatif`, with `--all` if the question names nothing that fails.
 pub fn what_if(question: WhatIf) -> Text {
     let mut words = vec!["whatif".to_owned()];
     words.extend(
@@ -78,10 +81,12 @@ pub fn what_if(question: WhatIf) -> Text {
     tanist(&words.join(" "), RequestBody::WhatIf(question))
 }
 
+/// Offers `tanist advise`.
 pub fn advise() -> Text {
     tanist("advise", RequestBody::Change(ChangeCommand::Advise))
 }
 
+/// Offers to list the partitions with this problem, or without a filter for `None`.
 pub fn partitions(problem: Option<PartitionProblem>) -> Text {
     let option = match problem {
         None => "",
@@ -119,6 +124,7 @@ pub fn group(name: &str) -> Text {
     tanist(&format!("groups {name}"), RequestBody::Groups(query))
 }
 
+/// Offers `tanist why` for an incident.
 pub fn why(incident: IncidentId) -> Text {
     ask_why(&incident.to_string())
 }
@@ -144,6 +150,7 @@ pub fn more_details(question: &str) -> Text {
     tanist(&format!("{} --details", escape(question)), request)
 }
 
+/// Offers `tanist audit list`, without a filter.
 pub fn audit_list() -> Text {
     tanist(
         "audit list",
@@ -155,6 +162,7 @@ pub fn audit_list() -> Text {
     )
 }
 
+/// Offers `tanist audit list` for the records of one change.
 pub fn records_of(change: ChangeId) -> Text {
     let request = RequestBody::AuditList {
         limit: LISTED_RECORDS,
@@ -164,6 +172,7 @@ pub fn records_of(change: ChangeId) -> Text {
     tanist(&format!("audit list --incident {change}"), request)
 }
 
+/// Offers `tanist restart-check`, without accepting an interruption.
 pub fn restart_check(broker: BrokerId) -> Text {
     let check = RestartCheck {
         broker,
@@ -175,10 +184,12 @@ pub fn restart_check(broker: BrokerId) -> Text {
     )
 }
 
+/// Offers `tanist resume`, which ends a pause of Tanist.
 pub fn resume() -> Text {
     tanist("resume", RequestBody::Resume)
 }
 
+/// Offers `tanist isolate` for a failed broker.
 pub fn isolate(broker: BrokerId) -> Text {
     tanist(
         &format!("isolate {broker}"),
@@ -186,10 +197,12 @@ pub fn isolate(broker: BrokerId) -> Text {
     )
 }
 
+/// Offers `tanist undo`, which restores the replica order from before the incident.
 pub fn undo(incident: IncidentId) -> Text {
     tanist(&format!("undo {incident}"), RequestBody::Undo { incident })
 }
 
+/// Offers `tanist maintenance end` for one broker.
 pub fn end_maintenance(broker: BrokerId) -> Text {
     tanist(
         &format!("maintenance end --broker {}", broker.0),
@@ -199,10 +212,12 @@ pub fn end_maintenance(broker: BrokerId) -> Text {
     )
 }
 
+/// Offers `tanist plan list`.
 pub fn list_plans() -> Text {
     tanist("plan list", RequestBody::PlanList)
 }
 
+/// Offers `tanist plan show` with the plan's short digest.
 pub fn show_plan(plan: &PlanDigest) -> Text {
     let digest = plan.short();
     tanist(
@@ -214,6 +229,7 @@ pub fn show_plan(plan: &PlanDigest) -> Text {
     )
 }
 
+/// Offers `tanist approve` with the plan's short digest.
 pub fn approve_plan(plan: &PlanDigest) -> Text {
     let digest = plan.short();
     tanist(
@@ -225,6 +241,7 @@ pub fn approve_plan(plan: &PlanDigest) -> Text {
     )
 }
 
+/// Offers `tanist reject` for a plan. The reader must fill in the reason.
 pub fn reject_plan(plan: &PlanDigest) -> Text {
     let digest = plan.short();
     let reason = Reason::to_fill_in();
@@ -235,10 +252,12 @@ pub fn reject_plan(plan: &PlanDigest) -> Text {
     tanist(&format!("reject {digest} --reason TEXT"), request)
 }
 
+/// Offers `tanist change list`.
 pub fn list_changes() -> Text {
     tanist("change list", RequestBody::Change(ChangeCommand::List))
 }
 
+/// Offers `tanist change show`.
 pub fn show_change(change: ChangeId) -> Text {
     tanist(
         &format!("change show {change}"),
@@ -246,6 +265,7 @@ pub fn show_change(change: ChangeId) -> Text {
     )
 }
 
+/// Offers `tanist approve` for a change.
 pub fn approve_change(change: ChangeId) -> Text {
     tanist(
         &format!("approve {change}"),
@@ -253,6 +273,7 @@ pub fn approve_change(change: ChangeId) -> Text {
     )
 }
 
+/// Offers `tanist reject` for a change. The reader must fill in the reason.
 pub fn reject_change(change: ChangeId) -> Text {
     let request = ChangeCommand::Reject {
         change,
@@ -264,6 +285,7 @@ pub fn reject_change(change: ChangeId) -> Text {
     )
 }
 
+/// Offers `tanist change pause`. The reader must fill in the reason.
 pub fn pause_change(change: ChangeId) -> Text {
     let request = ChangeCommand::Pause {
         change,
@@ -275,6 +297,7 @@ pub fn pause_change(change: ChangeId) -> Text {
     )
 }
 
+/// Offers `tanist change resume`.
 pub fn resume_change(change: ChangeId) -> Text {
     tanist(
         &format!("change resume {change}"),
@@ -305,6 +328,7 @@ pub fn set(name: &str, value: Option<&str>) -> Text {
     })
 }
 
+/// Offers `tanist change balance`, without a limit on the copied bytes.
 pub fn balance(what: BalanceGoal) -> Text {
     change(&ChangeRequest::Balance {
         what,
@@ -324,6 +348,7 @@ pub fn balance_leaders() -> Text {
     )
 }
 
+/// Offers `tanist promote`, which ends a broker's demotion.
 pub fn promote(broker: BrokerId) -> Text {
     let request = ChangeRequest::Promote {
         brokers: [broker].into(),
@@ -336,24 +361,16 @@ pub fn promote(broker: BrokerId) -> Text {
 
 /// Returns the words after `tanist change`.
 fn change_words(request: &ChangeRequest) -> String {
-    let internal = |internal: bool| if internal { " --internal" } else { "" };
-    let ids = |brokers: &BTreeSet<BrokerId>| {
-        brokers
-            .iter()
-            .map(|id| id.0.to_string())
-            .collect::<Vec<_>>()
-            .join(" ")
-    };
     match request {
         ChangeRequest::Replicas {
             topic,
             count,
-            internal: is_internal,
+            internal,
         } => {
             format!(
                 "replicas {} {count}{}",
                 topic.text(),
-                internal(*is_internal)
+                internal_flag(*internal)
             )
         }
         ChangeRequest::Partitions {
@@ -372,7 +389,7 @@ fn change_words(request: &ChangeRequest) -> String {
             topic,
             name,
             value,
-            internal: is_internal,
+            internal,
         } => {
             let value = value.as_deref().unwrap_or("default");
             format!(
@@ -380,7 +397,7 @@ fn change_words(request: &ChangeRequest) -> String {
                 topic.text(),
                 escape(name),
                 escape(value),
-                internal(*is_internal)
+                internal_flag(*internal)
             )
         }
         ChangeRequest::BrokerSetting {
@@ -411,10 +428,14 @@ fn change_words(request: &ChangeRequest) -> String {
             brokers,
             end: DemotionEnd::After { lasts },
         } => {
-            format!("demote {} --until {}s", ids(brokers), lasts.as_secs())
+            format!(
+                "demote {} --until {}s",
+                broker_arguments(brokers),
+                lasts.as_secs()
+            )
         }
-        ChangeRequest::Demote { brokers, .. } => format!("demote {}", ids(brokers)),
-        ChangeRequest::Promote { brokers } => format!("promote {}", ids(brokers)),
+        ChangeRequest::Demote { brokers, .. } => format!("demote {}", broker_arguments(brokers)),
+        ChangeRequest::Promote { brokers } => format!("promote {}", broker_arguments(brokers)),
         ChangeRequest::Balance { what, bytes_max } => {
             let what = match what {
                 BalanceGoal::Leaders => "--leaders",
@@ -438,6 +459,15 @@ fn change_words(request: &ChangeRequest) -> String {
         ChangeRequest::Reassign { .. } => "reassign FILE".to_owned(),
         ChangeRequest::Undo { change } => format!("undo {change}"),
     }
+}
+
+fn internal_flag(internal: bool) -> &'static str {
+    if internal { " --internal" } else { "" }
+}
+
+fn broker_arguments(brokers: &BTreeSet<BrokerId>) -> String {
+    let ids: Vec<String> = brokers.iter().map(|id| id.0.to_string()).collect();
+    ids.join(" ")
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ pub struct Text {
     parts: Vec<Part>,
 }
 
+/// A piece of a [`Text`]: plain words, or something that the reader can do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Part {
     Words(String),
@@ -29,7 +30,10 @@ pub enum Part {
 macro_rules! text {
     ($template:literal $(, $argument:expr)* $(,)?) => {{
         let writer = $crate::TextWriter::default();
-        writer.write(format_args!($template $(, writer.argument({ use $crate::ToText as _; ($argument).to_text() }))*))
+        writer.write(format_args!($template $(, writer.argument({
+            use $crate::ToText as _;
+            ($argument).to_text()
+        }))*))
     }};
 }
 
@@ -63,16 +67,19 @@ impl Part {
 }
 
 impl Text {
+    /// Returns a text that consists of this action alone.
     pub fn action(action: Action) -> Self {
         Self {
             parts: vec![Part::Action(Box::new(action))],
         }
     }
 
+    /// Returns whether the text has neither words nor actions.
     pub fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
 
+    /// Returns the parts in reading order. None is empty, and words never follow words.
     pub fn parts(&self) -> &[Part] {
         &self.parts
     }
@@ -93,6 +100,7 @@ impl Text {
         parts
     }
 
+    /// Returns the actions in reading order, without the words between them.
     pub fn actions(&self) -> impl Iterator<Item = &Action> {
         self.parts.iter().filter_map(|part| match part {
             Part::Words(_) => None,
@@ -105,6 +113,7 @@ impl Text {
         self.parts.iter().map(Part::plain).collect()
     }
 
+    /// Appends words, or another text with its actions.
     pub fn push(&mut self, more: &(impl ToText + ?Sized)) {
         more.to_text()
             .parts
@@ -112,6 +121,7 @@ impl Text {
             .for_each(|part| self.push_part(part));
     }
 
+    /// Appends a part. Words merge with the words before them, and empty words are dropped.
     pub fn push_part(&mut self, part: Part) {
         match (self.parts.last_mut(), part) {
             (_, Part::Words(more)) if more.is_empty() => {}
@@ -120,6 +130,7 @@ impl Text {
         }
     }
 
+    /// Joins the items with `separator` between them, and keeps their actions.
     pub fn join(items: impl IntoIterator<Item = impl ToText>, separator: &str) -> Self {
         let mut text = Self::default();
         for (index, item) in items.into_iter().enumerate() {
@@ -267,6 +278,8 @@ impl<T: ToText> FromIterator<T> for Text {
 pub struct TextWriter(RefCell<Text>);
 
 impl TextWriter {
+    /// Returns a stand-in that appends `argument`, with its actions, to this writer when it is
+    /// formatted.
     pub fn argument(&self, argument: Text) -> impl Display {
         fmt::from_fn(move |_| {
             self.0.borrow_mut().push(&argument);
@@ -274,6 +287,7 @@ impl TextWriter {
         })
     }
 
+    /// Formats the template and returns the text. The writer is empty afterwards.
     pub fn write(mut self: &Self, template: fmt::Arguments<'_>) -> Text {
         // Writing to memory does not fail.
         let _ = fmt::write(&mut self, template);

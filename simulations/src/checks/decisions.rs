@@ -271,8 +271,9 @@ impl Checks {
 
         self.count_check("4");
         let not_given = |verdict| {
-            let says = |outcome: &review::ReviewAnswer| matches!(outcome, review::ReviewAnswer::Valid(said) if said.verdict == verdict);
-            !self.reviews_of(record.incident).any(says)
+            !self
+                .reviews_of(record.incident)
+                .any(|answer| has_verdict(answer, verdict))
         };
         let invalid = match decision.review {
             Some(ReviewOutcome::Hold(_)) => have == 0 && !asked_for,
@@ -581,4 +582,8 @@ fn failure_votes(
         .filter(|received| !received.report.no_vote_on.contains(&broker))
         .filter(|received| received.report.brokers.get(&broker).is_some_and(sees_it))
         .count()
+}
+
+fn has_verdict(answer: &review::ReviewAnswer, verdict: review::ReviewVerdict) -> bool {
+    matches!(answer, review::ReviewAnswer::Valid(said) if said.verdict == verdict)
 }

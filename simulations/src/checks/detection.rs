@@ -202,7 +202,7 @@ mod tests {
     fn fault_that_ends_before_its_deadline_is_not_counted() {
         let mut tracker = killed();
         tracker.on_fault_ended(BROKER, after(1000));
-        let deadlines = finding_deadlines(FaultKind::Stop);
+        let deadlines = finding_deadlines(FaultKind::Hang);
         tracker.on_fault_started(
             BROKER,
             ExpectedFinding::new(after(2000), deadlines, Duration::ZERO),

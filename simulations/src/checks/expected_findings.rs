@@ -178,7 +178,7 @@ pub(crate) fn finding_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
     match kind {
         FaultKind::Kill | FaultKind::DiskFail => CRASHED,
         FaultKind::ClientCut(AffectedListeners::All) => CLIENT_LISTENER_CUT,
-        FaultKind::Stop => UNRESPONSIVE,
+        FaultKind::Hang => UNRESPONSIVE,
         FaultKind::ClientFreeze(AffectedListeners::All, _) => CLIENT_LISTENER_FROZEN,
         FaultKind::ClientCut(AffectedListeners::Only(Listener::Tanist(_)))
         | FaultKind::ClientFreeze(AffectedListeners::Only(Listener::Tanist(_)), _) => {
@@ -198,7 +198,7 @@ pub(crate) fn finding_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
         | FaultKind::ClientThrottle(..)
         | FaultKind::ClientCap(_)
         | FaultKind::MetadataDelay(_)
-        | FaultKind::StopAtFailover
+        | FaultKind::HangAtFailover
         | FaultKind::CutAtFailover
         | FaultKind::Cordon
         | FaultKind::FetchFreeze

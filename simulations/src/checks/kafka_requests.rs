@@ -636,9 +636,9 @@ mod tests {
             "only clients cannot reach it"
         );
 
-        cluster.strike("stop b1", 1);
+        cluster.strike("hang b1", 1);
         assert_eq!(cluster.unregistered(ONE), fine, "Kafka would fence it too");
-        cluster.heal("stop b1", 5);
+        cluster.heal("hang b1", 5);
         assert_eq!(
             cluster.unregistered(ONE),
             fine,

@@ -125,7 +125,7 @@ fn consumers_follow_new_leaders_without_losses() {
         for fault in [
             "kill b1",
             "client-freeze b2",
-            "stop b3",
+            "hang b3",
             "client-cut b2",
             "client-throttle b1 2000ms",
         ] {

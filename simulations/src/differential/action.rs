@@ -10,6 +10,7 @@ use super::state::InitialState;
 use tanist_core::kafka::{ElectionKind, ReplicationFactorChange};
 use tanist_model::ids::BrokerId;
 
+/// A column of the table: what is done to Kafka once the initial state is reached.
 #[derive(
     Debug,
     Clone,
@@ -84,6 +85,7 @@ pub enum ActionGroup {
 }
 
 impl ActionGroup {
+    /// Every group, in the order of a row's batches.
     pub const ALL: [Self; 5] = [
         Self::Topics,
         Self::Removals,
@@ -126,6 +128,7 @@ impl Action {
         Self::Restart,
     ];
 
+    /// Returns the group of actions with which this one shares a batch.
     pub fn group(self) -> ActionGroup {
         match self {
             Self::Fence | Self::ReorderFence => ActionGroup::Fences,
@@ -151,6 +154,7 @@ impl Action {
         }
     }
 
+    /// Returns the requests to send, in order. Their replica lists depend on the initial state.
     pub fn requests(self, state: InitialState) -> Vec<ScriptRequest> {
         let reorder = |replicas: &[i32]| ScriptRequest::Reassign {
             replicas: Some(ids(replicas)),
@@ -217,6 +221,7 @@ impl Action {
         }
     }
 
+    /// Returns the name of this column of the table.
     pub fn name(self) -> &'static str {
         self.into()
     }

@@ -22,12 +22,14 @@ pub struct AllowedDifference {
 }
 
 impl AllowedDifference {
+    /// Returns whether the entry is for this cell and stage. An empty list matches everything.
     pub fn applies_to(&self, state: InitialState, action: Action, stage: ReadingStage) -> bool {
         (self.states.is_empty() || self.states.contains(&state))
             && (self.actions.is_empty() || self.actions.contains(&action))
             && (self.stages.is_empty() || self.stages.contains(&stage))
     }
 
+    /// Returns whether the entry is for the place of this difference, and allows both of its texts.
     pub fn covers(&self, difference: &Difference) -> bool {
         let broker = difference.broker.as_deref().unwrap_or_default();
         let allowed = |text: &str| {
@@ -52,8 +54,8 @@ const START_TIME_VARIES: &str =
     "start time, remaining session and fetch backoff of a process differ between runs";
 const JOIN_ORDER_VARIES: &str =
     "the follower that joins first decides which replicas the reassignment still waits for";
-const JOIN_TIME_VARIES: &str = "after an error, a new replica waits for its fetch backoff and may join before or after the \
-                                reading";
+const JOIN_TIME_VARIES: &str = "after an error, a new replica waits for its fetch backoff and \
+    may join before or after the reading";
 const LEADER_START_VARIES: &str =
     "the write may arrive before the broker has become leader, and is then refused";
 const FETCH_IN_FLIGHT: &str =
@@ -137,6 +139,7 @@ const fn leader_start_varies(
     }
 }
 
+/// All differences between the model and a recording that do not count as errors.
 pub const ALLOWED_DIFFERENCES: &[AllowedDifference] = &[
     AllowedDifference {
         stages: &[ReadingStage::Returned, ReadingStage::Restarted],

@@ -12,6 +12,7 @@ use super::allowed_difference::{self, AllowedDifference};
 use super::recording::{CellRecord, DurationClass, ReadingStage, StageRecord};
 use super::state::InitialState;
 
+/// One field of a cell in which the model differs from the recording of real Kafka.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
     pub state: InitialState,
@@ -44,6 +45,7 @@ pub enum RecordField {
 }
 
 impl RecordField {
+    /// Returns the name under which a difference in this field is reported.
     pub fn name(self) -> &'static str {
         self.into()
     }
@@ -79,12 +81,14 @@ pub fn differences(recorded: &CellRecord, simulated: &CellRecord) -> Vec<Differe
         .collect()
 }
 
+/// Returns the first entry that allows the difference, or `None` if it is an error.
 pub fn allowed_by(difference: &Difference) -> Option<&'static AllowedDifference> {
     allowed_difference::ALLOWED_DIFFERENCES
         .iter()
         .find(|allowance| allowance.covers(difference))
 }
 
+/// Compares two cells field by field. The result includes the allowed differences.
 pub fn all_differences(recorded: &CellRecord, simulated: &CellRecord) -> Vec<Difference> {
     let mut found = Vec::new();
     let stages = |line: &CellRecord| {

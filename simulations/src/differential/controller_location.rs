@@ -7,6 +7,7 @@ use tanist_model::ids::ControllerId;
 /// The controller in the faulty broker's process. Both have the same ID.
 pub const FAULTY_CONTROLLER: ControllerId = ControllerId(FAULTY_BROKER.0);
 
+/// Whether the active controller shares its process with the faulty broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ControllerLocation {
     OnFaultyBroker,
@@ -28,6 +29,7 @@ impl ControllerLocation {
         }
     }
 
+    /// Returns whether this controller runs at the location.
     pub fn matches(self, id: ControllerId) -> bool {
         match self {
             Self::OnFaultyBroker => id == FAULTY_CONTROLLER,

@@ -9,6 +9,7 @@ use super::action::Action;
 use tanist_model::ids::BrokerId;
 use tanist_model::topology::BrokerState;
 
+/// What was read from a real or simulated cluster at one stage of a batch.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Reading {
     /// The changes of each registration since the last reading. The current state is the last
@@ -21,6 +22,7 @@ pub struct Reading {
     pub cells: BTreeMap<Action, CellReading>,
 }
 
+/// One state of a broker's registration in the metadata log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ObservedRegistration {
     pub state: BrokerState,
@@ -28,6 +30,7 @@ pub struct ObservedRegistration {
     pub epoch: Option<i64>,
 }
 
+/// Whether a broker keeps up with the metadata log, according to `DescribeQuorum`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetadataLag {
     CaughtUp,
@@ -37,6 +40,7 @@ pub enum MetadataLag {
     NotListed,
 }
 
+/// Why a request to a broker gave no result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReadError {
     Refused,
@@ -44,6 +48,7 @@ pub enum ReadError {
     Kafka(String),
 }
 
+/// What was read about one cell's partition, from the metadata log and from each broker.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CellReading {
     /// The changes since the last reading, oldest first. Empty if nothing has changed.
@@ -55,12 +60,14 @@ pub struct CellReading {
     pub log_ends: BTreeMap<BrokerId, Result<i64, ReadError>>,
 }
 
+/// One state of a partition in the metadata log, which may be its deletion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ObservedPartition {
     Exists(PartitionMetadata),
     Deleted,
 }
 
+/// A partition as the controllers have recorded it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionMetadata {
     pub leader: Option<BrokerId>,
@@ -72,12 +79,14 @@ pub struct PartitionMetadata {
     pub elr: BTreeSet<BrokerId>,
 }
 
+/// The replicas that a running reassignment adds and removes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ReassignmentProgress {
     pub adding: BTreeSet<BrokerId>,
     pub removing: BTreeSet<BrokerId>,
 }
 
+/// A partition as one broker describes it to clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReportedPartition {
     pub leader: Option<BrokerId>,

@@ -23,6 +23,7 @@ pub struct Recorder {
 }
 
 impl Recorder {
+    /// Starts an empty record for each cell of the batch.
     pub fn begin(batch: &CellBatch) -> Self {
         let line = |action: Action| {
             (
@@ -51,6 +52,7 @@ impl Recorder {
         self.remember(reading);
     }
 
+    /// Notes Kafka's answer to a request of this cell.
     pub fn add_answer(&mut self, action: Action, answer: String) {
         self.answers.entry(action).or_default().push(answer);
     }
@@ -60,6 +62,7 @@ impl Recorder {
         self.took.push(duration);
     }
 
+    /// Adds a stage with this reading to the records of the cells.
     pub fn add_reading(&mut self, stage: ReadingStage, reading: &Reading) {
         let brokers = by_broker(&reading.registrations, |id, changes| {
             self.registration_text(id, changes)
@@ -97,6 +100,7 @@ impl Recorder {
         self.remember(reading);
     }
 
+    /// Returns the record of each cell, ordered by action.
     pub fn finish(self) -> Vec<CellRecord> {
         self.lines.into_values().collect()
     }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::action::Action;
 use super::state::InitialState;
 
+/// One line of a recording: what happened at each stage, for one state and one action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CellRecord {
@@ -21,6 +22,7 @@ pub struct CellRecord {
     pub stages: Vec<StageRecord>,
 }
 
+/// The point in a cell's script at which the cluster is read.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display,
 )]
@@ -76,6 +78,7 @@ pub struct StageRecord {
     pub log_ends: BTreeMap<String, String>,
 }
 
+/// A waiting time, coarse enough to be compared between runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum DurationClass {
     #[serde(rename = "<1s")]
@@ -94,6 +97,7 @@ pub enum DurationClass {
 }
 
 impl DurationClass {
+    /// Returns the shortest class that fits. Exactly 1 s belongs to `Under3s`.
     pub fn from_span(span: Duration) -> Self {
         match span.as_millis() {
             0..1_000 => Self::Under1s,
@@ -119,6 +123,7 @@ impl DurationClass {
     }
 }
 
+/// A line of a recording is not the JSON of a cell.
 #[derive(Debug, thiserror::Error)]
 #[error("line {line} is not a valid recording: record it again with `make differential`")]
 pub struct RecordingError {
@@ -128,12 +133,16 @@ pub struct RecordingError {
     pub source: serde_json::Error,
 }
 
+/// The recorded cells of the table, by row and column.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Recording {
     pub cells: BTreeMap<(InitialState, Action), CellRecord>,
 }
 
 impl Recording {
+    /// Parses one cell from each line. If a cell occurs twice, the later line counts.
+    ///
+    /// Errors: [`RecordingError`] for the first invalid line.
     pub fn read(text: &str) -> Result<Self, RecordingError> {
         let mut lines = BTreeMap::new();
         for (number, text) in text.lines().enumerate() {
@@ -146,6 +155,7 @@ impl Recording {
         Ok(Self { cells: lines })
     }
 
+    /// Returns one line of JSON for each cell, ordered by state and action.
     pub fn write(&self) -> Result<String, serde_json::Error> {
         let mut text = String::new();
         for line in self.cells.values() {

@@ -4,6 +4,7 @@ use super::script::FAULTY_BROKER;
 use tanist_core::kafka::{ElectionKind, ReplicationFactorChange};
 use tanist_model::ids::BrokerId;
 
+/// An admin request in a form that both real Kafka and the model can execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ScriptRequest {
     Elect(ElectionKind),

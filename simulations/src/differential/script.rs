@@ -24,6 +24,7 @@ pub struct CellBatch {
     pub cells: Vec<Action>,
 }
 
+/// A state of the cluster for which a script waits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Condition {
     Fenced(BrokerId),
@@ -42,6 +43,7 @@ pub enum Condition {
     TimeElapsed,
 }
 
+/// One step of a script, which real Kafka and the model both execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ScriptCommand {
     /// Makes a controller at this location the active one, then waits until all brokers list all
@@ -67,6 +69,7 @@ pub enum ScriptCommand {
     TakeReading(ReadingStage, Vec<BrokerId>),
 }
 
+/// The topic with one partition on which a cell's action is tried.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CellTopic {
     pub cell: Action,
@@ -74,6 +77,7 @@ pub struct CellTopic {
     pub min_isr: u16,
 }
 
+/// The broker that leads the cells' partitions at first, and that gets the fault.
 pub const FAULTY_BROKER: BrokerId = BrokerId(1);
 const SECOND: BrokerId = BrokerId(2);
 const THIRD: BrokerId = BrokerId(3);
@@ -83,6 +87,7 @@ pub const LARGE_RECORDS: u32 = 2;
 pub const LARGE_RECORD_BYTES: usize = 900_000;
 /// Idle fetches alone use up this rate, so no record is copied.
 const BLOCKING_BYTES_PER_S: u64 = 1;
+/// All brokers of the cluster, beginning with the faulty one.
 pub const BROKERS: [BrokerId; 3] = [FAULTY_BROKER, SECOND, THIRD];
 
 /// A session of 9 s ends up to 10.1 s after the last heartbeat.
@@ -120,6 +125,7 @@ pub fn metadata_apply_wait(version: Version) -> Duration {
 }
 
 impl CellBatch {
+    /// Returns one batch for each state and group of actions, without the skipped cells.
     pub fn all() -> Vec<Self> {
         let mut batches = Vec::new();
         for &state in InitialState::ALL {
@@ -186,6 +192,7 @@ impl CellBatch {
             .collect()
     }
 
+    #[expect(clippy::too_many_lines, reason = "one list of commands for each state")]
     fn setup_commands(&self) -> Vec<ScriptCommand> {
         let inject = |kind| ScriptCommand::Inject(Fault::at(kind, FAULTY_BROKER));
         let replication_freeze = FaultKind::ReplicationFreeze(Direction::Both);
@@ -211,7 +218,7 @@ impl CellBatch {
             InitialState::Killed | InitialState::CombinedStandbyKilled => {
                 vec![inject(FaultKind::Kill)]
             }
-            InitialState::Stopped => vec![inject(FaultKind::Stop)],
+            InitialState::Stopped => vec![inject(FaultKind::Hang)],
             InitialState::Terminated => vec![inject(FaultKind::Terminate), fenced(FAULTY_BROKER)],
             InitialState::ClientCut => vec![inject(FaultKind::ClientCut(AffectedListeners::All))],
             InitialState::ClientFrozen => {
@@ -241,7 +248,7 @@ impl CellBatch {
             InitialState::Fenced => {
                 vec![
                     ScriptCommand::Write,
-                    inject(FaultKind::Stop),
+                    inject(FaultKind::Hang),
                     fence(FAULTY_BROKER),
                     fenced(FAULTY_BROKER),
                 ]
@@ -271,14 +278,14 @@ impl CellBatch {
                 };
                 let reassign = ScriptCommand::Prepare(self.cells_with_topic(), target);
                 vec![
-                    ScriptCommand::Inject(Fault::stop(THIRD)),
+                    ScriptCommand::Inject(Fault::hang(THIRD)),
                     fence(THIRD),
                     fenced(THIRD),
                     reassign,
                 ]
             }
             InitialState::UnderMinIsr => {
-                let stop = |broker| ScriptCommand::Inject(Fault::stop(broker));
+                let stop = |broker| ScriptCommand::Inject(Fault::hang(broker));
                 let mut commands = vec![
                     ScriptCommand::Write,
                     stop(SECOND),
@@ -307,14 +314,14 @@ impl CellBatch {
                     BROKERS.map(|broker| set_leader_rate(broker, Some(BLOCKING_BYTES_PER_S))),
                 );
                 commands.extend([
-                    ScriptCommand::Inject(Fault::stop(THIRD)),
+                    ScriptCommand::Inject(Fault::hang(THIRD)),
                     fence(THIRD),
                     fenced(THIRD),
                     ScriptCommand::WriteLargeRecords,
                 ]);
 
                 commands.extend([
-                    ScriptCommand::Heal(Fault::stop(THIRD)),
+                    ScriptCommand::Heal(Fault::hang(THIRD)),
                     ScriptCommand::Await(Condition::Active(THIRD), FENCED_WITHIN),
                 ]);
                 commands
@@ -340,7 +347,7 @@ impl CellBatch {
                 ]
             }
             InitialState::CombinedKilled => vec![inject(FaultKind::Kill), elected()],
-            InitialState::CombinedStopped => vec![inject(FaultKind::Stop), elected()],
+            InitialState::CombinedStopped => vec![inject(FaultKind::Hang), elected()],
             InitialState::CombinedDiskStalled => vec![
                 ScriptCommand::Write,
                 inject(FaultKind::DiskFreeze),

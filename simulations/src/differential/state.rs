@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+/// A row of the table: the state of the cluster before the action.
 #[derive(
     Debug,
     Clone,
@@ -80,6 +81,7 @@ pub enum InitialState {
 }
 
 impl InitialState {
+    /// Every row of the table, in the order of declaration.
     pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
 
     /// Returns the kind of cluster that this state needs.
@@ -104,6 +106,7 @@ impl InitialState {
         }
     }
 
+    /// Returns the name of this row of the table.
     pub fn name(self) -> &'static str {
         self.into()
     }
@@ -129,6 +132,7 @@ pub enum ClusterKind {
 }
 
 impl ClusterKind {
+    /// Every kind of cluster on which rows of the table are played.
     pub const ALL: [Self; 6] = [
         Self::Tuned,
         Self::TunedFreezable,

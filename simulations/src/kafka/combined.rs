@@ -29,7 +29,7 @@ impl ControllerEffect {
     pub(super) fn from_broker_fault(kind: FaultKind) -> Option<Self> {
         match kind {
             FaultKind::Kill | FaultKind::DiskFail => Some(Self::Killed),
-            FaultKind::Stop => Some(Self::Stopped),
+            FaultKind::Hang => Some(Self::Stopped),
             FaultKind::Terminate => Some(Self::ShutDown),
             FaultKind::ControllerFreeze(_)
             | FaultKind::ControllerCut
@@ -44,7 +44,7 @@ impl ControllerEffect {
             | FaultKind::ClientThrottle(..)
             | FaultKind::ClientCap(_)
             | FaultKind::MetadataDelay(_)
-            | FaultKind::StopAtFailover
+            | FaultKind::HangAtFailover
             | FaultKind::CutAtFailover
             | FaultKind::Cordon
             | FaultKind::FetchFreeze

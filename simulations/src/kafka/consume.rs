@@ -10,6 +10,7 @@ use super::Kafka;
 use super::protocol::{Answer, RecordId};
 use tanist_model::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 
+/// A consumer's request for the records of one partition, from `offset` on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchRequest {
     pub partition: PartitionId,
@@ -18,6 +19,7 @@ pub struct FetchRequest {
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
+/// A leader's answer to a consumer's fetch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchedRecords {
     pub high_watermark: Offset,

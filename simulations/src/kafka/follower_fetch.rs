@@ -97,7 +97,12 @@ impl Kafka {
         let mut partly_copied = Vec::new();
         let mut throttled = BTreeMap::new();
         for index in self.hosted(id) {
-            let due = |replica: &&Replica| matches!(replica.fetch_state, FetchState::CatchingUp(at) | FetchState::Throttled(at) if at <= now);
+            let due = |replica: &&Replica| {
+                matches!(
+                    replica.fetch_state,
+                    FetchState::CatchingUp(at) | FetchState::Throttled(at) if at <= now
+                )
+            };
             let Some(partition) = self.partition(index) else {
                 continue;
             };

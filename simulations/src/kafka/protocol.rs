@@ -34,6 +34,7 @@ pub enum Client {
     Consumer(u32),
 }
 
+/// The broker or controller to which a client connects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Endpoint {
     Broker(BrokerId),
@@ -59,6 +60,7 @@ pub struct CallId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordId(pub u64);
 
+/// Which replicas must have a record before the leader acknowledges it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Acks {
     /// `acks=1`.
@@ -67,6 +69,7 @@ pub enum Acks {
     All,
 }
 
+/// A topic to create. Without `min_isr`, the cluster's setting applies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewTopic {
     pub name: String,
@@ -74,6 +77,7 @@ pub struct NewTopic {
     pub min_isr: Option<u16>,
 }
 
+/// How the replicas of a new topic are placed on the brokers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReplicaAssignment {
     /// Round robin over the active brokers.
@@ -140,6 +144,7 @@ pub enum ClusterRequest {
     FindLeader(PartitionId),
 }
 
+/// What the simulated cluster replies to a request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Answer {
     Error(ResponseError),
@@ -183,9 +188,11 @@ impl From<Reply> for Answer {
 }
 
 impl Answer {
+    /// The most single records that the answer to one fetch lists.
     pub const FETCH_RECORDS_MAX: usize = 500;
 }
 
+/// The answer to `DescribeQuorum`. Controllers are voters, and brokers are observers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
     pub leader: ControllerId,
@@ -213,6 +220,7 @@ pub struct LogDirs {
     pub replica_bytes: BTreeMap<PartitionId, u64>,
 }
 
+/// An event of a connection that is on its way to the client.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Delivery {
     /// When the event arrives at the client. This may be later than now.

@@ -8,6 +8,7 @@ use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, ClusterId, ControllerId, Rack, TopicId};
 use tanist_model::time::Timestamp;
 
+/// The state in which a simulated Kafka cluster starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterSpec {
     pub cluster: ClusterId,
@@ -21,12 +22,14 @@ pub struct ClusterSpec {
     pub settings: Settings,
 }
 
+/// A broker that exists when the simulation starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerSpec {
     pub id: BrokerId,
     pub rack: Option<Rack>,
 }
 
+/// A topic that exists when the simulation starts, with its traffic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicSpec {
     pub id: TopicId,
@@ -65,6 +68,7 @@ pub enum Version {
 }
 
 impl Version {
+    /// Returns the version of a release such as `4.1.0`, or `None` if the model does not cover it.
     pub fn from_release(release: &str) -> Option<Self> {
         let all = [
             ("3.9.", Self::V3_9),
@@ -101,6 +105,7 @@ impl Version {
     }
 }
 
+/// The settings of Kafka's brokers and controllers that the model follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
     pub heartbeat_interval: Duration,
@@ -179,6 +184,7 @@ impl ClusterSpec {
         self
     }
 
+    /// Adds a topic with `factor` replicas per partition, placed round robin.
     pub fn with_topic(mut self, name: &str, partitions: u32, factor: u16) -> Self {
         let mut id = [0; 16];
         id[15] = u8::try_from(self.topics.len().saturating_add(1)).unwrap_or(u8::MAX);

@@ -34,6 +34,7 @@ pub struct ThrottledReplicas {
     pub follower: ReplicaSelection,
 }
 
+/// The replicas of a topic to which a throttle applies.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum ReplicaSelection {
     #[default]

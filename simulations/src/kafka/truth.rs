@@ -19,17 +19,20 @@ use tanist_model::ids::{
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{self, BrokerState};
 
+/// A read-only view of the cluster's real state, without the delays that clients have.
 #[derive(Debug, Clone, Copy)]
 pub struct Truth<'a> {
     pub(super) kafka: &'a Kafka,
 }
 
+/// A broker's registration at the controllers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RegistrationTruth {
     pub epoch: BrokerEpoch,
     pub state: BrokerState,
 }
 
+/// A partition's state at the controllers. Brokers may not know it yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionTruth {
     pub leader: Option<BrokerId>,
@@ -53,6 +56,7 @@ pub struct WriteOutage {
 }
 
 impl Truth<'_> {
+    /// Returns the ID and name of each topic, ordered by ID.
     pub fn topics(&self) -> impl Iterator<Item = (TopicId, &str)> {
         self.kafka
             .catalogue
@@ -61,10 +65,12 @@ impl Truth<'_> {
             .map(|(id, topic)| (*id, topic.name.as_str()))
     }
 
+    /// Returns the partitions of all topics, ordered by ID.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionId> {
         self.kafka.catalogue.partitions.keys().copied()
     }
 
+    /// Returns a copy of the partition's state, or `None` if it does not exist.
     pub fn partition(&self, id: PartitionId) -> Option<PartitionTruth> {
         let partition = self.find(id)?;
         let state = &partition.state;
@@ -80,14 +86,19 @@ impl Truth<'_> {
         })
     }
 
+    /// Returns the elected leader, which may be dead. `None` if there is none, or no such
+    /// partition.
     pub fn leader(&self, id: PartitionId) -> Option<BrokerId> {
         self.find(id)?.state.leader
     }
 
+    /// Returns the replicas with the preferred leader first, or `None` if there is no such
+    /// partition.
     pub fn replicas(&self, id: PartitionId) -> Option<&[BrokerId]> {
         Some(self.find(id)?.state.replicas.as_slice())
     }
 
+    /// Returns the ISR at the controllers, or `None` if there is no such partition.
     pub fn isr(&self, id: PartitionId) -> Option<&[BrokerId]> {
         Some(self.find(id)?.state.isr.as_slice())
     }
@@ -115,6 +126,7 @@ impl Truth<'_> {
         stored.flat_map(|(owner, settings)| settings.keys().map(|name| (*owner, name.as_str())))
     }
 
+    /// Returns all registered brokers, including fenced ones.
     pub fn registrations(&self) -> BTreeMap<BrokerId, RegistrationTruth> {
         self.kafka
             .registrations
@@ -123,22 +135,27 @@ impl Truth<'_> {
             .collect()
     }
 
+    /// Returns the broker's epoch and state, or `None` if it is not registered.
     pub fn registration(&self, id: BrokerId) -> Option<RegistrationTruth> {
         self.kafka.registrations.get(&id).map(registration_truth)
     }
 
+    /// Returns the number of registered brokers, including fenced ones.
     pub fn registered_count(&self) -> usize {
         self.kafka.registrations.len()
     }
 
+    /// Returns the active controller, or `None` if there is none that works.
     pub fn active_controller(&self) -> Option<ControllerId> {
         self.kafka.working_controller()
     }
 
+    /// Returns the end offset of the controllers' metadata log.
     pub fn metadata_log_end(&self) -> Offset {
         Offset(self.kafka.metadata_log_end)
     }
 
+    /// Returns the broker that runs in the target's process, or `None` for a dedicated controller.
     pub fn broker_in_process(&self, target: FaultTarget) -> Option<BrokerId> {
         match self.kafka.resolve_process(target) {
             FaultTarget::Broker(id) => Some(id),
@@ -237,6 +254,7 @@ impl Truth<'_> {
         longest
     }
 
+    /// Returns whether the broker is the elected leader of any partition. Scans all partitions.
     pub fn leads(&self, id: BrokerId) -> bool {
         let led = |partition: &Partition| partition.exists && partition.state.leader == Some(id);
         self.kafka.partitions.iter().any(led)
@@ -274,6 +292,7 @@ impl Truth<'_> {
             .is_some_and(|partition| partition.write_rate.acks_all_per_s > 1)
     }
 
+    /// Returns whether the broker serves requests and its disk is not blocked.
     pub fn is_operational(&self, id: BrokerId) -> bool {
         self.kafka
             .brokers
@@ -295,6 +314,7 @@ impl Truth<'_> {
             })
     }
 
+    /// Returns the leader epoch at the controllers, or `None` if there is no such partition.
     pub fn leader_epoch(&self, id: PartitionId) -> Option<LeaderEpoch> {
         Some(self.find(id)?.state.leader_epoch)
     }
@@ -304,6 +324,7 @@ impl Truth<'_> {
         self.kafka.settings.replica_lag_max
     }
 
+    /// Returns whether the broker's process exists, even if it hangs.
     pub fn has_process(&self, id: BrokerId) -> bool {
         self.kafka
             .brokers
@@ -340,6 +361,7 @@ impl Truth<'_> {
         kept.fold(self.lost_records(), u64::saturating_add)
     }
 
+    /// Returns the number of records in all [`Self::lost_ranges`].
     pub fn lost_records(&self) -> u64 {
         self.lost_ranges()
             .iter()
@@ -362,9 +384,10 @@ impl Truth<'_> {
     pub fn takes_untried_way(&self, call: CallId, since: Timestamp) -> bool {
         self.kafka
             .connection_of(call)
-            .is_some_and(|connection| connection.forwarded_at < Some(since))
+            .is_some_and(|connection| connection.forwarded_at.is_none_or(|at| at < since))
     }
 
+    /// Returns the Kafka version that is simulated.
     pub fn version(&self) -> Version {
         self.kafka.version
     }
@@ -389,6 +412,7 @@ impl Truth<'_> {
         Some((Offset(last), acked.epoch_at(last)?))
     }
 
+    /// Returns the singly produced records that the leader's log holds. Empty without a leader.
     pub fn records(&self, id: PartitionId) -> Vec<(Offset, RecordId)> {
         let Some(partition) = self.find(id) else {
             return Vec::new();

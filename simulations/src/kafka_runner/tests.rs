@@ -327,7 +327,7 @@ fn bug_without_preflight_unregisters_a_live_broker() {
 #[test]
 fn dead_or_hung_broker_is_unregistered() {
     for version in [Version::V3_9, Version::V4_3] {
-        for fault in ["kill b1", "stop b1"] {
+        for fault in ["kill b1", "hang b1"] {
             let mut bench = ActuatorTest::new(version);
             bench.strike(fault);
             assert_eq!(
@@ -638,7 +638,7 @@ fn failover_of_an_unregistered_broker_is_not_sent() {
 fn responsive_broker_is_asked_first() {
     let mut bench = ActuatorTest::new(Version::V4_3);
     // b1 is first in the list of brokers. It accepts connections but answers nothing.
-    bench.strike("stop b1");
+    bench.strike("hang b1");
     let id = bench.partitions()[0];
     assert_ne!(
         bench.kafka.truth().leader(id),

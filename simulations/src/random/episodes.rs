@@ -15,6 +15,7 @@ use tanist_model::time::truncate_to_ms;
 use super::RandomWorld;
 use super::changes::draw_changes;
 
+/// One fault or operator action, with the commands that begin and end it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Episode {
     /// Time since the end of the quiet phase at the beginning.
@@ -124,7 +125,7 @@ fn draw_late_failover(plan: &RandomWorld) -> Vec<Episode> {
             FaultKind::ControllerCut,
             rng.choose(&others).copied().into_iter().collect(),
         ),
-        1 => (FaultKind::StopAtFailover, others.into_iter().collect()),
+        1 => (FaultKind::HangAtFailover, others.into_iter().collect()),
         2 => (FaultKind::CutAtFailover, others.into_iter().collect()),
         _ => (FaultKind::Cordon, [victim].into()),
     };
@@ -245,7 +246,7 @@ pub(super) fn kafka_fault(
     let kind = match rng.below(21) {
         0..=2 | 19 => FaultKind::Kill,
         3 => FaultKind::Terminate,
-        4 | 5 => FaultKind::Stop,
+        4 | 5 => FaultKind::Hang,
         6 => FaultKind::ClientCut(listeners),
         7 => FaultKind::ClientFreeze(listeners, direction),
         8 => FaultKind::ClientDelay(listeners, delay),
@@ -264,7 +265,7 @@ pub(super) fn kafka_fault(
             let kind = if rng.true_with_permille(500) {
                 FaultKind::Kill
             } else {
-                FaultKind::Stop
+                FaultKind::Hang
             };
             return fault_episode(kind, target, at, lasts);
         }

@@ -31,7 +31,7 @@ const KINDS: [FaultKind; 10] = [
     FaultKind::ClientFreeze(AffectedListeners::All, Direction::Both),
     FaultKind::FetchFreeze,
     FaultKind::DiskFreeze,
-    FaultKind::Stop,
+    FaultKind::Hang,
     FaultKind::Kill,
     FaultKind::Kill,
 ];

@@ -9,6 +9,7 @@ use crate::checks::Violation;
 /// Limits the time for one failure.
 const RUNS_MAX: u32 = 200;
 
+/// The episodes that are left after shrinking, and the violation that they still cause.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShrunkRun {
     pub episodes: Vec<Episode>,
@@ -16,6 +17,7 @@ pub struct ShrunkRun {
     pub runs: u32,
 }
 
+/// Plays the world again with fewer and fewer episodes, while it violates the same invariant.
 pub fn shrink(plan: &RandomWorld, episodes: Vec<Episode>, violation: Violation) -> ShrunkRun {
     let mut shrunk = ShrunkRun {
         episodes,

@@ -27,6 +27,7 @@ pub enum Moment {
     Request,
 }
 
+/// One instruction of a scenario, such as `kill b1` or `run 30s`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
     World(Box<WorldSettings>),
@@ -59,6 +60,7 @@ pub struct Question {
     pub request: RequestBody,
 }
 
+/// A fault of one Tanist node, or the end of one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeAction {
     Crash,
@@ -78,6 +80,7 @@ pub enum NodeAction {
     PauseFile(PauseFile),
 }
 
+/// What a simulated operator asks Tanist to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OperatorAction {
     Approve,
@@ -136,6 +139,7 @@ impl fmt::Display for ChangeAction {
     }
 }
 
+/// A change that another tool or person makes in Kafka, without Tanist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExternalChange {
     Reassign(u32, Vec<BrokerId>),
@@ -147,6 +151,7 @@ pub enum ExternalChange {
     Unregister(BrokerId),
 }
 
+/// What an `expect` command checks. The scenario fails if it does not hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Expectation {
     LeadsNothing(BrokerId),

@@ -19,6 +19,7 @@ pub struct RecordedRun {
     outage_summary: OutageSummary,
 }
 
+/// The outages of one scenario with Tanist, and with Kafka alone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Comparison {
     pub settings: WorldSettings,
@@ -47,6 +48,7 @@ impl RecordedRun {
         })
     }
 
+    /// Plays the run again without Tanist. Returns `None` if that gives no measurement.
     pub fn compare(self) -> Option<Comparison> {
         let kafka_alone = self.replay_kafka_alone().world()?.outage_summary()?;
         Some(Comparison {
@@ -151,11 +153,11 @@ mod tests {
                     \n\
                     run 10s\n\
                     \n\
-                    stop b2\n\
+                    hang b2\n\
                     \n\
                     run 20s\n\
                     \n\
-                    heal stop b2\n\
+                    heal hang b2\n\
                     \n\
                     run 10s\n";
 

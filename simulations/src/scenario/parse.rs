@@ -21,6 +21,7 @@ use super::validator::Validator;
 /// Separates a command from its output.
 pub(super) const ANSWER_SEPARATOR: &str = "----";
 
+/// The place of a mistake in a scenario, and what should stand there.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {word:?}: expected {expected}")]
 pub struct ScenarioError {
@@ -114,6 +115,7 @@ pub(super) fn parse_error(line: usize, word: &str, expected: impl Into<String>) 
 }
 
 impl CommandParser {
+    /// Returns a parser for the commands of a world that already exists.
     pub fn for_world(setting: &WorldSettings) -> Self {
         Self {
             settings: Some(setting.clone()),
@@ -368,8 +370,8 @@ impl CommandParser {
                     "unregister" => "BROKER",
                     _ => "",
                 };
-                let expected = "`reassign p3 to b1,b2`, `elect all`, `elect all unclean`, `throttle \
-                                100000`, `min-isr 1`, `unregister b1` or `delete-topic`";
+                let expected = "`reassign p3 to b1,b2`, `elect all`, `elect all unclean`, \
+                    `throttle 100000`, `min-isr 1`, `unregister b1` or `delete-topic`";
                 return Err(parse_error(at, first_mismatch(rest, &[form]), expected));
             }
         }))

@@ -217,8 +217,8 @@ fn parse_change<'a>(
     at: usize,
     rest: &'a [&'a str],
 ) -> Result<(ChangeAction, &'a [&'a str]), ScenarioError> {
-    const WANTED: &str = "`change replicas 2`, `change drain b1`, `change balance leaders`, `change approve` or \
-                          similar";
+    const WANTED: &str = "`change replicas 2`, `change drain b1`, `change balance leaders`, \
+        `change approve` or similar";
     let error = |word: &str| parse_error(at, word, WANTED);
     Ok(match rest {
         ["replicas", count, rest @ ..] => (

@@ -39,6 +39,7 @@ const MOMENT_TIMEOUT: Duration = Duration::from_mins(10);
 /// How long to wait for the effect of a request before the next command.
 const REQUEST_TIME: Duration = Duration::from_millis(200);
 
+/// Plays commands one by one on a simulated world, and collects their failures.
 #[derive(Default)]
 pub struct Player {
     world: Option<World>,
@@ -133,6 +134,7 @@ impl Player {
         history.push((current, world.now()));
     }
 
+    /// Plays one command and returns the lines of its output. A `world` command starts a new world.
     pub fn play(&mut self, command: &Command) -> Vec<String> {
         if let Command::World(setting) = command {
             let mut world = self.start_world(setting);
@@ -170,6 +172,8 @@ impl Player {
         lines
     }
 
+    /// Lets time pass and returns the new output. Does nothing without a world or after a
+    /// violation.
     pub fn advance(&mut self, span: Duration) -> Vec<String> {
         let Some(mut world) = self.world.take_if(|_| self.violation.is_none()) else {
             return Vec::new();
@@ -273,18 +277,22 @@ impl Player {
         self.world = Some(world);
     }
 
+    /// Returns the broken invariant that has stopped the run, if any.
     pub fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
     }
 
+    /// Returns the messages of failed commands and expectations, oldest first.
     pub fn failures(&self) -> &[String] {
         &self.failures
     }
 
+    /// Returns the world, or `None` before the `world` command.
     pub fn world(&self) -> Option<&World> {
         self.world.as_ref()
     }
 
+    /// Returns the world for direct changes, or `None` before the `world` command.
     pub fn world_mut(&mut self) -> Option<&mut World> {
         self.world.as_mut()
     }
@@ -611,7 +619,10 @@ impl Player {
 fn is_moment(moment: Moment, event: &TimelineEvent) -> bool {
     match (moment, event) {
         (Moment::Plan, TimelineEvent::RecordCommitted(_, record)) => {
-            matches!(&record.body, Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }))
+            matches!(
+                &record.body,
+                Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. })
+            )
         }
         (Moment::Request, TimelineEvent::ChangeRequestSent(..)) => true,
         _ => false,

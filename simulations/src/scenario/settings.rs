@@ -23,6 +23,7 @@ pub(crate) const TOPIC: &str = "orders";
 const BROKERS_MAX: u16 = 400;
 const PARTITIONS_MAX: u32 = 400_000;
 
+/// The arguments of a scenario's `world` command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorldSettings {
     pub seed: u64,
@@ -95,11 +96,12 @@ impl Default for WorldSettings {
     }
 }
 
-pub(super) const KEYS: &str = "seed, brokers, partitions, replication, min-isr, mode, version, tuned, combined, elr, \
-     fast-failover, reviewer, rules, failback-after, cool-down, writes, writes-one, busy, \
-     consumers, isolate, leader, operator, injected-bug";
+pub(super) const KEYS: &str = "seed, brokers, partitions, replication, min-isr, mode, version, \
+    tuned, combined, elr, fast-failover, reviewer, rules, failback-after, cool-down, writes, \
+    writes-one, busy, consumers, isolate, leader, operator, injected-bug";
 
 impl WorldSettings {
+    /// Translates the settings into a Kafka cluster with one topic, and a policy for Tanist.
     pub fn world_setup(&self) -> WorldSetup {
         let mut kafka = ClusterSpec::usual(self.version, self.brokers).with_topic(
             TOPIC,

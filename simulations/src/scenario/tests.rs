@@ -155,8 +155,8 @@ fn fault_with_a_wrong_target_is_rejected() {
             "\"t1\": expected a target of kill, such as b1 or k101",
         ),
         (
-            "stop k101,t2",
-            "\"t2\": expected a target of stop, such as b1 or k101",
+            "hang k101,t2",
+            "\"t2\": expected a target of hang, such as b1 or k101",
         ),
         (
             "disk-freeze k101",
@@ -192,7 +192,7 @@ fn fault_with_a_wrong_target_is_rejected() {
 
     for commands in [
         "kill b1,k101",
-        "stop k102",
+        "hang k102",
         "controller-freeze b1,b2 inbound",
         "disk-fail b2",
     ] {
@@ -236,7 +236,7 @@ fn healing_an_inactive_or_repeating_an_active_fault_fails() {
             "line 9: \"b1\": expected `heal terminate b1` first: the fault is active since line 7",
         ),
         (
-            "kill b1; stop b1",
+            "kill b1; hang b1",
             "line 5: \"b1\": expected `heal kill b1` first: it is dead since line 3",
         ),
         (
@@ -316,7 +316,7 @@ fn broker_and_controller_in_one_process_are_one_target() {
             first("kill b1") + ", and k1 is the same process",
         ),
         ("kill k1; kill b1", 5, "b1", first("kill b1")),
-        ("stop k2; stop b1,b2", 5, "b2", first("stop b2")),
+        ("hang k2; hang b1,b2", 5, "b2", first("hang b2")),
         (
             "kill b1,k1",
             3,
@@ -335,7 +335,7 @@ fn broker_and_controller_in_one_process_are_one_target() {
             "b1",
             nothing.to_owned(),
         ),
-        ("heal stop k1", 3, "k1", nothing.to_owned()),
+        ("heal hang k1", 3, "k1", nothing.to_owned()),
     ] {
         assert_eq!(
             combined(commands),
@@ -345,11 +345,11 @@ fn broker_and_controller_in_one_process_are_one_target() {
     }
 
     let dead = "line 5: \"k1\": expected `heal kill b1` first: it is dead since line 3";
-    assert_eq!(combined("kill b1; stop k1"), dead);
+    assert_eq!(combined("kill b1; hang k1"), dead);
     for commands in [
         "kill b1; heal kill k1; kill k1; heal kill b1",
         "kill b1; kill k2",
-        "kill b1; stop k2",
+        "kill b1; hang k2",
     ] {
         assert_eq!(combined(commands), "read", "{commands}");
     }
@@ -368,7 +368,7 @@ fn different_faults_of_one_broker_may_overlap() {
         "client-freeze b1 from clients; client-cut b1 from tanist1; client-delay b1 20ms; heal \
          client-cut b1 from tanist1",
         "disk-freeze b1; kill b1; heal disk-freeze b1; heal kill b1",
-        "stop b1; terminate b1; kill b1",
+        "hang b1; terminate b1; kill b1",
         "cut n1; cut n1; join n1; link n1 n2 cut; link n1 n2 cut; pause-file n1; no-pause-file \
          n1; no-pause-file n1",
         "suspend n1; crash n1; restart n1; suspend n1; continue n1",

@@ -84,47 +84,77 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
     let incident = record.incident.map(name).unwrap_or_default();
     Some(match &record.body {
         Body::IncidentOpened(finding) => ("finding", finding_text(&incident, finding)),
-        Body::FailedAgain(finding) => ("finding", format!("{} again", finding_text(&incident, finding))),
+        Body::FailedAgain(finding) => (
+            "finding",
+            format!("{} again", finding_text(&incident, finding)),
+        ),
         Body::IncidentReclassified { to, .. } => ("finding", finding_text(&incident, to)),
         Body::Decided(decision) => decision_text(&incident, decision),
         Body::Outcome(outcome) => ("outcome", format!("{incident}{}", outcome_text(outcome))),
-        Body::BrokerChanged { broker, transition } => ("broker", format!("{incident}{}", sentences::transition_text(*broker, transition))),
-Body::FailedOverTogether(joint) => ("outcome", format!("{incident}done by the plan of {}", joint.incident)),
-Body::RequestEnded { request, why } => {
-            ("request", format!("{incident}{}", fast_failover::request_end(request.partitions.len(), *why)))
-        }
+        Body::BrokerChanged { broker, transition } => (
+            "broker",
+            format!(
+                "{incident}{}",
+                sentences::transition_text(*broker, transition)
+            ),
+        ),
+        Body::FailedOverTogether(joint) => (
+            "outcome",
+            format!("{incident}done by the plan of {}", joint.incident),
+        ),
+        Body::RequestEnded { request, why } => (
+            "request",
+            format!(
+                "{incident}{}",
+                fast_failover::request_end(request.partitions.len(), *why)
+            ),
+        ),
         Body::Review(review) => ("review", format!("{incident}{}", review_text(review))),
         Body::Approved { by, .. } => ("approved", format!("{incident}by {by}")),
         Body::Rejected { by, .. } => ("rejected", format!("{incident}by {by}")),
-        Body::Withdrawn { why: Withdrawal::Superseded { by: Some(_) }, .. } => {
-            ("withdrawn", format!("{incident}another plan replaces it"))
-        }
-        Body::Withdrawn { why, .. } => ("withdrawn", format!("{incident}{}", sentences::withdrawal(why))),
+        Body::Withdrawn {
+            why: Withdrawal::Superseded { by: Some(_) },
+            ..
+        } => ("withdrawn", format!("{incident}another plan replaces it")),
+        Body::Withdrawn { why, .. } => (
+            "withdrawn",
+            format!("{incident}{}", sentences::withdrawal(why)),
+        ),
         Body::Paused { by, .. } => ("paused", format!("by {by}")),
         Body::Resumed { by, .. } => ("resumed", format!("by {by}")),
-        Body::MaintenanceBegan { brokers, by, .. } => {
-            ("work", format!("{by} begins maintenance of {}", brokers_text(brokers)))
-        }
-        Body::MaintenanceEnded { brokers, by, .. } => {
-            ("work", format!("{by} ends maintenance of {}", brokers_text(brokers)))
-        }
+        Body::MaintenanceBegan { brokers, by, .. } => (
+            "work",
+            format!("{by} begins maintenance of {}", brokers_text(brokers)),
+        ),
+        Body::MaintenanceEnded { brokers, by, .. } => (
+            "work",
+            format!("{by} ends maintenance of {}", brokers_text(brokers)),
+        ),
         Body::PauseFileChanged { node, file } => ("file", sentences::pause_file(*node, *file)),
         Body::LeadershipTransferred { to, why, .. } => {
             let why = sentences::unfit_to_lead(*why);
-            ("trio", format!("{} transfers leadership to {to}: {why}", record.written_by))
+            (
+                "trio",
+                format!("{} transfers leadership to {to}: {why}", record.written_by),
+            )
         }
-        Body::IncidentClosed { resolution } => ("closed", format!("{incident}{}", sentences::resolution(*resolution))),
+        Body::IncidentClosed { resolution } => (
+            "closed",
+            format!("{incident}{}", sentences::resolution(*resolution)),
+        ),
         Body::Change(ChangeRecord::Began { .. }) => return None,
-        Body::Change(change) => ("change", format!("{incident}{}", change_record(change).plain())),
+        Body::Change(change) => (
+            "change",
+            format!("{incident}{}", change_record(change).plain()),
+        ),
         Body::Restart { event, by, .. } => ("restart", restart_record(event, by).plain()),
         Body::Initialized { .. }
         | Body::LeaderElected
         | Body::PolicyChanged { .. }
         | Body::InactionRepeated { .. }
-        | Body::IntentExtended { .. }
+        | Body::IntentExtended { .. } => return None,
         // People get notifications.
-        | Body::Alert { .. }
-        | Body::AlertEnded { .. } => return None,
+        Body::Alert { .. } | Body::AlertEnded { .. } => return None,
         Body::AuditLogRebuilt { node } => ("trio", format!("{node} has rebuilt its audit log")),
     })
 }

@@ -250,9 +250,9 @@ impl World {
         let truth = self.kafka.truth();
         let is_usual = |id| {
             truth.is_written(id)
-                && truth
-                    .isr(id)
-                    .is_some_and(|isr| isr.len() >= 3 && truth.min_isr(id) <= Some(isr.len()))
+                && truth.isr(id).is_some_and(|isr| {
+                    isr.len() >= 3 && truth.min_isr(id).is_none_or(|min_isr| isr.len() >= min_isr)
+                })
         };
         let own = || {
             truth.partitions().filter(|id| {
@@ -323,7 +323,7 @@ fn keeps_broker_down(kind: FaultKind) -> bool {
         kind.at_failover().unwrap_or(kind),
         FaultKind::Kill
             | FaultKind::Terminate
-            | FaultKind::Stop
+            | FaultKind::Hang
             | FaultKind::DiskFreeze
             | FaultKind::DiskStall
             | FaultKind::DiskFail

@@ -20,6 +20,7 @@ const RESET_DELAY: Duration = Duration::from_micros(400);
 /// How often a real node looks for the pause file.
 const PAUSE_FILE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Why a fault or an action cannot be applied to a Tanist node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct NodeFaultError(pub String);
@@ -176,6 +177,7 @@ impl World {
         }
     }
 
+    /// Lets a node's wall clock jump, backwards if `by_ms` is negative. Ignores an unknown node.
     pub fn shift_wall_clock(&mut self, id: NodeId, by_ms: i64) {
         if let Some(machine) = self.machines.get_mut(&id) {
             machine.clock.shift_wall_clock(by_ms);
@@ -190,11 +192,13 @@ impl World {
         }
     }
 
+    /// Replaces the fault of a link in one direction. The default fault heals it.
     pub fn set_link_fault(&mut self, from: NodeId, to: NodeId, fault: LinkFault) {
         self.fault_history.trio_changed_at = self.now;
         self.net.set_fault(from, to, fault);
     }
 
+    /// Cuts or heals all links between this node and the others, replacing their other faults.
     pub fn set_isolation(&mut self, id: NodeId, cut: Cut) {
         let others: Vec<NodeId> = self
             .machines
@@ -212,6 +216,7 @@ impl World {
         }
     }
 
+    /// Changes a node's pause file. The node notices it one polling interval later.
     pub fn set_pause_file(&mut self, id: NodeId, file: PauseFile) {
         if let Some(machine) = self.machines.get_mut(&id) {
             machine.pause_file = file;

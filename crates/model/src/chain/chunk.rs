@@ -26,6 +26,7 @@ pub const PIECES_MAX: u16 = 512;
 const CHUNK_TAG: u8 = 0x01;
 const FRAME_BYTES: usize = 1 + 32 + 2 + 2;
 
+/// One piece of a record that is too large for a single Raft entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chunk {
     /// The digest of the whole record. It identifies the record and shows whether the joined chunks
@@ -36,9 +37,13 @@ pub struct Chunk {
     pub bytes: Vec<u8>,
 }
 
+/// Why a record cannot be split into chunks, or joined from them.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ChunkError {
-    #[error("the record is too large ({bytes} bytes, limit {max}): record less, or use several records", max = usize::from(PIECES_MAX) * ENTRY_BYTES_MAX)]
+    #[error(
+        "the record is too large ({bytes} bytes, limit {max}): record less, or use several records",
+        max = usize::from(PIECES_MAX) * ENTRY_BYTES_MAX
+    )]
     TooLong { bytes: usize },
     #[error("the entry is neither a record nor a chunk: {0}")]
     Malformed(&'static str),
@@ -89,6 +94,8 @@ fn to_chunks(record: &[u8]) -> Result<Vec<Chunk>, ChunkError> {
 }
 
 impl Chunk {
+    /// Returns the Raft entry: a tag, the digest, `number` and `total` (big-endian), then the
+    /// bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(FRAME_BYTES + self.bytes.len());
         out.push(CHUNK_TAG);
@@ -394,7 +401,9 @@ mod tests {
         }
 
         #[test]
-        fn arbitrary_entries_stay_within_the_size_limit(entries in prop::collection::vec(prop::collection::vec(0_u8..4, 0..64), 0..32)) {
+        fn arbitrary_entries_stay_within_the_size_limit(
+            entries in prop::collection::vec(prop::collection::vec(0_u8..4, 0..64), 0..32)
+        ) {
             let mut assembler = Assembler::default();
             for entry in &entries {
                 let _ignored = assembler.push_entry(entry);

@@ -1,8 +1,9 @@
 //! The export format of the audit log: NDJSON that anyone can verify with a hash function.
 //!
 //! Every line is canonical JSON and ends in one newline. The first line is the header
-//! `{"after":{"hash":H,"index":N},"cluster":ID,"format":"tanist-audit-1","genesis":Z}`. The export begins after record `N` with the hash `H`, which are 0 and `Z` in a complete export. `Z`
-//! is 64 zeros.
+//! `{"after":{"hash":H,"index":N},"cluster":ID,"format":"tanist-audit-1","genesis":Z}`. The export
+//! begins after record `N` with the hash `H`, which are 0 and `Z` in a complete export. `Z` is 64
+//! zeros.
 //!
 //! Every other line is `{"hash":H,"index":N,"record":R}`. `R` contains the original bytes of the
 //! record: everything between `"record":` and the last `}` of the line. `H` is the hash of the
@@ -23,6 +24,7 @@ use crate::canonical_json::{
 };
 use crate::ids::{Digest, RecordIndex};
 
+/// The name and version of the format, as the header of an export states it.
 pub const FORMAT: &str = "tanist-audit-1";
 
 /// The first line of an export.
@@ -37,6 +39,7 @@ pub struct ExportHeader {
 }
 
 impl ExportHeader {
+    /// Returns the header of an export that begins with the record after `after`.
     pub fn new(cluster: &str, after: ChainHead) -> Self {
         Self {
             after,
@@ -64,6 +67,9 @@ pub fn to_line(link: &ChainedRecord) -> Vec<u8> {
     line
 }
 
+/// Parses the line of one record, without verifying its hash.
+///
+/// Errors: [`LineError`] if the line does not have the export format.
 pub fn from_line(line: &[u8]) -> Result<ChainedRecord, LineError> {
     let rest = line
         .strip_prefix(b"{\"hash\":\"")
@@ -110,10 +116,12 @@ pub fn from_line(line: &[u8]) -> Result<ChainedRecord, LineError> {
     }
 }
 
+/// Why a line of an export is not a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("{0}")]
 pub struct LineError(&'static str);
 
+/// The result of verifying an export: its head, or what is wrong with it.
 #[must_use]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExportCheck {
@@ -138,6 +146,7 @@ pub enum ExportCheck {
 }
 
 impl ExportCheck {
+    /// Returns whether the export has passed every check.
     pub fn is_good(&self) -> bool {
         matches!(self, Self::Good { .. })
     }

@@ -157,14 +157,22 @@ fn comparison_with_another_head_finds_missing_last_records() {
 proptest! {
     #[test]
     fn any_change_is_found_at_the_first_wrong_record(
-        records in 2_u64..20, at in any::<prop::sample::Index>(), kind in 0_u8..4, byte in any::<prop::sample::Index>()
+        records in 2_u64..20,
+        at in any::<prop::sample::Index>(),
+        kind in 0_u8..4,
+        byte in any::<prop::sample::Index>()
     ) {
         let mut links = chain(records);
         let at = at.index(links.len());
         let first = match kind {
             0 => { let byte = byte.index(links[at].bytes.len()); links[at].bytes[byte] ^= 0x10; at }
             1 if at + 1 < links.len() => { links.remove(at); at }
-            2 => { let mut twin = links[at].clone(); twin.bytes.push(b' '); links.insert(at, twin); at }
+            2 => {
+                let mut twin = links[at].clone();
+                twin.bytes.push(b' ');
+                links.insert(at, twin);
+                at
+            }
             _ if at + 1 < links.len() => { links.swap(at, at + 1); at }
             _ => { links[at].hash.0[0] ^= 1; at }
         };

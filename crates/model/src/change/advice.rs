@@ -14,6 +14,7 @@ use crate::operator::risk::Risk as RiskOfCluster;
 use crate::plan::Risk;
 use crate::time::Millis;
 
+/// The answer to `tanist advise`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct AdviceView {
     /// When the node answered, in milliseconds since 1970 UTC.
@@ -29,6 +30,7 @@ pub struct AdviceView {
     pub unchecked: Option<UncheckedLoad>,
 }
 
+/// A problem of the cluster, and what would solve it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Advice {
     pub problem: Problem,
@@ -81,6 +83,7 @@ pub enum Problem {
     HotPartitions { partitions: Vec<HotPartition> },
 }
 
+/// A partition with so much load that moving it cannot balance the brokers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HotPartition {
     pub topic: String,
@@ -90,6 +93,7 @@ pub struct HotPartition {
     pub percent: u64,
 }
 
+/// What helps against a problem, and whether Tanist can do it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Remedy {
@@ -113,6 +117,7 @@ pub enum Remedy {
     Producers,
 }
 
+/// A timeout of Kafka that can be too short for a broker's pauses.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -150,5 +155,6 @@ pub enum Goal {
 }
 
 impl Goal {
+    /// Every kind of load that Tanist compares between brokers.
     pub const ALL: [Self; 4] = [Self::BytesIn, Self::BytesOut, Self::Disk, Self::Leaders];
 }

@@ -26,6 +26,7 @@ pub struct Measurement {
     pub under_replicated: u32,
 }
 
+/// Measurements of the cluster before and after a change, and what has become worse.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangeEffect {
     pub before: Measurement,

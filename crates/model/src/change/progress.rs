@@ -70,6 +70,7 @@ pub struct Change {
     pub review: Option<Box<Review>>,
 }
 
+/// Whether a change waits, runs or has ended, and how it ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeStatus {
@@ -221,6 +222,7 @@ pub enum ChangeCommand {
 }
 
 impl ChangeCommand {
+    /// Returns the command that only shows the plan for a request. It gives no reason.
     pub fn preview(request: ChangeRequest) -> Self {
         Self::Preview {
             request,
@@ -228,6 +230,7 @@ impl ChangeCommand {
         }
     }
 
+    /// Returns the command that requests a change. It gives no reason.
     pub fn propose(request: ChangeRequest) -> Self {
         Self::Propose {
             request,
@@ -322,6 +325,7 @@ pub struct ChangeSummary {
     pub replaced_by: Option<ChangeId>,
 }
 
+/// Why an open change makes no progress at the moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeWait {
@@ -337,6 +341,7 @@ pub enum ChangeWait {
     Review,
 }
 
+/// One change with its plan, as `tanist change show` prints it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangeView {
     pub summary: ChangeSummary,
@@ -455,6 +460,7 @@ impl Change {
         self.status == ChangeStatus::Running || self.needs_cleanup
     }
 
+    /// Returns whether the status is final. A paused change has not ended.
     pub fn has_ended(&self) -> bool {
         match self.status {
             ChangeStatus::AwaitingApproval { .. }

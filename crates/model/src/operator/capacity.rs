@@ -25,12 +25,14 @@ pub struct Traffic {
 }
 
 impl Traffic {
+    /// The traffic as it is measured now, without growth and without a new topic.
     pub const PRESENT: Self = Self {
         times: 1,
         new_topic_bytes_per_s: 0,
     };
 }
 
+/// The answer to `tanist capacity`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CapacityView {
     #[serde(flatten)]
@@ -46,6 +48,7 @@ pub struct CapacityView {
     pub more_topics: u32,
 }
 
+/// The size and free space of a broker's disk, with a forecast.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DiskView {
     pub broker: BrokerId,
@@ -56,6 +59,7 @@ pub struct DiskView {
 }
 
 impl DiskView {
+    /// Returns how full the disk is, rounded down. A disk of size 0 gives 0.
     pub fn used_percent(&self) -> u64 {
         self.total_bytes
             .saturating_sub(self.free_bytes)
@@ -74,6 +78,7 @@ pub struct DiskFilling {
     pub full_after: Option<Duration>,
 }
 
+/// How much data a topic holds and receives, and how long Kafka keeps it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TopicSize {
     pub name: String,

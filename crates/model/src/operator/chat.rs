@@ -38,6 +38,7 @@ pub struct Interpretation {
 }
 
 impl Interpretation {
+    /// Returns an interpretation with a single meaning.
     pub fn of(meaning: Meaning, focus: Focus) -> Self {
         Self {
             meaning,
@@ -56,6 +57,7 @@ impl Interpretation {
     }
 }
 
+/// What Tanist has understood of an operator's sentence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Meaning {
@@ -121,6 +123,7 @@ impl ModelTurn {
 }
 
 impl Sentence {
+    /// Returns the operator's words, which are not escaped for display.
     pub fn text(&self) -> &str {
         &self.0
     }

@@ -119,6 +119,7 @@ pub struct DecisionSummary {
     pub reaction: ActionSummary,
 }
 
+/// What Tanist would do about a failure, without the details of its plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ActionSummary {
@@ -143,6 +144,7 @@ pub struct NewLeaders {
     pub scores: Vec<(BrokerId, u32)>,
 }
 
+/// What one broker leads now, and would lead after a failure with Tanist and without it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BrokerForecast {
     pub broker: BrokerId,
@@ -153,6 +155,7 @@ pub struct BrokerForecast {
     pub with_tanist: LeaderLoad,
 }
 
+/// Whether a broker is among those that fail in a dry run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum BrokerFate {
@@ -178,6 +181,7 @@ pub struct SingleFailuresView {
     pub failures: Vec<SingleFailure>,
 }
 
+/// The forecast for one failure in the list of `tanist whatif --all`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SingleFailure {
     pub failed: FailureTarget,
@@ -209,6 +213,7 @@ pub struct TriedSetting {
     pub value: String,
 }
 
+/// The answer to `tanist replay`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplayView {
     pub question: Replay,
@@ -219,6 +224,7 @@ pub struct ReplayView {
     pub topics: BTreeMap<TopicId, String>,
 }
 
+/// A recorded decision, compared with the result of making it again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplayedDecision {
     pub record: RecordIndex,
@@ -228,6 +234,7 @@ pub struct ReplayedDecision {
     pub difference: Option<ReplayDifference>,
 }
 
+/// How and why a replayed decision differs from the recorded one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplayDifference {
     pub cause: DifferenceCause,
@@ -236,6 +243,7 @@ pub struct ReplayDifference {
     pub leaders: Vec<OtherLeaders>,
 }
 
+/// Why a replay has another result than the recorded decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DifferenceCause {
@@ -245,6 +253,7 @@ pub enum DifferenceCause {
     OtherRules,
 }
 
+/// Partitions for which a replay chooses another leader than the recorded decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OtherLeaders {
     pub partitions: PartitionSet,
@@ -265,6 +274,7 @@ pub struct Silence {
     pub tried_timeout: Duration,
 }
 
+/// Whether the records show when a silent broker answered again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SilenceEnd {
@@ -273,6 +283,7 @@ pub enum SilenceEnd {
     NotRecorded,
 }
 
+/// Why Tanist cannot replay the decisions of an incident.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplayRefusal {
@@ -356,6 +367,7 @@ impl WhatIfView {
 }
 
 impl SingleFailure {
+    /// Returns whether a partition would be offline or refuse writes with `acks=all`.
     pub fn stops_writes(&self) -> bool {
         self.offline > 0 || self.under_min_isr > 0
     }

@@ -16,6 +16,7 @@ use crate::topology::{BrokerState, PartitionRange};
 /// Partitions by topic name. The numbers of each topic are sorted.
 pub type NamedPartitions = BTreeMap<String, Vec<PartitionRange>>;
 
+/// A change of the Kafka cluster, with the time at which this node saw it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterEvent {
     /// When the node saw the change, in milliseconds since 1970 UTC.
@@ -137,6 +138,7 @@ pub struct PastPartitionView {
     pub state: PastState,
 }
 
+/// The state of a partition at an earlier time, reconstructed from the events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PastState {

@@ -24,6 +24,7 @@ pub struct GroupQuery {
     pub topics: BTreeSet<String>,
 }
 
+/// The answer to `tanist groups`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct GroupsView {
     pub query: GroupQuery,
@@ -55,6 +56,7 @@ pub struct ReadingCost {
     pub busiest_broker: Duration,
 }
 
+/// How far one consumer group is behind, and why.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GroupView {
     pub name: String,
@@ -99,6 +101,7 @@ pub struct CommitJump {
     pub at_wall_ms: u64,
 }
 
+/// How a group's committed offsets have moved other than by reading.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -111,6 +114,7 @@ pub enum JumpKind {
     Back,
 }
 
+/// The state of a consumer group at its coordinator, reduced to three cases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupState {
@@ -121,6 +125,7 @@ pub enum GroupState {
     Stable,
 }
 
+/// One consumer of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Member {
     pub id: String,
@@ -129,6 +134,7 @@ pub struct Member {
     pub host: String,
 }
 
+/// One consumer, with its progress in the partitions that are assigned to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberView {
     pub member: Member,
@@ -198,6 +204,7 @@ pub struct Diagnosis {
     pub kafka_answers_in: Option<Duration>,
 }
 
+/// Why a consumer group does not keep up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LagCause {
@@ -277,6 +284,8 @@ pub struct RetentionRisk {
 }
 
 impl GroupView {
+    /// Returns whether the group keeps up. A known cause counts as trouble before the group is
+    /// behind.
     pub fn standing(&self) -> Standing {
         match self.diagnosis.as_ref().map(|found| found.cause) {
             _ if self.progress.is_behind => Standing::InTrouble,

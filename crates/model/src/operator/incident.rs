@@ -107,6 +107,7 @@ impl PageReport {
     }
 }
 
+/// One incident in short: what failed, what Tanist did, and how long clients waited.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct IncidentReport {
     pub id: IncidentId,
@@ -129,6 +130,7 @@ pub struct IncidentReport {
     pub in_mode_auto: Option<Duration>,
 }
 
+/// When and how an incident was closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct IncidentEnd {
     /// In milliseconds since 1970 UTC.
@@ -212,19 +214,8 @@ impl IncidentReport {
         });
 
         let decisions: Vec<&Decision> = bodies().filter_map(decision_of).collect();
-        let replicas = decisions
-            .iter()
-            .filter_map(|decision| decision.plan.as_ref())
-            .map(|plan| {
-                let moves = plan.steps.iter().flat_map(|step| step.action.moves());
-                moves.map(|moved| moved.partitions.len()).sum::<usize>()
-            });
-        let led = u64::from(opened.leaders_to_replace());
-        let partitions = replicas
-            .max()
-            .and_then(|count| u64::try_from(count).ok())
-            .unwrap_or_default()
-            .max(led);
+        let partitions =
+            moved_partitions_max(&decisions).max(u64::from(opened.leaders_to_replace()));
 
         let affects_clients = opened.leaders_to_replace() > 0;
         let began_wall_ms = first.wall_ms.saturating_sub(millis(opened.unreachable_for));
@@ -234,15 +225,12 @@ impl IncidentReport {
         // threads wait for the disk.
         let disk_hung = opened.kind == FindingKind::MetadataLagging
             && failure.kind == FindingKind::BrokerUnresponsive;
-        let has_worked = |record: &&&Record| matches!(&record.body, Body::Outcome(outcome) if outcome.has_worked());
         if let IncidentResponse::MovedLeadership { after, .. } = &mut response
-            && let Some(moved) = records.iter().find(has_worked)
+            && let Some(moved) = records.iter().find(|record| shows_success(record))
             && disk_hung
         {
-            *after = Some(Duration::from_millis(
-                moved.wall_ms.saturating_sub(began_wall_ms),
-            ))
-            .max(*after);
+            let since_lag = Duration::from_millis(moved.wall_ms.saturating_sub(began_wall_ms));
+            *after = Some(after.map_or(since_lag, |measured| measured.max(since_lag)));
         }
 
         let plan = failover_plans(records.iter().copied())
@@ -254,13 +242,7 @@ impl IncidentReport {
         );
 
         // If a partition has no other copy, neither Tanist nor Kafka can give it a new leader.
-        let has_only_copy = decisions.iter().any(|decision| {
-            let mut choices = decision.plan.iter().flat_map(|plan| &plan.choices);
-            let no_replica =
-                |why: &Inaction| matches!(why, Inaction::NoPlan(NoPlan::NoEligibleReplica(_)));
-            choices.any(|choice| choice.chosen.is_none())
-                || matches!(&decision.verdict, DecidedAction::DoNothing(why) if no_replica(why))
-        });
+        let has_only_copy = decisions.iter().copied().any(lacks_candidate);
 
         // The first decision that the broker leads nothing any more. If Tanist has not moved the
         // leadership, Kafka did.
@@ -564,4 +546,32 @@ pub fn finding_of(body: &Body) -> Option<&Finding> {
         | Body::IncidentReclassified { to: finding, .. } => Some(finding),
         _ => None,
     }
+}
+
+/// Returns the most partitions that one of the plans moves, or 0 without a plan.
+fn moved_partitions_max(decisions: &[&Decision]) -> u64 {
+    decisions
+        .iter()
+        .filter_map(|decision| decision.plan.as_ref())
+        .map(|plan| {
+            let moves = plan.steps.iter().flat_map(|step| step.action.moves());
+            moves.map(|moved| moved.partitions.len()).sum::<usize>()
+        })
+        .max()
+        .and_then(|count| u64::try_from(count).ok())
+        .unwrap_or_default()
+}
+
+/// Returns whether the decision found no new leader for some partition.
+fn lacks_candidate(decision: &Decision) -> bool {
+    let mut choices = decision.plan.iter().flat_map(|plan| &plan.choices);
+    choices.any(|choice| choice.chosen.is_none())
+        || matches!(
+            decision.verdict,
+            DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::NoEligibleReplica(_)))
+        )
+}
+
+fn shows_success(record: &Record) -> bool {
+    matches!(&record.body, Body::Outcome(outcome) if outcome.has_worked())
 }

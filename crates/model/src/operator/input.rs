@@ -13,6 +13,7 @@ pub const REASON_CHARS_MAX: usize = 500;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DigestPrefix(String);
 
+/// A person's own words about why they do something, for the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reason(String);
 
@@ -21,6 +22,7 @@ pub struct Reason(String);
 pub struct TopicName(String);
 
 impl DigestPrefix {
+    /// Returns whether the hex digits of the digest begin with this prefix.
     pub fn matches(&self, digest: &Digest) -> bool {
         digest.to_string().starts_with(&self.0)
     }
@@ -42,6 +44,7 @@ impl Reason {
             .ok()
     }
 
+    /// Returns the input as a plain string, without quotes or escapes.
     pub fn text(&self) -> &str {
         &self.0
     }
@@ -53,6 +56,7 @@ impl TopicName {
         self.0.starts_with("__")
     }
 
+    /// Returns the input as a plain string, without quotes or escapes.
     pub fn text(&self) -> &str {
         &self.0
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::ids::BrokerId;
 
+/// How many partitions a broker leads, compared with how many it should lead.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeadershipView {
     pub broker: BrokerId,

@@ -17,9 +17,9 @@ use crate::json::serde_as_text;
 const QUESTION_BYTES_MAX: usize = 512;
 
 /// Words that the parser ignores, so that people can type whole sentences.
-const FILLER: &str = "why who did does do was is were has have been the a an of for on over by at take took taken \
-     lead leads led leader leading get got chosen become became become nothing happen happened \
-     act acted moved move partition topic case incident about from to in";
+const FILLER: &str = "why who did does do was is were has have been the a an of for on over by \
+    at take took taken lead leads led leader leading get got chosen become became become nothing \
+    happen happened act acted moved move partition topic case incident about from to in";
 
 /// The parsed question. At least one of the optional fields is set.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -42,6 +42,7 @@ pub enum Detail {
     Full,
 }
 
+/// Whether a question asks why something did not happen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Negated {
     #[default]
@@ -56,6 +57,7 @@ pub struct NamedPartition {
     pub number: i32,
 }
 
+/// The time that a question names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Moment {
     DateTime(DateTime),
@@ -75,6 +77,7 @@ impl Moment {
     }
 }
 
+/// Why a question of `tanist why` cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum QuestionError {
     /// The question contains only filler words.

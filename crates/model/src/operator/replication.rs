@@ -13,8 +13,10 @@ use crate::time::Millis;
 use crate::topology::BrokerState;
 
 /// A replica counts as lagging if it is this far behind its leader.
-// The log ends are read every 5 s, so a shorter lag cannot be told from the time between two
-// readings.
+/// How far a replica may be behind its leader before it counts as lagging.
+///
+/// The log ends are read every 5 s, so a shorter lag cannot be told from the time between two
+/// readings.
 pub const LAGGING_AFTER: Duration = Duration::from_secs(5);
 
 /// How far a replica or a consumer group is behind a leader. Zero if it has all records that the
@@ -29,6 +31,7 @@ pub struct Lag {
     pub records: u64,
 }
 
+/// The answer to `tanist brokers`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BrokersView {
     /// Time since the cluster metadata was last confirmed.
@@ -127,6 +130,7 @@ pub enum PartitionProblem {
     Lagging,
 }
 
+/// One page of the answer to `tanist partitions`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PartitionsView {
     /// Time since the cluster metadata was last confirmed.
@@ -158,6 +162,7 @@ pub struct PartitionCounts {
     pub reassigning: u32,
 }
 
+/// One partition with its replicas and its problems.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PartitionView {
     pub topic: String,
@@ -172,6 +177,7 @@ pub struct PartitionView {
     pub problems: Vec<PartitionProblem>,
 }
 
+/// Whether one replica is in the ISR, and how far it is behind its leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaView {
     pub broker: BrokerId,

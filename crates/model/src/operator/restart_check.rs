@@ -17,6 +17,7 @@ use crate::time::OptionalMillis;
 /// Partition numbers by topic name.
 pub type NamedPartitions = BTreeMap<String, BTreeSet<i32>>;
 
+/// The question whether a broker may be restarted now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RestartCheck {
     pub broker: BrokerId,
@@ -32,6 +33,7 @@ pub enum Interruption {
     Accepted,
 }
 
+/// The answer to `tanist restart-check`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RestartCheckView {
     pub broker: BrokerId,

@@ -19,6 +19,7 @@ pub const POINTS: usize = 120;
 /// How far back trends go. Longer history is the job of Prometheus.
 pub const KEPT_FOR: Duration = Duration::from_millis(STEP_MS * POINTS as u64);
 
+/// The broker, topic or groups whose last hour is requested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TrendQuery {
@@ -29,6 +30,7 @@ pub enum TrendQuery {
     Groups(#[schemars(with = "Vec<String>")] BTreeSet<String>),
 }
 
+/// The series that answer one query. All of them end at the same time.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct TrendsView {
     /// When the 30 s of the newest points began, in milliseconds since 1970 UTC.
@@ -36,6 +38,7 @@ pub struct TrendsView {
     pub trends: Vec<Trend>,
 }
 
+/// The values of one measure during the last hour.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Trend {
     /// The name of the broker, topic or group.
@@ -68,6 +71,7 @@ impl Trend {
         self.points.iter().take(2).find_map(|point| *point)
     }
 
+    /// Returns the largest point, or `None` if no point is known.
     pub fn highest(&self) -> Option<u32> {
         self.points.iter().flatten().copied().max()
     }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{Digest, NodeId, RecordIndex};
 
+/// The result of checking a node's hash chain, and of comparing its head with other copies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditVerification {
     pub node: NodeId,
@@ -24,6 +25,7 @@ pub struct HeadCopy {
     pub head: Option<(RecordIndex, Digest)>,
 }
 
+/// Where a copy of the audit log's head is kept.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -36,6 +38,7 @@ pub enum HeadSource {
     Peer(NodeId),
 }
 
+/// A defect that the verification of an audit log has found.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ChainFault {

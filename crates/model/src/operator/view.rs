@@ -99,6 +99,7 @@ pub enum Quorum {
     Lost,
 }
 
+/// How much Tanist may do without a person (setting `act.mode`).
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
 )]
@@ -114,6 +115,7 @@ pub enum Mode {
     Auto,
 }
 
+/// The person or the file that has paused Tanist.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PauseView {
@@ -133,6 +135,7 @@ pub enum PauseView {
     },
 }
 
+/// A probe that gives no results, with the reason.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -143,6 +146,7 @@ pub struct UnavailableProbe {
     pub broker: Option<BrokerId>,
 }
 
+/// What the answering node knows about one Tanist node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeView {
     pub id: NodeId,
@@ -165,6 +169,7 @@ impl NodeView {
     }
 }
 
+/// One broker in the status: what Kafka says about it, and what the nodes see.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BrokerView {
     pub id: BrokerId,
@@ -197,6 +202,7 @@ pub struct DetectionView {
     pub timeout: Duration,
 }
 
+/// What one node sees of one broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ObservationView {
     pub reachability: Reachability,
@@ -205,6 +211,7 @@ pub struct ObservationView {
     pub metadata_lag: MetadataLagState,
 }
 
+/// An open incident, as `tanist status` shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct IncidentView {
     pub id: IncidentId,
@@ -239,6 +246,7 @@ pub struct FailbackView {
     pub delay: Option<FailbackDelay>,
 }
 
+/// Why a broker that works again does not get its leadership back yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FailbackDelay {
@@ -255,6 +263,7 @@ pub enum FailbackDelay {
     NeedsPerson,
 }
 
+/// The newest decision or action in an incident.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum IncidentState {
@@ -269,6 +278,7 @@ pub enum IncidentState {
     WouldAct(PlanDigest),
 }
 
+/// A plan's identity and state, without its steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanSummary {
     pub digest: PlanDigest,
@@ -276,6 +286,7 @@ pub struct PlanSummary {
     pub state: PlanState,
 }
 
+/// Whether a plan waits, runs or is over.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PlanState {
@@ -293,6 +304,7 @@ pub enum PlanState {
     Finished,
 }
 
+/// A plan with the guard's ruling and the review, as `tanist plan show` prints it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanView {
     pub digest: PlanDigest,
@@ -307,6 +319,7 @@ pub struct PlanView {
     pub topics: BTreeMap<TopicId, String>,
 }
 
+/// The position, hash and time of the newest record of the audit log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditHead {
     pub index: RecordIndex,
@@ -315,6 +328,7 @@ pub struct AuditHead {
     pub at: LogTime,
 }
 
+/// One part in which a plan differs from the plan that replaces it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanDifference {
     /// `steps`, `preconditions`, `undo`, `class` or `origin`.
@@ -412,6 +426,7 @@ impl BrokerView {
 }
 
 impl Mode {
+    /// Returns the mode as it is written in the setting `act.mode`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Observe => "observe",

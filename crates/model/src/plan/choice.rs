@@ -20,12 +20,14 @@ pub struct LeaderChoice {
     pub candidates: Vec<Candidate>,
 }
 
+/// A replica that was considered as the next leader of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Candidate {
     pub broker: BrokerId,
     pub result: CandidateResult,
 }
 
+/// A candidate's score, or the reason why it must not lead.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CandidateResult {
@@ -100,6 +102,7 @@ pub enum Promotion {
     LastResort,
 }
 
+/// Whether a candidate is in the same rack as the failed broker.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -109,6 +112,7 @@ pub enum FailedRack {
     Yes,
 }
 
+/// Why a replica must not become the leader.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]

@@ -15,6 +15,7 @@ use crate::snapshot::Snapshot;
 use crate::time::{LogTime, Millis};
 use crate::topology::PartitionSet;
 
+/// What Tanist has decided, with the evidence that is needed to compute it again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Decision {
     /// `None` for a failback or an undo.
@@ -29,6 +30,7 @@ pub struct Decision {
     pub verdict: DecidedAction,
 }
 
+/// Whether a plan runs, waits for approval or is only recorded, or why nothing happens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DecidedAction {
@@ -49,6 +51,7 @@ pub enum DecidedAction {
     DoNothing(Inaction),
 }
 
+/// Why Tanist does not act.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Inaction {
@@ -86,6 +89,7 @@ impl Inaction {
         }
     }
 
+    /// Returns whether an operator must be told that Tanist does not act for this reason.
     pub fn needs_alert(&self) -> bool {
         match self {
             // Tanist cannot protect brokers that it cannot judge, so an operator must know.
@@ -116,6 +120,7 @@ impl Inaction {
     }
 }
 
+/// Why the planner has made no plan.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NoPlan {

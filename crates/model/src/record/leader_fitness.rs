@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::json::is_default;
 use crate::time::OptionalMillis;
 
+/// The facts about a node that decide whether it should be Tanist's leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaderFitness {
     /// The node's health score about itself, from 0 (good) to 8.

@@ -12,6 +12,7 @@ use crate::plan::{Move, Plan, PlanDigest};
 use crate::time::{OptionalMillis, truncate_to_ms};
 use crate::topology::PartitionSet;
 
+/// What became of a plan and of each of its steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Outcome {
     pub plan: PlanDigest,
@@ -51,7 +52,12 @@ impl Outcome {
 
     /// Returns `true` if Kafka was certainly changed.
     pub fn changed_something(&self) -> bool {
-        let moved = |step: &StepOutcome| matches!(&step.status, StepStatus::Done { applied, .. } if !applied.is_empty());
+        let moved = |step: &StepOutcome| {
+            matches!(
+                &step.status,
+                StepStatus::Done { applied, .. } if !applied.is_empty()
+            )
+        };
         self.has_worked() && self.steps.iter().any(moved)
     }
 
@@ -97,6 +103,7 @@ impl Outcome {
         taken.map(|moved| moved.new_leader).collect()
     }
 
+    /// Returns whether the plan was carried out, completely or in part.
     pub fn has_worked(&self) -> bool {
         matches!(self.status, OutcomeStatus::Done | OutcomeStatus::Partial)
     }
@@ -129,11 +136,17 @@ impl Outcome {
 
     /// Returns `true` if Kafka refused a step for a reason that remains, such as a missing right.
     pub fn is_refused(&self) -> bool {
-        let refused = |status: &StepStatus| matches!(status, StepStatus::Refused(reason) if *reason != StepRefusal::Stale);
+        let refused = |status: &StepStatus| {
+            matches!(
+                status,
+                StepStatus::Refused(reason) if *reason != StepRefusal::Stale
+            )
+        };
         self.steps.iter().any(|step| refused(&step.status))
     }
 }
 
+/// How much of a plan was carried out.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -146,6 +159,7 @@ pub enum OutcomeStatus {
     Unknown,
 }
 
+/// What became of one step of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StepOutcome {
     pub step: u16,
@@ -155,6 +169,7 @@ pub struct StepOutcome {
     pub kafka_message: Option<String>,
 }
 
+/// Whether a step was sent, and what Kafka did with it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum StepStatus {
@@ -174,11 +189,17 @@ pub enum StepStatus {
 }
 
 impl StepStatus {
+    /// Returns whether a partition no longer has its replica on the failed broker after the step.
     pub fn has_lost_replicas(&self) -> bool {
-        matches!(self, Self::Done { refused, .. } if refused.iter().any(|(why, _)| *why == StepRefusal::ReplicaLost))
+        matches!(
+            self,
+            Self::Done { refused, .. }
+                if refused.iter().any(|(why, _)| *why == StepRefusal::ReplicaLost)
+        )
     }
 }
 
+/// Why a step has failed, as a whole or for some partitions.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -211,6 +232,7 @@ pub enum StepRefusal {
     KafkaError(i16),
 }
 
+/// Why Tanist has not sent a step to Kafka.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -224,6 +246,7 @@ pub enum NotSentReason {
     EarlierStepFailed,
 }
 
+/// When a failover has reached one of its stages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TimelineEntry {
     pub stage: FailoverStage,
@@ -231,6 +254,7 @@ pub struct TimelineEntry {
     pub after_us: u64,
 }
 
+/// A point on the way from the first sign of a failure to the verified new leaders.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]

@@ -292,6 +292,7 @@ impl Statement {
 
     /// Returns the statement as a sentence. The prompt names brokers by token, people see their
     /// IDs.
+    #[expect(clippy::too_many_lines, reason = "one sentence for each statement")]
     pub fn text(&self, name: &dyn Fn(BrokerId) -> String) -> String {
         let text = match self {
             Self::Unreachable {

@@ -8,6 +8,7 @@ use super::NoReview;
 /// plans for any mistake.
 const RULE_MISTAKES_MAX: u32 = 1;
 
+/// How well and how fast the language model has answered the exam of `tanist doctor`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct ExamResult {
     /// Failovers without house rules.
@@ -32,10 +33,12 @@ pub struct ExamScore {
 }
 
 impl ExamScore {
+    /// Returns how many bad plans the model has not caught.
     pub fn missed(self) -> u32 {
         self.bad_plans.saturating_sub(self.caught)
     }
 
+    /// Returns how many good plans the model has not approved.
     pub fn not_approved(self) -> u32 {
         self.good_plans.saturating_sub(self.approved)
     }
@@ -46,10 +49,12 @@ impl ExamScore {
 }
 
 impl ExamResult {
+    /// Returns whether the model has finished the exam without a mistake about a failover.
     pub fn can_review(&self) -> bool {
         self.ended_early.is_none() && self.reviews.mistakes() == 0
     }
 
+    /// Returns whether the model has finished the exam with few enough mistakes about house rules.
     pub fn can_check_rules(&self) -> bool {
         self.ended_early.is_none() && self.rules.mistakes() <= RULE_MISTAKES_MAX
     }

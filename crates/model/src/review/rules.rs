@@ -67,6 +67,7 @@ pub enum RuleId {
 }
 
 impl HouseRule {
+    /// Returns the rule in the team's own words.
     pub fn text(&self) -> &str {
         &self.0
     }

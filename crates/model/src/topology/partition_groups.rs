@@ -132,7 +132,8 @@ mod tests {
         let bytes = to_canonical_bytes(&topology).unwrap();
         let group = |leader: i32, epochs: &str| {
             let shared = format!(
-                "{{\"elr\":[],\"isr\":[{leader},3],\"leader\":{leader},\"reassigning\":false,\"replicas\":[{leader},3]}}"
+                "{{\"elr\":[],\"isr\":[{leader},3],\"leader\":{leader},\"reassigning\":false,\
+                 \"replicas\":[{leader},3]}}"
             );
             format!("{{\"leader_epochs\":{{\"{topic}\":{epochs}}},\"shared\":{shared}}}")
         };

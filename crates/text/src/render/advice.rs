@@ -344,8 +344,7 @@ mod tests {
         }
     }
 
-    #[test]
-    fn advice_shows_effect_cost_risk_and_command() {
+    fn five_kinds_of_advice() -> Vec<Advice> {
         let leaders = Advice {
             problem: Problem::UnevenLoad {
                 goal: Goal::Leaders,
@@ -418,8 +417,13 @@ mod tests {
             },
         };
 
+        vec![leaders, more, blocked, hot, pauses]
+    }
+
+    #[test]
+    fn advice_shows_effect_cost_risk_and_command() {
         let view = AdviceView {
-            advice: vec![leaders, more, blocked, hot, pauses],
+            advice: five_kinds_of_advice(),
             more_topics: 7,
             ..AdviceView::default()
         };

@@ -52,12 +52,12 @@ const NAMED_INCIDENTS_MAX: usize = 3;
 
 const ENDS_SOON: &str = "This alert ends in a minute unless the problem returns.";
 
-const PAUSE_CAUSES: &str = "Frequent causes are garbage collection with too small a heap, and a disk that hangs. Check \
-                            the broker's GC log, then the disks and the CPU of its host.";
+const PAUSE_CAUSES: &str = "Frequent causes are garbage collection with too small a heap, and a \
+    disk that hangs. Check the broker's GC log, then the disks and the CPU of its host.";
 
 /// Why followers do not copy from a leader that works.
-const NOT_COPYING_CAUSES: &str = "Check the network between these brokers. If the address of the leader has changed, restart \
-                                  the brokers that still use the old one.";
+const NOT_COPYING_CAUSES: &str = "Check the network between these brokers. If the address of the \
+    leader has changed, restart the brokers that still use the old one.";
 
 /// The title and the details of an alert.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,6 +79,7 @@ pub struct Outage<'a> {
     pub topology: &'a Topology,
 }
 
+/// What an alert needs to know about one failed broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FailedBroker<'a> {
     pub broker: BrokerId,
@@ -107,6 +108,7 @@ pub enum BrokerData {
     LastCopy,
 }
 
+/// How far a failed broker has recovered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Recovery {
     Down,
@@ -162,6 +164,7 @@ pub enum Response<'a> {
 }
 
 impl AlertText {
+    /// Returns the text for a problem that still lasts and is not about partitions.
     pub fn new(title: impl Into<Text>, details: Vec<Text>) -> Self {
         Self {
             title: title.into(),
@@ -292,6 +295,7 @@ pub fn broken_rule(incident: IncidentId, broker: BrokerId, review: &Review) -> A
     )
 }
 
+/// Says why a rolling restart has stopped, and where to see how to go on.
 pub fn stopped_restart(why: &RestartStop) -> AlertText {
     let next = text!(
         "To see which brokers are left, and how to go on or give up: {}",
@@ -357,54 +361,8 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     let hung: BTreeSet<BrokerId> = hung.map(|failed| failed.broker).collect();
     let mut details = partition_details(&outage.partitions, &hung);
     details.extend(responses(outage, effect.is_some()));
-    let failed_trial = outage
-        .brokers
-        .iter()
-        .find(|failed| failed.response == Response::FailbackFailed);
 
-    let awaits_approval = outage
-        .brokers
-        .iter()
-        .any(|failed| matches!(failed.response, Response::AwaitsApproval(..)));
-    let pausing: Vec<&FailedBroker> = outage
-        .brokers
-        .iter()
-        .filter(|broker| broker.recovery == Recovery::Pausing)
-        .collect();
-
-    let cause = match (down.as_slice(), pausing.as_slice()) {
-        ([], []) => match failed_trial {
-            Some(FailedBroker { broker, .. }) => {
-                format!(
-                    "{broker} cannot lead its partitions again, because other brokers do not \
-                     copy from it"
-                )
-            }
-            _ if awaits_approval && effect.is_none() => {
-                format!(
-                    "{}, and a plan waits for approval",
-                    recovery_title(&outage.brokers)
-                )
-            }
-            _ if effect.is_some()
-                && outage
-                    .brokers
-                    .iter()
-                    .all(|broker| broker.recovery == Recovery::InSync) =>
-            {
-                format!(
-                    "{} had failed until a moment ago",
-                    join_and(outage.brokers.iter().map(|failed| failed.broker))
-                )
-            }
-            _ => recovery_title(&outage.brokers),
-        },
-        ([], pausing) => pauses(pausing.iter().map(|broker| broker.broker))
-            .title
-            .plain(),
-        (down, _) => cause(down, outage.topology.brokers.len()),
-    };
-
+    let cause = cause_or_recovery(outage, &down, effect.is_some());
     let stuck = &outage.partitions.reassigning;
     let is_about_partitions = effect.is_some() || !stuck.is_empty();
     let title = match effect {
@@ -454,6 +412,57 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     AlertText {
         is_about_partitions,
         ..AlertText::new(title, details)
+    }
+}
+
+/// Says which brokers are down and why. If none is down, says how far they have recovered.
+fn cause_or_recovery(outage: &Outage<'_>, down: &[&FailedBroker], affects_clients: bool) -> String {
+    let failed_trial = outage
+        .brokers
+        .iter()
+        .find(|failed| failed.response == Response::FailbackFailed);
+
+    let awaits_approval = outage
+        .brokers
+        .iter()
+        .any(|failed| matches!(failed.response, Response::AwaitsApproval(..)));
+    let pausing: Vec<&FailedBroker> = outage
+        .brokers
+        .iter()
+        .filter(|broker| broker.recovery == Recovery::Pausing)
+        .collect();
+
+    match (down, pausing.as_slice()) {
+        ([], []) => match failed_trial {
+            Some(FailedBroker { broker, .. }) => {
+                format!(
+                    "{broker} cannot lead its partitions again, because other brokers do not \
+                     copy from it"
+                )
+            }
+            _ if awaits_approval && !affects_clients => {
+                format!(
+                    "{}, and a plan waits for approval",
+                    recovery_title(&outage.brokers)
+                )
+            }
+            _ if affects_clients
+                && outage
+                    .brokers
+                    .iter()
+                    .all(|broker| broker.recovery == Recovery::InSync) =>
+            {
+                format!(
+                    "{} had failed until a moment ago",
+                    join_and(outage.brokers.iter().map(|failed| failed.broker))
+                )
+            }
+            _ => recovery_title(&outage.brokers),
+        },
+        ([], pausing) => pauses(pausing.iter().map(|broker| broker.broker))
+            .title
+            .plain(),
+        (down, _) => cause(down, outage.topology.brokers.len()),
     }
 }
 
@@ -1152,6 +1161,7 @@ pub struct ReplicaLoss<'a> {
     pub mode: Mode,
 }
 
+/// Says that partitions have lost their replica on a broker, and warns if only one is left.
 pub fn replica_loss(loss: &ReplicaLoss<'_>, topology: &Topology) -> AlertText {
     let ReplicaLoss {
         broker,
@@ -1248,6 +1258,7 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
     AlertText::new(title, details).about_partitions()
 }
 
+/// Warns that Kafka cannot elect leaders until a majority of its controllers runs.
 pub fn no_active_controller() -> AlertText {
     AlertText::new(
         "Kafka has no active controller, so no partition can get a new leader".to_owned(),
@@ -1302,8 +1313,8 @@ pub fn new_connections_fail(
          has too many open files, and its settings max.connections and max.connections.per.ip."
     };
 
-    let consequence = "Open connections still work, so clients fail only when they connect again. Until this \
-                       is fixed, restart neither brokers nor clients.";
+    let consequence = "Open connections still work, so clients fail only when they connect \
+        again. Until this is fixed, restart neither brokers nor clients.";
     let details = [consequence, next_step]
         .map(str::to_owned)
         .into_iter()
@@ -1342,6 +1353,7 @@ pub fn no_majority(reachable: &BTreeSet<NodeId>) -> AlertText {
     )
 }
 
+/// Warns that a Tanist node does not report, so that no further one may fail.
 pub fn silent_node(node: NodeId) -> AlertText {
     AlertText::new(
         format!("the Tanist node {node} does not report"),
@@ -1394,6 +1406,7 @@ pub fn certificate_expires(nodes: &BTreeSet<NodeId>, certificates: BTreeSet<Stri
     AlertText::new(title, certificates.into_iter().map(Text::from).collect())
 }
 
+/// Reminds the reader that Tanist has been paused for more than 4 hours.
 pub fn paused_for_long() -> AlertText {
     AlertText::new(
         "Tanist has been paused for more than 4 hours".to_owned(),
@@ -1404,6 +1417,7 @@ pub fn paused_for_long() -> AlertText {
     )
 }
 
+/// Says that a node's audit log was damaged, and asks the reader to check its disk.
 pub fn audit_log_rebuilt(node: NodeId) -> AlertText {
     AlertText::new(
         format!("the audit log of {node} was damaged, and Tanist rebuilt it"),

@@ -44,6 +44,7 @@ pub fn answer(answer: &OperatorResponse, style: Style) -> String {
 }
 
 /// Like [`answer`], but keeps the actions.
+#[expect(clippy::too_many_lines, reason = "one text for each response")]
 pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
     let line = |text: Text| wrap(&text, style);
     match answer {

@@ -147,8 +147,8 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
         None if view.summary.status == ChangeStatus::Done
             && view.plan.tanist_setting().is_none() =>
         {
-            let line = "Tanist measures the effect some minutes after the end, if nothing else happens \
-                        meanwhile.";
+            let line = "Tanist measures the effect some minutes after the end, if nothing else \
+                happens meanwhile.";
             text.push(&text!("\n{}", wrap(line, style)));
         }
         None => {}
@@ -224,27 +224,7 @@ pub fn change_status(change: &ChangeSummary) -> Text {
         .map(|newer| format!(" {newer} replaces it."))
         .unwrap_or_default();
     match &change.status {
-        ChangeStatus::AwaitingApproval { doubt, .. } => {
-            let because = match (doubt, &change.waits) {
-                (Some(why), _) => format!(", because {}", hold_reason(*why)),
-                (None, Some(ChangeWait::Review)) => {
-                    "; the language model has not checked the house rules yet".to_owned()
-                }
-                (None, _) => String::new(),
-            };
-            let approved = match change.approvals.len() {
-                0 => String::new(),
-                _ => format!(
-                    "; {} approved it",
-                    join_and(change.approvals.iter().map(|person| escape(&person.0)))
-                ),
-            };
-
-            text!(
-                "waits for the approval of {}{approved}{because}",
-                sentences::people(change.approvals_needed)
-            )
-        }
+        ChangeStatus::AwaitingApproval { doubt, .. } => awaited_approval(change, *doubt),
         ChangeStatus::Running => {
             let left = change
                 .seconds_left
@@ -296,6 +276,28 @@ pub fn change_status(change: &ChangeSummary) -> Text {
             text!("has stopped: {}{newer}", why_stopped(&change.status))
         }
     }
+}
+
+fn awaited_approval(change: &ChangeSummary, doubt: Option<HoldReason>) -> Text {
+    let because = match (doubt, &change.waits) {
+        (Some(why), _) => format!(", because {}", hold_reason(why)),
+        (None, Some(ChangeWait::Review)) => {
+            "; the language model has not checked the house rules yet".to_owned()
+        }
+        (None, _) => String::new(),
+    };
+    let approved = match change.approvals.len() {
+        0 => String::new(),
+        _ => format!(
+            "; {} approved it",
+            join_and(change.approvals.iter().map(|person| escape(&person.0)))
+        ),
+    };
+
+    text!(
+        "waits for the approval of {}{approved}{because}",
+        sentences::people(change.approvals_needed)
+    )
 }
 
 /// Returns why a change has ended too early.

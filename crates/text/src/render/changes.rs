@@ -246,36 +246,17 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
                 ));
             }
             ChangeStep::ChangeTanist { name, from, to } => {
-                let value = |value: &Option<String>| match value {
-                    Some(value) => escape(value),
-                    None => "the value in the settings files".to_owned(),
-                };
-                let decides = match (tanist_setting(name), PersonSetting::from_name(name)) {
-                    (Some(setting), _) => setting.effect.to_owned(),
-                    (None, Some(PersonSetting::Role(person))) => {
-                        format!("what {} may do", escape(&person.0))
-                    }
-                    (None, Some(PersonSetting::Token(person))) => {
-                        let text = match to {
-                            Some(_) => "gets a new token. An earlier one is no longer valid",
-                            None => "no longer has a token",
-                        };
-                        lines.push(text!("{} {text}.", escape(&person.0)));
-                        continue;
-                    }
-                    (None, None) => "nothing in this version".to_owned(),
-                };
-
-                lines.push(text!(
-                    "{}: {} instead of {}. It decides {decides}.",
-                    escape(name),
-                    value(to),
-                    value(from)
-                ));
+                lines.push(tanist_setting_change(name, from.as_deref(), to.as_deref()));
             }
         }
     }
 
+    lines.extend(largest_moves(moved, &topics));
+    lines
+}
+
+/// Lists the kinds of move with the most partitions, and counts the rest.
+fn largest_moves(moved: BTreeMap<String, Vec<PartitionId>>, topics: &TopicNames) -> Vec<Text> {
     let mut moved: Vec<(String, Vec<PartitionId>)> = moved.into_iter().collect();
     moved.sort_by_key(|(what, partitions)| (std::cmp::Reverse(partitions.len()), what.clone()));
     let rest: usize = moved
@@ -283,6 +264,8 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
         .skip(MOVES_MAX)
         .map(|(_, partitions)| partitions.len())
         .sum();
+
+    let mut lines = Vec::new();
     for (what, partitions) in moved.into_iter().take(MOVES_MAX) {
         let partitions: PartitionSet = partitions.into_iter().collect();
         lines.push(text!("{what}: {}", topics.partitions(&partitions)));
@@ -296,6 +279,31 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
     }
 
     lines
+}
+
+fn tanist_setting_change(name: &str, from: Option<&str>, to: Option<&str>) -> Text {
+    let decides = match (tanist_setting(name), PersonSetting::from_name(name)) {
+        (Some(setting), _) => setting.effect.to_owned(),
+        (None, Some(PersonSetting::Role(person))) => {
+            format!("what {} may do", escape(&person.0))
+        }
+        (None, Some(PersonSetting::Token(person))) => {
+            let text = match to {
+                Some(_) => "gets a new token. An earlier one is no longer valid",
+                None => "no longer has a token",
+            };
+            return text!("{} {text}.", escape(&person.0));
+        }
+        (None, None) => "nothing in this version".to_owned(),
+    };
+
+    let unset = "the value in the settings files";
+    text!(
+        "{}: {} instead of {}. It decides {decides}.",
+        escape(name),
+        to.map_or_else(|| unset.to_owned(), escape),
+        from.map_or_else(|| unset.to_owned(), escape)
+    )
 }
 
 /// Returns "b4 -> b2", "new on b3", "removed from b3" or a combination.
@@ -517,6 +525,7 @@ fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
     ))
 }
 
+#[expect(clippy::too_many_lines, reason = "one text for each warning")]
 fn warning_text(warning: &ChangeWarning, names: &Topology) -> Text {
     match warning {
         ChangeWarning::KeysMoveToOtherPartitions => {
@@ -691,6 +700,7 @@ pub(super) fn refusal_text(refusal: &ChangeRefusal) -> Text {
     text
 }
 
+/// Explains a refused change in separate parts, with the nearest possible request if there is one.
 pub fn refusal_parts(refusal: &ChangeRefusal) -> RefusalParts {
     let nearest = match refusal {
         ChangeRefusal::TooManyPartitions { nearest, .. }

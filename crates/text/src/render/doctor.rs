@@ -13,6 +13,7 @@ use tanist_model::checkup::{
 use tanist_model::operator::risk::Risk;
 use tanist_model::operator::view::Mode;
 
+/// Returns the report of `tanist doctor`, which begins with the verdict and the mode.
 pub fn checkup(checkup: &Checkup, style: Style) -> Text {
     let mode_source = match checkup.settings.mode_source {
         ModeSource::Default => "by default",

@@ -355,8 +355,7 @@ mod tests {
             .collect()
     }
 
-    #[test]
-    fn events_of_a_failover_read_like_a_story() {
+    fn failover_events() -> Vec<ClusterEvent> {
         let orders = |ranges: &[(i32, i32)]| partitions(&[("orders", ranges)]);
         let all = partitions(&[
             ("orders", &[(0, 399)]),
@@ -425,10 +424,14 @@ mod tests {
                 change,
             })
         });
-        let now_wall_ms = START_MS + 60_000;
+        timed.collect()
+    }
+
+    #[test]
+    fn events_of_a_failover_read_like_a_story() {
         let view = EventsView {
-            now_wall_ms,
-            events: timed.collect(),
+            now_wall_ms: START_MS + 60_000,
+            events: failover_events(),
             left_out: 7,
             recorded_since_wall_ms: Some(START_MS),
         };

@@ -14,10 +14,11 @@ use super::formatting::{count_text, join_and, join_commas};
 use crate::{Text, actions, text};
 
 /// What it is, what it gains, and what can go wrong. The README says the same.
-pub(super) const EXPLANATION: &str = "A fast failover takes a failed broker out of the ISRs with a request that Kafka does not \
-     document. Writes with acks=all then continue at once, instead of waiting 9 s or more for \
-     Kafka. If the request reaches Kafka late, a partition can lose its replica on the failed \
-     broker: Tanist then alerts you, and adds it again when that broker is healthy.";
+pub(super) const EXPLANATION: &str = "A fast failover takes a failed broker out of the ISRs with \
+    a request that Kafka does not document. Writes with acks=all then continue at once, instead \
+    of waiting 9 s or more for Kafka. If the request reaches Kafka late, a partition can lose \
+    its replica on the failed broker: Tanist then alerts you, and adds it again when that broker \
+    is healthy.";
 
 pub(super) fn switch_off() -> Text {
     text!(
@@ -128,6 +129,7 @@ pub fn open_request(partitions: usize, held_by: &BTreeSet<BrokerId>) -> String {
     }
 }
 
+/// Says why Tanist no longer waits for the open request of a fast failover.
 pub fn request_end(partitions: usize, why: RequestEnd) -> String {
     let failover = format!("the failover of {}", count_text(partitions, "partition"));
     match why {

@@ -391,6 +391,10 @@ fn member_text(diagnosis: &Diagnosis) -> String {
 }
 
 /// Returns a part of a sentence with the cause, and a sentence that says what to do.
+#[expect(
+    clippy::too_many_lines,
+    reason = "one text and one remedy for each cause"
+)]
 fn cause_text(
     group: &GroupView,
     diagnosis: &Diagnosis,
@@ -585,6 +589,7 @@ pub fn progress_cells(progress: Progress, now_wall_ms: u64) -> [String; 4] {
     [time, records, since, pace.to_owned()]
 }
 
+/// Returns the number of members, such as "3", "3, rebalancing" or "unknown".
 pub fn members_text(group: &GroupView) -> String {
     let count = group
         .member_count

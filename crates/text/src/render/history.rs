@@ -79,6 +79,10 @@ pub(super) fn subjects(entries: &[AuditEntry]) -> BTreeMap<IncidentId, String> {
 }
 
 /// Says in one sentence what happened.
+#[expect(
+    clippy::too_many_lines,
+    reason = "one sentence for each kind of record"
+)]
 pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
     match &record.body {
         Body::Initialized { cluster } => {
@@ -139,36 +143,7 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
                 duration_text(*valid_for)
             )
         }
-        Body::Outcome(outcome) => {
-            let open = outcome.open_requests.iter();
-            let open = open.map(|request| {
-                format!(
-                    "; {}",
-                    fast_failover::open_request(request.partitions.len(), &request.held_by)
-                )
-            });
-
-            // Tanist cannot see what `isolate.command` has done.
-            let has_failed = outcome
-                .steps
-                .iter()
-                .any(|step| step.status == StepStatus::Refused(StepRefusal::CommandFailed));
-            let result = match outcome.status {
-                OutcomeStatus::Done
-                    if !outcome.timeline.is_empty() && outcome.verified_after().is_none() =>
-                {
-                    "done"
-                }
-                _ if has_failed => "isolate.command has failed",
-                status => sentences::outcome(status),
-            };
-
-            text!(
-                "{}: {result}{}",
-                plan_name(&outcome.plan),
-                open.collect::<String>()
-            )
-        }
+        Body::Outcome(outcome) => outcome_summary(outcome),
         Body::RequestEnded { request, why } => {
             fast_failover::request_end(request.partitions.len(), *why).into()
         }
@@ -227,6 +202,36 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
         Body::Change(change) => change_record(change),
         Body::Restart { event, by, .. } => super::restart_record(event, by),
     }
+}
+
+fn outcome_summary(outcome: &Outcome) -> Text {
+    let open = outcome.open_requests.iter().map(|request| {
+        format!(
+            "; {}",
+            fast_failover::open_request(request.partitions.len(), &request.held_by)
+        )
+    });
+
+    // Tanist cannot see what `isolate.command` has done.
+    let has_failed = outcome
+        .steps
+        .iter()
+        .any(|step| step.status == StepStatus::Refused(StepRefusal::CommandFailed));
+    let result = match outcome.status {
+        OutcomeStatus::Done
+            if !outcome.timeline.is_empty() && outcome.verified_after().is_none() =>
+        {
+            "done"
+        }
+        _ if has_failed => "isolate.command has failed",
+        status => sentences::outcome(status),
+    };
+
+    text!(
+        "{}: {result}{}",
+        plan_name(&outcome.plan),
+        open.collect::<String>()
+    )
 }
 
 /// Says in one sentence what Tanist decided.

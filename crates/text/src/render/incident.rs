@@ -54,6 +54,7 @@ pub struct IncidentStory {
     pub records: Vec<RecordText>,
 }
 
+/// One line in the timeline of a failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stage {
     /// Time since Tanist's leader first missed an answer of the broker.
@@ -64,12 +65,14 @@ pub struct Stage {
     pub text: String,
 }
 
+/// Whether Tanist or Kafka has used the time before a stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WaitedFor {
     Tanist,
     Kafka,
 }
 
+/// What one node saw and how it voted, in words.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VoteText {
     pub node: NodeId,
@@ -89,6 +92,7 @@ pub struct PlanFacts {
     pub review: Vec<String>,
 }
 
+/// The choice of a new leader for some partitions, in words.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChoiceText {
     pub partitions: String,
@@ -97,6 +101,7 @@ pub struct ChoiceText {
     pub candidates: Vec<CandidateText>,
 }
 
+/// One candidate for the leadership, with its score and an explanation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CandidateText {
     pub broker: BrokerId,
@@ -106,6 +111,7 @@ pub struct CandidateText {
     pub why: String,
 }
 
+/// One record of the audit log, as a summary and in full.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordText {
     pub index: RecordIndex,
@@ -765,21 +771,6 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
         kafka_alone_with_source(report.kafka_alone),
     ));
 
-    let mut section = |title: &str, head: &[&str], rows: Vec<Vec<String>>| {
-        if rows.is_empty() {
-            return;
-        }
-        text.push_str(&format!(
-            "\n## {title}\n\n| {} |\n|{}\n",
-            head.join(" | "),
-            " --- |".repeat(head.len())
-        ));
-        for row in rows {
-            let cells: Vec<String> = row.iter().map(|cell| cell.replace('|', "\\|")).collect();
-            text.push_str(&format!("| {} |\n", cells.join(" | ")));
-        }
-    };
-
     let stage = |stage: &Stage| {
         vec![
             precise_duration_text(stage.after),
@@ -787,7 +778,8 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
             stage.text.clone(),
         ]
     };
-    section(
+    push_section(
+        &mut text,
         "Failover",
         &["Time", "Stage", "What happened"],
         story.stages.iter().map(stage).collect(),
@@ -800,7 +792,8 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
             vote.vote.to_owned(),
         ]
     };
-    section(
+    push_section(
+        &mut text,
         "How the nodes voted",
         &["Node", "Answer of the broker", "Vote"],
         story.votes.iter().map(vote).collect(),
@@ -820,7 +813,8 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
         })
     });
 
-    section(
+    push_section(
+        &mut text,
         "Who could lead",
         &["Partitions", "Broker", "Score", "Why"],
         candidates.collect(),
@@ -833,10 +827,28 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
         ]
     };
 
-    section(
+    push_section(
+        &mut text,
         "Records",
         &["Record", "Time (UTC)", "What happened"],
         story.records.iter().map(record).collect(),
     );
     text
+}
+
+/// Appends a heading and a Markdown table, unless there are no rows.
+fn push_section(text: &mut String, title: &str, head: &[&str], rows: Vec<Vec<String>>) {
+    if rows.is_empty() {
+        return;
+    }
+
+    text.push_str(&format!(
+        "\n## {title}\n\n| {} |\n|{}\n",
+        head.join(" | "),
+        " --- |".repeat(head.len())
+    ));
+    for row in rows {
+        let cells: Vec<String> = row.iter().map(|cell| cell.replace('|', "\\|")).collect();
+        text.push_str(&format!("| {} |\n", cells.join(" | ")));
+    }
 }

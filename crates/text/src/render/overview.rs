@@ -33,6 +33,7 @@ pub enum Urgency {
     Unknown,
 }
 
+/// The first lines of the web page: whether the cluster works, and what the reader should do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Overview {
     pub urgency: Urgency,
@@ -253,65 +254,18 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         broker,
         open_for,
         state,
-        failed_over,
         failback,
         ..
     } = incident;
 
     let open_ms = u64::try_from(open_for.as_millis()).unwrap_or_default();
     let noticed_at = time_text(view.now_wall_ms.saturating_sub(open_ms), view.now_wall_ms);
-    let done: Text = match (state, failback) {
-        (Some(IncidentState::PendingApproval(_)), _) => {
-            "Tanist made a plan, which waits for approval.".into()
-        }
-        (Some(IncidentState::WouldAct(_)), _) => {
-            "Nothing, because the mode is observe. Otherwise, it would have moved the leadership."
-                .into()
-        }
-        (Some(IncidentState::InFlight(_)), Some(_)) => {
-            text!("Tanist is returning the leadership to {broker}.")
-        }
-        (Some(IncidentState::InFlight(_)), None) => {
-            "Tanist is moving the leadership to other brokers.".into()
-        }
-        (_, Some(failback)) => {
-            text!(
-                "Tanist returns the leadership to {broker} {}.",
-                super::status::failback_time(failback)
-            )
-        }
-        (Some(IncidentState::NoAction(why @ Inaction::Held(_))), None) => {
-            text!(
-                "Nothing: {}.",
-                sentences::inaction(why, &TopicNames::default())
-            )
-        }
-        _ if *failed_over && *kind == FindingKind::SlowFollower => {
-            "Tanist has taken it out of the ISRs.".into()
-        }
-        _ if *failed_over => "Tanist has moved the leadership to other brokers.".into(),
-        (
-            Some(IncidentState::NoAction(Inaction::NoPlan(
-                NoPlan::NothingAffected | NoPlan::LeftInIsr(_),
-            ))),
-            None,
-        ) => "It leads no partitions now, so Tanist has nothing to move.".into(),
-        (Some(IncidentState::NoAction(why)), None) => {
-            text!(
-                "Nothing: {}.",
-                sentences::inaction(why, &TopicNames::default())
-            )
-        }
-        (Some(IncidentState::Executed { status, .. }), None) => {
-            text!("Its plan: {}.", sentences::outcome(*status))
-        }
-        (None, None) => "Tanist has not decided yet.".into(),
-    };
-
     let consequences = super::fast_failover::consequences(incident);
     let done = consequences
         .iter()
-        .fold(done, |text, clause| text!("{} But {clause}.", text));
+        .fold(what_tanist_did(incident), |text, clause| {
+            text!("{} But {clause}.", text)
+        });
     let answers_again = view
         .brokers
         .iter()
@@ -376,6 +330,65 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         done,
         to_do,
         plan,
+    }
+}
+
+fn what_tanist_did(incident: &IncidentView) -> Text {
+    let IncidentView {
+        kind,
+        broker,
+        state,
+        failed_over,
+        failback,
+        ..
+    } = incident;
+
+    match (state, failback) {
+        (Some(IncidentState::PendingApproval(_)), _) => {
+            "Tanist made a plan, which waits for approval.".into()
+        }
+        (Some(IncidentState::WouldAct(_)), _) => {
+            "Nothing, because the mode is observe. Otherwise, it would have moved the leadership."
+                .into()
+        }
+        (Some(IncidentState::InFlight(_)), Some(_)) => {
+            text!("Tanist is returning the leadership to {broker}.")
+        }
+        (Some(IncidentState::InFlight(_)), None) => {
+            "Tanist is moving the leadership to other brokers.".into()
+        }
+        (_, Some(failback)) => {
+            text!(
+                "Tanist returns the leadership to {broker} {}.",
+                super::status::failback_time(failback)
+            )
+        }
+        (Some(IncidentState::NoAction(why @ Inaction::Held(_))), None) => {
+            text!(
+                "Nothing: {}.",
+                sentences::inaction(why, &TopicNames::default())
+            )
+        }
+        _ if *failed_over && *kind == FindingKind::SlowFollower => {
+            "Tanist has taken it out of the ISRs.".into()
+        }
+        _ if *failed_over => "Tanist has moved the leadership to other brokers.".into(),
+        (
+            Some(IncidentState::NoAction(Inaction::NoPlan(
+                NoPlan::NothingAffected | NoPlan::LeftInIsr(_),
+            ))),
+            None,
+        ) => "It leads no partitions now, so Tanist has nothing to move.".into(),
+        (Some(IncidentState::NoAction(why)), None) => {
+            text!(
+                "Nothing: {}.",
+                sentences::inaction(why, &TopicNames::default())
+            )
+        }
+        (Some(IncidentState::Executed { status, .. }), None) => {
+            text!("Its plan: {}.", sentences::outcome(*status))
+        }
+        (None, None) => "Tanist has not decided yet.".into(),
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::formatting::{count_text, duration_text, escape, full_sentence, join_and, quoted};
 use tanist_model::change::{BalanceGoal, ChangeRequest, PartitionCount, TopicProfile};
 use tanist_model::demotion::DemotionEnd;
+use tanist_model::operator::TopicName;
 use tanist_model::people::PersonSetting;
 
 /// Returns the request as a full sentence.
@@ -49,18 +50,7 @@ fn sentence(request: &ChangeRequest) -> String {
             name,
             value: Some(value),
             ..
-        } => match (name.as_str(), value.parse()) {
-            ("retention.ms", Ok(ms)) => {
-                format!(
-                    "keep the data of topic {topic} for {}",
-                    period(Duration::from_millis(ms))
-                )
-            }
-            ("retention.ms", Err(_)) if value == "-1" => {
-                format!("keep the data of topic {topic} forever")
-            }
-            _ => format!("set {} of topic {topic} to {}", escape(name), escape(value)),
-        },
+        } => topic_setting_sentence(topic, name, value),
         ChangeRequest::BrokerSetting {
             broker,
             name,
@@ -76,19 +66,7 @@ fn sentence(request: &ChangeRequest) -> String {
             }
         }
         ChangeRequest::TanistSetting { name, value, .. } => {
-            match (PersonSetting::from_name(name), value) {
-                (Some(PersonSetting::Role(person)), Some(role)) => {
-                    format!("give {} the role {}", escape(&person.0), escape(role))
-                }
-                (Some(PersonSetting::Token(person)), Some(_)) => {
-                    format!("give {} a new token", escape(&person.0))
-                }
-                (Some(PersonSetting::Token(person)), None) => {
-                    format!("revoke the token of {}", escape(&person.0))
-                }
-                (_, Some(value)) => format!("set {} of Tanist to {}", escape(name), escape(value)),
-                (_, None) => format!("reset {} of Tanist", escape(name)),
-            }
+            tanist_setting_sentence(name, value.as_deref())
         }
         ChangeRequest::Drain { broker } => format!("drain broker {}", broker.0),
         ChangeRequest::Return { broker } => {
@@ -140,6 +118,37 @@ fn sentence(request: &ChangeRequest) -> String {
             )
         }
         ChangeRequest::Undo { change } => format!("undo {change}"),
+    }
+}
+
+fn topic_setting_sentence(topic: &TopicName, name: &str, value: &str) -> String {
+    match (name, value.parse()) {
+        ("retention.ms", Ok(ms)) => {
+            format!(
+                "keep the data of topic {topic} for {}",
+                period(Duration::from_millis(ms))
+            )
+        }
+        ("retention.ms", Err(_)) if value == "-1" => {
+            format!("keep the data of topic {topic} forever")
+        }
+        _ => format!("set {} of topic {topic} to {}", escape(name), escape(value)),
+    }
+}
+
+fn tanist_setting_sentence(name: &str, value: Option<&str>) -> String {
+    match (PersonSetting::from_name(name), value) {
+        (Some(PersonSetting::Role(person)), Some(role)) => {
+            format!("give {} the role {}", escape(&person.0), escape(role))
+        }
+        (Some(PersonSetting::Token(person)), Some(_)) => {
+            format!("give {} a new token", escape(&person.0))
+        }
+        (Some(PersonSetting::Token(person)), None) => {
+            format!("revoke the token of {}", escape(&person.0))
+        }
+        (_, Some(value)) => format!("set {} of Tanist to {}", escape(name), escape(value)),
+        (_, None) => format!("reset {} of Tanist", escape(name)),
     }
 }
 

@@ -52,6 +52,7 @@ pub fn restart_objections(view: &RestartCheckView) -> Text {
     Text::join(sentences, " ")
 }
 
+#[expect(clippy::too_many_lines, reason = "one sentence for each objection")]
 fn reason_text(reason: &RestartObjection, broker: BrokerId) -> Text {
     match reason {
         RestartObjection::UnknownBroker { known } => {

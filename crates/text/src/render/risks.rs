@@ -84,6 +84,7 @@ pub fn listed_risk_text(risk: &Risk, view: &RisksView) -> Text {
     text!("{} {}", problem(risk), remedy_with(risk, view.brokers))
 }
 
+#[expect(clippy::too_many_lines, reason = "one text for each risk")]
 fn problem(risk: &Risk) -> String {
     match risk {
         Risk::NoOffsetsTopic(NoOffsetsTopic { replicas, brokers }) => format!(
@@ -237,6 +238,7 @@ fn remedy_with(risk: &Risk, brokers: usize) -> Text {
 }
 
 /// Returns what to do about a risk.
+#[expect(clippy::too_many_lines, reason = "one remedy for each risk")]
 fn remedy(risk: &Risk) -> Text {
     match risk {
         Risk::NoOffsetsTopic(NoOffsetsTopic { brokers, .. }) => {

@@ -38,8 +38,8 @@ pub fn observe_only() -> Text {
     )
 }
 
-pub(super) const SINGLE_NODE: &str = "A single node only observes. To act, Tanist needs three nodes, because two must see a \
-                                      failure (docs/install.md).";
+pub(super) const SINGLE_NODE: &str = "A single node only observes. To act, Tanist needs three \
+    nodes, because two must see a failure (docs/install.md).";
 
 /// Says what is wrong with a broker: "b1 has crashed".
 pub(super) fn problem(kind: FindingKind, broker: BrokerId) -> String {
@@ -134,6 +134,7 @@ fn not_in_sync_text(broker: BrokerId, partitions: &str) -> String {
     format!("{broker} is not in sync for {partitions}")
 }
 
+#[expect(clippy::too_many_lines, reason = "one sentence for each objection")]
 pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
     match objection {
         Objection::NoMajority { votes: 0, needed } => {
@@ -771,6 +772,7 @@ pub(super) fn step_status(status: &StepStatus, names: &TopicNames) -> String {
     }
 }
 
+/// Says why a step has failed, as a clause: "the cluster had changed".
 pub fn refusal(why: StepRefusal) -> String {
     match why {
         StepRefusal::Stale => "the cluster had changed".to_owned(),
@@ -802,6 +804,7 @@ pub fn refusal(why: StepRefusal) -> String {
     }
 }
 
+/// Says why a step was not sent, as a clause: "the plan had expired".
 pub fn not_sent(why: NotSentReason) -> &'static str {
     match why {
         NotSentReason::Unreachable => "Tanist could not reach a Kafka controller",
@@ -824,6 +827,7 @@ pub fn pause_file(node: NodeId, file: PauseFile) -> String {
     }
 }
 
+/// Says why a node should not lead, as a clause in which "it" is the node.
 pub fn unfit_to_lead(why: UnfitToLead) -> &'static str {
     match why {
         UnfitToLead::ControllerUnreachable => "it cannot reach Kafka's controllers",
@@ -841,6 +845,7 @@ pub(super) fn outcome(status: OutcomeStatus) -> &'static str {
     }
 }
 
+/// Says why a plan was withdrawn, as a clause in which "it" is the plan.
 pub fn withdrawal(why: &Withdrawal) -> String {
     match why {
         Withdrawal::Expired => "it expired before enough people approved it".to_owned(),
@@ -853,6 +858,7 @@ pub fn withdrawal(why: &Withdrawal) -> String {
     }
 }
 
+/// Says why an incident was closed, as a clause: "the broker is healthy again".
 pub fn resolution(how: Resolution) -> &'static str {
     match how {
         Resolution::Recovered => "the broker is healthy again",

@@ -663,6 +663,7 @@ fn nodes(view: &StatusView, style: Style) -> String {
     table_text(&table)
 }
 
+/// Returns "leader" or "follower", or "unknown" if there is no leader or the node was never heard.
 pub fn node_role(node: &NodeView, leader: Option<NodeId>) -> &'static str {
     match leader {
         Some(leader) if leader == node.id => "leader",

@@ -7,6 +7,7 @@ use tanist_model::operator::trend::{Measure, Trend};
 use super::formatting::{bytes_text, escape, precise_duration_text, utc_minute_text};
 use super::groups::coarse_time;
 
+/// Returns the heading of a measure's chart.
 pub fn title(measure: Measure) -> &'static str {
     match measure {
         Measure::LagSeconds => "Lag",

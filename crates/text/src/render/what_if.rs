@@ -29,7 +29,9 @@ const ROWS_MAX: usize = 20;
 /// The steps are listed for this many brokers.
 const DECISIONS_MAX: usize = 6;
 
+/// The column titles of the table that compares Tanist with Kafka alone.
 pub const COMPARISON_HEAD: [&str; 3] = ["", "Kafka alone", "With Tanist"];
+/// The column titles of the table of new leaders.
 pub const LEADERS_HEAD: [&str; 5] = [
     "Partitions",
     "Now",
@@ -37,7 +39,9 @@ pub const LEADERS_HEAD: [&str; 5] = [
     "With Tanist",
     "Scores (lower is better)",
 ];
+/// The column titles of the table of topics that would stop working.
 pub const STOPPED_HEAD: [&str; 3] = ["Topic", "Without leader", "Refuse acks=all"];
+/// The column titles of the table of all single failures.
 pub const FAILURES_HEAD: [&str; 7] = [
     "Fails",
     "Without leader",
@@ -370,6 +374,7 @@ pub fn basis_warnings(basis: &ForecastBasis) -> Vec<Text> {
     unknown.chain(stopped).collect()
 }
 
+/// Says that a forecast is a dry run, and from which time its data is.
 pub fn basis_text(basis: &ForecastBasis) -> String {
     format!(
         "This is a dry run on the cluster as it was at {} UTC. It has changed nothing. Times are \
@@ -579,6 +584,7 @@ fn load_text(load: LeaderLoad) -> String {
     }
 }
 
+/// Says how many single failures would stop partitions, and which one is the worst.
 pub fn failures_headline(view: &SingleFailuresView) -> String {
     let stopping = view
         .failures

@@ -147,9 +147,10 @@ fn existing_topic_is_not_created_again() {
             settings: BTreeMap::from([("min.insync.replicas".to_owned(), "2".to_owned())]),
         })
     };
-    assert!(
-        matches!(bench.change(step("payments")), StepStatus::Done { refused, .. } if refused.is_empty())
-    );
+    assert!(matches!(
+        bench.change(step("payments")),
+        StepStatus::Done { refused, .. } if refused.is_empty()
+    ));
     let created = bench
         .partitions()
         .into_iter()

@@ -64,26 +64,7 @@ impl BugInjector {
                 double_refusal(observation)
             }
             (InjectedBug::HidesMetadataLag, Event::Observed(mut observation)) => {
-                if let Fact::Connection {
-                    broker,
-                    event: ConnectionEvent::Refused,
-                    ..
-                } = &observation.fact
-                {
-                    self.refusing_broker = Some(*broker);
-                }
-
-                if let (Fact::Quorum(reading), Some(refusing)) =
-                    (&mut observation.fact, self.refusing_broker)
-                {
-                    let highest = reading.log_ends.values().copied().max().unwrap_or_default();
-                    let others = reading
-                        .log_ends
-                        .iter_mut()
-                        .filter(|(broker, _)| **broker != refusing);
-                    others.for_each(|(_, position)| *position = highest);
-                }
-
+                self.hide_metadata_lag(&mut observation);
                 vec![Event::Observed(observation)]
             }
             (InjectedBug::MissesSignsOfLife, Event::Observed(mut observation)) => {
@@ -135,6 +116,29 @@ impl BugInjector {
                 self.events_seen = self.events_seen.wrapping_add(1);
                 self.track_event(&event);
                 vec![event]
+            }
+        }
+    }
+
+    /// Lets all brokers look caught up, except the last one that refused a connection.
+    fn hide_metadata_lag(&mut self, observation: &mut Observation) {
+        if let Fact::Connection {
+            broker,
+            event: ConnectionEvent::Refused,
+            ..
+        } = &observation.fact
+        {
+            self.refusing_broker = Some(*broker);
+        }
+
+        if let (Fact::Quorum(reading), Some(refusing)) =
+            (&mut observation.fact, self.refusing_broker)
+        {
+            let highest = reading.log_ends.values().copied().max().unwrap_or_default();
+            for (broker, position) in &mut reading.log_ends {
+                if *broker != refusing {
+                    *position = highest;
+                }
             }
         }
     }

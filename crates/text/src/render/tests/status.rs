@@ -120,8 +120,8 @@ fn status_says_what_happens_next_for_each_incident() {
         None,
         "b1 has crashed; Tanist does not act: Tanist is paused",
     );
-    let waits = "b1 is back; Tanist returns its leadership in 3 min 20 s, when it has been healthy for 5 \
-                 min";
+    let waits = "b1 is back; Tanist returns its leadership in 3 min 20 s, when it has been \
+        healthy for 5 min";
     check(no_action(crashed), true, Some(200), waits);
     let catches_up =
         "b1 is back; Tanist returns its leadership as soon as its replicas are in sync";

@@ -218,7 +218,10 @@ fn apply_record<'a>(then: &mut StateAtTime<'a>, at: u64, index: RecordIndex, rec
 }
 
 fn is_plan_sent(record: &Record) -> bool {
-    matches!(&record.body, Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }))
+    matches!(
+        &record.body,
+        Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. })
+    )
 }
 
 /// Explains a pause and the mode.
