@@ -183,7 +183,10 @@ async fn run_doctor(
 
     tokio::select! {
         result = checked => result,
-        () = stopped => Err(CommandError { status: ExitStatus::No, message: "stopped before the end".to_owned() }.into()),
+        () = stopped => {
+            let message = "stopped before the end".to_owned();
+            Err(CommandError { status: ExitStatus::No, message }.into())
+        }
     }
 }
 

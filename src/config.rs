@@ -34,6 +34,7 @@ pub struct ConfigError {
     pub problems: Vec<SettingsProblem>,
 }
 
+/// One mistake in the settings, with the place where it can be corrected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SettingsProblem {
     /// The file, with the line if there is one, or the environment variable.

@@ -45,6 +45,7 @@ pub struct PendingRequest {
     pub reply: oneshot::Sender<OperatorResponse>,
 }
 
+/// What the other parts of a node tell the driver.
 #[derive(Debug)]
 pub struct Inputs {
     pub requests: mpsc::Receiver<PendingRequest>,
@@ -99,6 +100,7 @@ impl Default for Outputs {
     }
 }
 
+/// What the driver tells the task that writes the audit log.
 #[derive(Debug)]
 pub enum HistoryUpdate {
     Record(Box<CommittedRecord>),
@@ -106,6 +108,7 @@ pub enum HistoryUpdate {
     FetchUpTo(ChainHead),
 }
 
+/// The driver's access to Kafka, the Raft log and the language model. See [`crate::ports`].
 #[derive(Debug)]
 pub struct Ports<P, A, L, V> {
     pub probe: P,
@@ -116,6 +119,7 @@ pub struct Ports<P, A, L, V> {
     pub reviewer: Arc<V>,
 }
 
+/// Why the event loop has ended. Every reason except `Requested` is a failure.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StopReason {
     #[error("stopped as asked")]
@@ -130,6 +134,7 @@ pub enum StopReason {
     TaskPanicked(String),
 }
 
+/// Owns a node's controller, gives it one event at a time, and carries out its effects.
 #[derive(Debug)]
 pub struct Driver<P, A, L, V> {
     controller: Controller,
@@ -151,6 +156,7 @@ pub struct Driver<P, A, L, V> {
 }
 
 impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P, A, L, V> {
+    /// Connects the parts, but starts nothing before [`Self::run`]. `now` reads the clocks.
     pub fn new(
         controller: Controller,
         ports: Ports<P, A, L, V>,
@@ -193,7 +199,9 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                     if let Err(stopped) = self.apply_decoded(decoded) { return stopped }
                 }
                 event = self.ports.ledger.next() => match event {
-                    Some(event) => if let Err(stopped) = self.handle_ledger_event(event) { return stopped },
+                    Some(event) => {
+                        if let Err(stopped) = self.handle_ledger_event(event) { return stopped }
+                    }
                     None => return StopReason::LedgerEnded,
                 },
                 observation = self.ports.probe.next() => if let Some(observation) = observation {
@@ -208,18 +216,28 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                     }
                 }
                 Some(Ok((ticket, answer))) = self.monitor_answers.join_next() => {
-                    self.answer(ticket, Box::new(answer.unwrap_or(OperatorResponse::OutcomeUnknown)));
+                    self.answer(
+                        ticket,
+                        Box::new(answer.unwrap_or(OperatorResponse::OutcomeUnknown)),
+                    );
                 }
                 Some(planned) = self.inputs.planned.recv() => self.step(planned),
                 Some(question) = self.inputs.requests.recv() => self.handle_request(question),
                 Some(file) = self.inputs.pause_file.recv() => self.step(Event::PauseFile(file)),
                 Some(()) = self.inputs.history_rebuilt.recv() => self.step(Event::HistoryRebuilt),
-                Some(problems) = self.inputs.login_problems.recv() => self.step(Event::LoginProblems(problems)),
-                Some(alerts) = self.inputs.group_alerts.recv() => self.step(Event::GroupAlerts(alerts)),
+                Some(problems) = self.inputs.login_problems.recv() => {
+                    self.step(Event::LoginProblems(problems))
+                }
+                Some(alerts) = self.inputs.group_alerts.recv() => {
+                    self.step(Event::GroupAlerts(alerts))
+                }
                 _ = ticks.tick() => {
                     let now = (self.now)();
                     let own = self.local_timings.record_tick(now.at);
-                    self.step(Event::Observed(Observation { at: now.at, fact: Fact::LocalHealth(own) }));
+                    self.step(Event::Observed(Observation {
+                        at: now.at,
+                        fact: Fact::LocalHealth(own),
+                    }));
                     self.step(Event::Tick);
                 }
             }
@@ -275,7 +293,10 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 match self.controller.state().encode_snapshot() {
                     Ok(bytes) => self.ports.ledger.save_snapshot(index, bytes),
                     Err(error) => {
-                        tracing::error!(%error, "cannot encode the state; the Raft log grows until this works again");
+                        tracing::error!(
+                            %error,
+                            "cannot encode the state; the Raft log grows until this works again"
+                        );
                     }
                 }
             }

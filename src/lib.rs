@@ -12,6 +12,20 @@
 //!   controller's effects through the traits in [`ports`]. [`adapters`] implement these traits,
 //!   with sockets, disks and clocks.
 //! - [`command_language`] says what commands mean, and [`config`] reads the settings.
+//!
+//! # Example
+//!
+//! Read the addresses of Kafka from the text of a settings file, without environment variables:
+//!
+//! ```
+//! use tanist::config::{HostPort, parse_kafka};
+//!
+//! let text = r#"kafka.bootstrap.servers = "kafka-1:9092,kafka-2:9092""#;
+//! let settings = parse_kafka("tanist.toml", text, [])?;
+//!
+//! assert_eq!(settings.kafka.bootstrap_servers[1], HostPort::new("kafka-2", 9092));
+//! # Ok::<(), tanist::config::ConfigError>(())
+//! ```
 
 pub mod adapters;
 pub mod cli;

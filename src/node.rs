@@ -31,8 +31,12 @@ use crate::adapters::clock;
 use crate::adapters::isolation::Isolator;
 use crate::adapters::kafka::wire::{Reword, Rights};
 use crate::adapters::kafka::{KafkaOptions, KafkaProbe, TcpNetwork};
-use crate::adapters::ledger::{self, LedgerOptions, StartedLedger};
-use crate::adapters::peers::{LinkEvent, LinkOptions, PeerIdentity, PeerLinks, Refusal, TlsFiles};
+use crate::adapters::language_model::LanguageModel;
+use crate::adapters::ledger::{self, LedgerHandle, LedgerOptions, StartedLedger};
+use crate::adapters::notifier::Notifier;
+use crate::adapters::peers::{
+    LinkEvent, LinkOptions, PeerFrame, PeerIdentity, PeerLinks, Refusal, TlsFiles,
+};
 use crate::adapters::planner::Planners;
 use crate::adapters::renewed::Renewed;
 use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
@@ -44,7 +48,7 @@ use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::OutputFormat;
 use crate::config::sections::Peer;
 use crate::config::{self, Settings};
-use crate::driver::{Driver, Inputs, Outputs, PendingRequest, Ports, StopReason};
+use crate::driver::{Driver, HistoryUpdate, Inputs, Outputs, PendingRequest, Ports, StopReason};
 use crate::server::access::{Access, IdentityProvider, Sessions, StartToken, Visitor};
 use crate::server::http::HttpServer;
 use crate::server::page::site::SiteOptions;
@@ -62,7 +66,7 @@ use language_model::{check_model, language_model};
 use node_clock::NodeClock;
 use services::advertised_address::check_advertised_address;
 use services::alerts::{self, start_notifier};
-use services::consumer_groups::watch_groups;
+use services::consumer_groups::{GroupReports, watch_groups};
 use services::event_recorder::record_events;
 use services::history::{History, open_audit_log};
 use services::monitor::{monitor_records, sample_trends, start_monitor};
@@ -75,9 +79,12 @@ use tanist_core::control::{Controller, ControllerOptions, LlmReview, Now};
 use tanist_core::decide::policy::Mode;
 use tanist_core::kafka::Client;
 use tanist_core::kafka::timing::PollIntervals;
+use tanist_core::monitor::SharedMonitor;
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{ClusterId, Listener, NodeId, Person, Term};
+use tanist_model::login::LoginProblems;
 use tanist_model::maintenance::Maintenances;
+use tanist_model::observation::Observation;
 use tanist_model::operator::UserRole;
 
 /// How many bytes of the Raft log before the newest snapshot are read into memory.
@@ -154,10 +161,6 @@ pub(super) fn stop_signal() -> anyhow::Result<impl Future<Output = ()>> {
 }
 
 /// Starts all parts of a node, runs the event loop, and stops the parts when it ends.
-#[expect(
-    clippy::too_many_lines,
-    reason = "it shows in one place how all parts are connected"
-)]
 pub(super) async fn run_node(
     settings: &Settings,
     cluster: ClusterId,
@@ -170,56 +173,27 @@ pub(super) async fn run_node(
     let socket = SocketServer::bind(&settings.api.socket).await?;
     let me = settings.node.id;
     let data_dir = &settings.node.data_dir;
-    let peers: Vec<NodeId> = settings.other_peers().map(|peer| peer.id).collect();
     let (started, checkpoint) = start_ledger(settings, &cluster).await?;
-    let identity = Identity {
-        node: me,
-        cluster: cluster.clone(),
-    };
-
-    let audit = AuditStore::new(AuditOptions {
-        dir: data_dir.join("audit"),
-        identity,
-        answer_within: AUDIT_QUERY_TIMEOUT,
-    });
+    let audit = AuditStore::new(audit_options(settings, &cluster));
 
     let (roles, role) = watch::channel(NodeRole::Leaderless(Term(0)));
     let (mode, modes) = watch::channel(settings.policy.mode);
-    let kafka = KafkaAccess::with_reword(
-        settings,
-        watching
-            .as_ref()
-            .map(|watching| Arc::clone(&watching.reword)),
-    );
+    let reword = watching.as_ref().map(|watching| &watching.reword);
+    let kafka = KafkaAccess::with_reword(settings, reword.cloned());
     let model = language_model(&settings.llm)?;
 
-    let review = if model.is_some() {
-        LlmReview::On {
-            timeout: settings.llm.timeout,
-        }
-    } else {
-        LlmReview::Off
-    };
     let pause_path = data_dir.join("PAUSE");
     let pause_seen = pause_file::check(&pause_path).await;
-    let controller = Controller::new(
-        controller_options(settings, review, pause_seen),
-        State::default(),
-    );
+    let options = controller_options(settings, model.as_deref(), pause_seen);
+    let controller = Controller::new(options, State::default());
 
-    let probe = KafkaProbe::start(kafka_options(
-        settings,
-        &kafka,
-        cluster.clone(),
-        role.clone(),
-        intervals,
-    ));
+    let options = kafka_options(settings, &kafka, cluster.clone(), role.clone(), intervals);
+    let probe = KafkaProbe::start(options);
     let client = Arc::clone(&probe.client);
     let actuator = Arc::new(Isolator {
         kafka: probe.start_actuator(),
         command: settings.isolate.command.clone(),
     });
-
     let ports = Ports {
         probe,
         actuator,
@@ -229,192 +203,329 @@ pub(super) async fn run_node(
     };
 
     let (observations, monitor, monitoring) = start_monitor();
-    let events = EventFiles::new(data_dir.join("events"), settings.events.size_max.0);
-    let (model_problem, reviewer_problem) = watch::channel(None);
-    let (found_permissions, permission_problem) = watch::channel(PermissionProblem::default());
-    let (found_address, wrong_address) = watch::channel(None);
-    let (login_changes, login_problems) = mpsc::channel(1);
-    let needed_rights = if settings.is_single_node() {
-        Rights::ReadOnly
-    } else {
-        Rights::ReadWrite
-    };
-
-    let background = [
-        monitoring,
-        tokio::spawn(record_events(
-            monitor.clone(),
-            events.clone(),
-            NodeClock::Machine,
-        )),
-        tokio::spawn(sample_trends(
-            monitor.clone(),
-            NodeClock::Machine,
-            settings.policy.limits.log_end_age_max,
-        )),
-        tokio::spawn(check_model(model.clone(), model_problem)),
-        tokio::spawn(check_permissions(
-            kafka.clone(),
-            modes.clone(),
-            needed_rights,
-            found_permissions,
-        )),
-        tokio::spawn(check_advertised_address(
-            kafka.clone(),
-            monitor.clone(),
-            found_address,
-        )),
-        tokio::spawn(watch_logins(
-            kafka.clone(),
-            permission_problem.clone(),
-            wrong_address.clone(),
-            login_changes,
-        )),
-        tokio::spawn(follow_mode(Arc::clone(&client), modes.clone())),
-    ];
-
-    let (notifications, active_alerts) = watch::channel(None);
-    let (maintenance, maintained) = watch::channel(Maintenances::new());
-    let (notifier, sent_alerts) =
-        start_notifier(settings, active_alerts, maintained, started.handle.clone()).await;
-    let planners = Planners::start().context("cannot start the threads that plan changes")?;
-
-    let (groups, group_alerts) = watch_groups(
+    let parts = SharedParts {
         settings,
-        Arc::clone(&client),
-        kafka.connect.clone(),
-        monitor.clone(),
-        role.clone(),
-    )
-    .context("cannot start the thread that watches the consumer groups")?;
-
-    let (questions, requests) = mpsc::channel(QUEUED_REQUESTS_MAX);
-    let (pause_changes, pause_file) = mpsc::channel(4);
-    let (on_rebuilt, history_rebuilt) = mpsc::channel(1);
-    let inputs = Inputs {
-        requests,
-        pause_file,
-        history_rebuilt,
-        login_problems,
-        group_alerts,
-        planned: planners.planned,
+        ledger: started.handle.clone(),
+        audit,
+        kafka,
+        client,
+        model,
+        monitor,
+        events: EventFiles::new(data_dir.join("events"), settings.events.size_max.0),
+        role: role.clone(),
+        mode: modes.clone(),
     };
+    let mut background = vec![monitoring];
+    parts.start_recorders(&mut background);
+    let (problems, logins) = parts.start_checks(&mut background);
+    background.push(tokio::spawn(follow_mode(Arc::clone(&parts.client), modes)));
 
-    let (history, updates) = mpsc::unbounded_channel();
-    let (monitor_requests, requests_to_monitor) = mpsc::channel(QUEUED_REQUESTS_MAX);
-    let (audit_heads, heads) = watch::channel(BTreeMap::new());
-    let outputs = Outputs {
-        history,
-        observations,
-        monitor_requests,
-        audit_heads,
-        notifications,
-        sent_alerts,
-        maintenance,
-        mode,
-        settings: watch::Sender::default(),
-        planning_jobs: planners.changes,
-        preview_jobs: planners.previews,
-    };
-
+    let (inputs, outputs, ends) = parts.connect_driver(observations, mode, logins).await?;
     let people = People::new(settings.api.roles.clone(), outputs.settings.subscribe());
     let driver = Driver::new(controller, ports, inputs, outputs, now);
 
-    let history_updates = monitor_records(updates, monitor.clone());
-    let history_frames = started.history;
-    let handler = Arc::new(RequestHandler {
-        history_reader: HistoryReader {
-            ledger: Some(started.handle.clone()),
-            reviewer_problem,
-            permission_problem,
-            wrong_address,
-            receiver_problems: notifier.problems.clone(),
-            ..HistoryReader::new(me, peers.clone(), cluster, audit.clone(), heads)
-        },
-        questions,
-        kafka,
-        monitor,
-        groups,
-        clock: NodeClock::Machine,
-        answer_settings: settings.answer_settings(),
-        detect_timeout: settings.policy.detect.timeout,
-        isolate_after: settings.isolate.after_if_set(),
-        alerts: settings.alerts.clone(),
-        mode: modes,
-        people: people.clone(),
-        events,
-        // Each client asks one question at a time. Real plans must not queue behind dry runs, which
-        // any reader can start.
-        reviewer: language_model(&settings.llm)?,
-        chat_model: if settings.llm.chat { model } else { None },
-    });
+    let updates = monitor_records(ends.history_updates, parts.monitor.clone());
+    let reader = parts.history_reader(cluster, ends.audit_heads, problems, &ends.notifier);
+    let handler = parts.request_handler(reader, ends.questions, ends.groups, people.clone())?;
 
     tracing::info!(node = %me, mode = ?settings.policy.mode, "node started");
     // Without systemd, this does nothing.
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
     let stop = stop_signal()?;
 
-    let pause = tokio::spawn(pause_file::watch(pause_path, pause_seen, pause_changes));
-    let ledger = started.handle.clone();
-    let history = tokio::spawn(vital(async move {
-        // This takes minutes for millions of records. No decision needs them, so the node runs
-        // meanwhile.
-        let opened = open_audit_log(&audit, checkpoint, AUDIT_OPEN_RETRY_INTERVAL).await;
-        History::new(
-            audit,
-            ledger,
-            history_updates,
-            history_frames,
-            peers,
-            on_rebuilt,
-            opened,
-            checkpoint,
-        )
-        .run()
-        .await;
-    }));
+    let pause = tokio::spawn(pause_file::watch(pause_path, pause_seen, ends.pause_file));
+    let history = parts.start_history(updates, started.history, ends.history_rebuilt, checkpoint);
+    let pages = parts.into_monitoring_pages(Arc::clone(&handler));
+    let answering = tokio::spawn(answer_about_replicas(handler, ends.monitor_requests));
 
-    let addresses = Box::new(move || {
-        let watched = client.brokers();
-        let all = client.network.addresses();
-        let addresses = all.into_iter().filter(|(id, _)| watched.contains(id));
-        addresses
-            .map(|(id, address)| (id, (address.host, address.port)))
-            .collect()
-    });
-    let pages = MonitoringPages::new(Arc::clone(&handler), addresses, settings.metrics.topics);
-    let answering = tokio::spawn(answer_about_replicas(handler, requests_to_monitor));
     let (stop_api, api_stopped) = oneshot::channel::<()>();
     let mut access = access(settings, people);
     let mut site = site_options(settings);
-
-    if let Some(Watching {
-        token, arguments, ..
-    }) = watching
-    {
-        access.start_token = Some(token);
-        site.watch_arguments = Some(arguments);
+    if let Some(watching) = watching {
+        access.start_token = Some(watching.token);
+        site.watch_arguments = Some(watching.arguments);
         http = http.with_private_metrics(access.clone());
     }
-
     let (socket, http) = start_servers(socket, http, access, site, pages, api_stopped.map(drop));
 
-    let stopped = driver.run(async {
+    let handed_over = async {
         stop.await;
         ledger::transfer_leadership(&started.handle, me, role).await;
-    });
-    let stopped = stopped.await;
-    drop(notifier);
+    };
+    let stopped = driver.run(handed_over).await;
+
+    drop(ends.notifier);
     let _ = stop_api.send(());
     let _ = tokio::time::timeout(Duration::from_secs(2), socket).await;
-    [pause, http, answering]
-        .iter()
-        .chain(&background)
-        .for_each(JoinHandle::abort);
+    for task in [pause, http, answering].iter().chain(&background) {
+        task.abort();
+    }
 
     // The driver has closed its channel. The history now writes its remaining records and ends.
     let _ = tokio::time::timeout(Duration::from_secs(3), history).await;
     Ok(stopped)
+}
+
+/// The parts that several services of a node use. Each service gets clones of those that it needs.
+struct SharedParts<'a> {
+    settings: &'a Settings,
+    ledger: LedgerHandle,
+    audit: AuditStore,
+    kafka: KafkaAccess,
+    client: Arc<Client<TcpNetwork>>,
+    model: Option<Arc<LanguageModel>>,
+    monitor: SharedMonitor,
+    events: EventFiles,
+    role: watch::Receiver<NodeRole>,
+    mode: watch::Receiver<Mode>,
+}
+
+/// The newest results of the checks that run in the background.
+struct SetupProblems {
+    reviewer: watch::Receiver<Option<String>>,
+    permissions: watch::Receiver<PermissionProblem>,
+    wrong_address: watch::Receiver<Option<String>>,
+}
+
+/// The other ends of the driver's [`Inputs`] and [`Outputs`].
+struct DriverEnds {
+    notifier: Notifier,
+    groups: GroupReports,
+    questions: mpsc::Sender<PendingRequest>,
+    pause_file: mpsc::Sender<PauseFile>,
+    history_rebuilt: mpsc::Sender<()>,
+    history_updates: mpsc::UnboundedReceiver<HistoryUpdate>,
+    monitor_requests: mpsc::Receiver<PendingRequest>,
+    audit_heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
+}
+
+impl SharedParts<'_> {
+    /// Starts the tasks that record the events and the trends of the cluster.
+    fn start_recorders(&self, tasks: &mut Vec<JoinHandle<()>>) {
+        tasks.push(tokio::spawn(record_events(
+            self.monitor.clone(),
+            self.events.clone(),
+            NodeClock::Machine,
+        )));
+        tasks.push(tokio::spawn(sample_trends(
+            self.monitor.clone(),
+            NodeClock::Machine,
+            self.settings.policy.limits.log_end_age_max,
+        )));
+    }
+
+    /// Starts the tasks that check the language model and the access to Kafka. Returns their
+    /// results for people, and the changes of the login problems for the driver.
+    fn start_checks(
+        &self,
+        tasks: &mut Vec<JoinHandle<()>>,
+    ) -> (SetupProblems, mpsc::Receiver<LoginProblems>) {
+        let (model_problem, reviewer) = watch::channel(None);
+        tasks.push(tokio::spawn(check_model(self.model.clone(), model_problem)));
+
+        let needed_rights = if self.settings.is_single_node() {
+            Rights::ReadOnly
+        } else {
+            Rights::ReadWrite
+        };
+        let (found_permissions, permissions) = watch::channel(PermissionProblem::default());
+        tasks.push(tokio::spawn(check_permissions(
+            self.kafka.clone(),
+            self.mode.clone(),
+            needed_rights,
+            found_permissions,
+        )));
+
+        let (found_address, wrong_address) = watch::channel(None);
+        tasks.push(tokio::spawn(check_advertised_address(
+            self.kafka.clone(),
+            self.monitor.clone(),
+            found_address,
+        )));
+
+        let (login_changes, login_problems) = mpsc::channel(1);
+        tasks.push(tokio::spawn(watch_logins(
+            self.kafka.clone(),
+            permissions.clone(),
+            wrong_address.clone(),
+            login_changes,
+        )));
+
+        let problems = SetupProblems {
+            reviewer,
+            permissions,
+            wrong_address,
+        };
+        (problems, login_problems)
+    }
+
+    /// Creates the driver's channels. Also starts the services that bring channels of their own:
+    /// the notifier, the planners and the thread that watches consumer groups.
+    async fn connect_driver(
+        &self,
+        observations: mpsc::Sender<Observation>,
+        mode: watch::Sender<Mode>,
+        login_problems: mpsc::Receiver<LoginProblems>,
+    ) -> anyhow::Result<(Inputs, Outputs, DriverEnds)> {
+        let (notifications, alerts) = watch::channel(None);
+        let (maintenance, maintained) = watch::channel(Maintenances::new());
+        let (notifier, sent_alerts) =
+            start_notifier(self.settings, alerts, maintained, self.ledger.clone()).await;
+        let planners = Planners::start().context("cannot start the threads that plan changes")?;
+        let (groups, group_alerts) = watch_groups(
+            self.settings,
+            Arc::clone(&self.client),
+            self.kafka.connect.clone(),
+            self.monitor.clone(),
+            self.role.clone(),
+        )
+        .context("cannot start the thread that watches the consumer groups")?;
+
+        let (questions, requests) = mpsc::channel(QUEUED_REQUESTS_MAX);
+        let (pause_changes, pause_file) = mpsc::channel(4);
+        let (on_rebuilt, history_rebuilt) = mpsc::channel(1);
+        let inputs = Inputs {
+            requests,
+            pause_file,
+            history_rebuilt,
+            login_problems,
+            group_alerts,
+            planned: planners.planned,
+        };
+
+        let (history, history_updates) = mpsc::unbounded_channel();
+        let (monitor_requests, requests_to_monitor) = mpsc::channel(QUEUED_REQUESTS_MAX);
+        let (audit_heads, heads) = watch::channel(BTreeMap::new());
+        let outputs = Outputs {
+            history,
+            observations,
+            monitor_requests,
+            audit_heads,
+            notifications,
+            sent_alerts,
+            maintenance,
+            mode,
+            settings: watch::Sender::default(),
+            planning_jobs: planners.changes,
+            preview_jobs: planners.previews,
+        };
+
+        let ends = DriverEnds {
+            notifier,
+            groups,
+            questions,
+            pause_file: pause_changes,
+            history_rebuilt: on_rebuilt,
+            history_updates,
+            monitor_requests: requests_to_monitor,
+            audit_heads: heads,
+        };
+        Ok((inputs, outputs, ends))
+    }
+
+    fn history_reader(
+        &self,
+        cluster: ClusterId,
+        heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
+        problems: SetupProblems,
+        notifier: &Notifier,
+    ) -> HistoryReader {
+        let me = self.settings.node.id;
+        HistoryReader {
+            ledger: Some(self.ledger.clone()),
+            reviewer_problem: problems.reviewer,
+            permission_problem: problems.permissions,
+            wrong_address: problems.wrong_address,
+            receiver_problems: notifier.problems.clone(),
+            ..HistoryReader::new(me, self.peers(), cluster, self.audit.clone(), heads)
+        }
+    }
+
+    fn request_handler(
+        &self,
+        history_reader: HistoryReader,
+        questions: mpsc::Sender<PendingRequest>,
+        groups: GroupReports,
+        people: People,
+    ) -> anyhow::Result<Arc<RequestHandler>> {
+        let settings = self.settings;
+        let chat_model = if settings.llm.chat {
+            self.model.clone()
+        } else {
+            None
+        };
+
+        Ok(Arc::new(RequestHandler {
+            history_reader,
+            questions,
+            kafka: self.kafka.clone(),
+            monitor: self.monitor.clone(),
+            groups,
+            clock: NodeClock::Machine,
+            answer_settings: settings.answer_settings(),
+            detect_timeout: settings.policy.detect.timeout,
+            isolate_after: settings.isolate.after_if_set(),
+            alerts: settings.alerts.clone(),
+            mode: self.mode.clone(),
+            people,
+            events: self.events.clone(),
+            // Each client asks one question at a time. Real plans must not queue behind dry runs,
+            // which any reader can start.
+            reviewer: language_model(&settings.llm)?,
+            chat_model,
+        }))
+    }
+
+    /// Starts the task that opens and writes the audit log. It ends after `updates` is closed.
+    fn start_history(
+        &self,
+        updates: mpsc::UnboundedReceiver<HistoryUpdate>,
+        frames: mpsc::Receiver<(NodeId, PeerFrame)>,
+        on_rebuilt: mpsc::Sender<()>,
+        checkpoint: ChainHead,
+    ) -> JoinHandle<()> {
+        let audit = self.audit.clone();
+        let ledger = self.ledger.clone();
+        let peers = self.peers();
+
+        tokio::spawn(vital(async move {
+            // This takes minutes for millions of records. No decision needs them, so the node runs
+            // meanwhile.
+            let opened = open_audit_log(&audit, checkpoint, AUDIT_OPEN_RETRY_INTERVAL).await;
+            let history = History::new(
+                audit, ledger, updates, frames, peers, on_rebuilt, opened, checkpoint,
+            );
+            history.run().await;
+        }))
+    }
+
+    fn into_monitoring_pages(self, handler: Arc<RequestHandler>) -> MonitoringPages {
+        let client = self.client;
+        let addresses = Box::new(move || {
+            let watched = client.brokers();
+            let all = client.network.addresses();
+            all.into_iter()
+                .filter(|(id, _)| watched.contains(id))
+                .map(|(id, address)| (id, (address.host, address.port)))
+                .collect()
+        });
+        MonitoringPages::new(handler, addresses, self.settings.metrics.topics)
+    }
+
+    fn peers(&self) -> Vec<NodeId> {
+        self.settings.other_peers().map(|peer| peer.id).collect()
+    }
+}
+
+fn audit_options(settings: &Settings, cluster: &ClusterId) -> AuditOptions {
+    AuditOptions {
+        dir: settings.node.data_dir.join("audit"),
+        identity: Identity {
+            node: settings.node.id,
+            cluster: cluster.clone(),
+        },
+        answer_within: AUDIT_QUERY_TIMEOUT,
+    }
 }
 
 /// Starts Raft in a task of its own. Also returns the last record that the audit log had synced to
@@ -507,9 +618,17 @@ async fn follow_mode(client: Arc<Client<TcpNetwork>>, mut mode: watch::Receiver<
 
 fn controller_options(
     settings: &Settings,
-    review: LlmReview,
+    model: Option<&LanguageModel>,
     pause_file: PauseFile,
 ) -> ControllerOptions {
+    let llm_review = if model.is_some() {
+        LlmReview::On {
+            timeout: settings.llm.timeout,
+        }
+    } else {
+        LlmReview::Off
+    };
+
     ControllerOptions {
         me: settings.node.id,
         voters: settings.node_ids(),
@@ -517,7 +636,7 @@ fn controller_options(
         replicas_min: settings.risks.replicas_min,
         listener: Listener::clients(),
         colocated_brokers: settings.node.shares_host_with.clone(),
-        llm_review: review,
+        llm_review,
         isolate_after: settings.isolate.after_if_set(),
         pause_file,
     }

@@ -75,6 +75,7 @@ pub trait Ledger: Send {
     fn next(&mut self) -> impl Future<Output = Option<LedgerEvent>> + Send;
 }
 
+/// What the Raft log and the other nodes report to the driver.
 #[derive(Debug, Clone)]
 pub enum LedgerEvent {
     Role(NodeRole),

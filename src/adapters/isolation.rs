@@ -5,6 +5,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context as _, anyhow};
 use tokio::process::Command;
 
 use crate::ports::{Actuator, Applied};
@@ -38,7 +39,10 @@ impl<A: Actuator> Actuator for Isolator<A> {
                 applied: PartitionSet::default(),
                 refused: Vec::new(),
             }),
-            Err(why) => Err(ApplyError::Refused(StepRefusal::CommandFailed, why)),
+            Err(error) => Err(ApplyError::Refused(
+                StepRefusal::CommandFailed,
+                format!("{error:#}"),
+            )),
         };
         Applied {
             result,
@@ -59,7 +63,7 @@ async fn run(
     arguments: &[String],
     broker: BrokerId,
     limit: Duration,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let mut command = Command::new(program);
     command.args(
         arguments
@@ -79,15 +83,15 @@ async fn run(
         .kill_on_drop(true);
     let child = command
         .spawn()
-        .map_err(|error| format!("cannot start {program}: {error}"))?;
+        .with_context(|| format!("cannot start {program}"))?;
     let Ok(output) = tokio::time::timeout(limit, child.wait_with_output()).await else {
-        return Err(format!(
+        return Err(anyhow!(
             "{program} has not ended within {} s, and was stopped",
             limit.as_secs_f32()
         ));
     };
 
-    let output = output.map_err(|error| format!("cannot wait for {program}: {error}"))?;
+    let output = output.with_context(|| format!("cannot wait for {program}"))?;
     if output.status.success() {
         return Ok(());
     }
@@ -97,7 +101,7 @@ async fn run(
         .lines()
         .rfind(|line| !line.trim().is_empty())
         .unwrap_or("it has printed no error");
-    Err(format!(
+    Err(anyhow!(
         "{program} has ended with {}: {last_line}",
         output.status
     ))
@@ -107,7 +111,7 @@ async fn run(
 mod tests {
     use super::*;
 
-    async fn shell(script: &str, limit: Duration) -> Result<(), String> {
+    async fn shell(script: &str, limit: Duration) -> anyhow::Result<()> {
         run(
             "sh",
             &["-c".to_owned(), script.to_owned()],
@@ -119,10 +123,9 @@ mod tests {
 
     #[tokio::test]
     async fn command_gets_the_broker_and_explains_failures() {
-        assert_eq!(
-            shell("test kafka-{broker} = kafka-7", TIME_LIMIT).await,
-            Ok(())
-        );
+        shell("test kafka-{broker} = kafka-7", TIME_LIMIT)
+            .await
+            .unwrap();
         let failed = shell(
             "echo hello >&2; echo no route to host >&2; exit 255",
             TIME_LIMIT,
@@ -130,12 +133,12 @@ mod tests {
         .await;
 
         assert_eq!(
-            failed.unwrap_err(),
+            format!("{:#}", failed.unwrap_err()),
             "sh has ended with exit status: 255: no route to host"
         );
         let hung = shell("exec sleep 60", Duration::from_millis(100)).await;
         assert_eq!(
-            hung.unwrap_err(),
+            format!("{:#}", hung.unwrap_err()),
             "sh has not ended within 0.1 s, and was stopped"
         );
 
@@ -147,7 +150,7 @@ mod tests {
         )
         .await;
         assert_eq!(
-            missing.unwrap_err(),
+            format!("{:#}", missing.unwrap_err()),
             "cannot start no-such-program: No such file or directory (os error 2)"
         );
     }

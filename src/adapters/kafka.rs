@@ -33,6 +33,7 @@ use tanist_model::trio::NodeRole;
 /// Limits the queue of observations. A large cluster fills it in some seconds.
 const OBSERVATIONS_MAX: usize = 1_024;
 
+/// Which cluster a [`KafkaProbe`] observes, how it connects, and how often it asks.
 pub struct KafkaOptions {
     /// The first brokers to connect to.
     pub bootstrap: Vec<Endpoint>,
@@ -67,6 +68,7 @@ pub struct KafkaProbe {
     _tasks: DropGuard,
 }
 
+/// Sends the steps of plans to a real cluster. [`KafkaProbe::start_actuator`] creates it.
 pub type KafkaActuator = StepSender<TcpNetwork>;
 
 impl KafkaProbe {

@@ -26,6 +26,7 @@ const CHECKPOINT_NOTE: &str = "audit-checkpoint";
 /// How long a node delays its shutdown for the transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// What [`start`] needs besides the store and the links to the other nodes.
 #[derive(Debug, Clone)]
 pub struct LedgerOptions {
     pub peer: PeerOptions,
@@ -45,6 +46,7 @@ pub struct Checkpoint {
     pub head: ChainHead,
 }
 
+/// This node's view of Raft and of its connections to the other nodes.
 #[derive(Debug, Clone)]
 pub struct LedgerStatus {
     pub peer: PeerStatus,
@@ -53,17 +55,20 @@ pub struct LedgerStatus {
     pub refusals: BTreeMap<NodeId, String>,
 }
 
+/// The driver's end of the ledger's task. Only this end receives the events of the Raft log.
 #[derive(Debug)]
 pub struct RaftLedger {
     handle: LedgerHandle,
     events: mpsc::UnboundedReceiver<LedgerEvent>,
 }
 
+/// Lets any part of a node send commands to the ledger's task.
 #[derive(Debug, Clone)]
 pub struct LedgerHandle {
     commands: mpsc::UnboundedSender<LedgerCommand>,
 }
 
+/// The ends of a running ledger, for the driver, the history and the other services.
 #[derive(Debug)]
 pub struct StartedLedger {
     pub ledger: RaftLedger,
@@ -90,6 +95,7 @@ enum LedgerCommand {
     TransferLeadership(NodeId),
 }
 
+/// Why the ledger cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {
     #[error("cannot read the Raft log from the disk")]

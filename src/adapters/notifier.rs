@@ -32,6 +32,7 @@ use tanist_model::maintenance::Maintenances;
 use tanist_model::notification::Notification;
 use tanist_model::sent_alert::{Delivery, SentAlert, SentAlerts};
 
+/// Where alerts go, and how the messages name this node and its cluster.
 #[derive(Debug, Clone)]
 pub struct NotifierOptions {
     pub me: NodeId,

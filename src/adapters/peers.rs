@@ -31,6 +31,7 @@ pub use self::tls::TlsFiles;
 use crate::adapters::renewed::Renewed;
 use tanist_model::ids::NodeId;
 
+/// Who this node is, where it listens, and which nodes it accepts.
 #[derive(Debug, Clone)]
 pub struct LinkOptions {
     pub identity: PeerIdentity,
@@ -42,6 +43,7 @@ pub struct LinkOptions {
     pub known_store_ids: BTreeMap<NodeId, [u8; 16]>,
 }
 
+/// A frame from another node, or news about the connection to it.
 #[derive(Debug, Clone, PartialEq)]
 pub enum LinkEvent {
     Frame {
@@ -65,6 +67,7 @@ pub enum LinkEvent {
     },
 }
 
+/// The state and the counters of the outgoing connection to one node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LinkStatus {
     pub up: bool,
@@ -151,6 +154,7 @@ impl PeerLinks {
         Ok(links)
     }
 
+    /// Returns where this node listens, with the real port if the options named port 0.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -211,6 +215,7 @@ impl PeerLinks {
         let _stopped = (&mut self.listener).await;
     }
 
+    /// Returns the state of the outgoing connection to each other node.
     pub fn status(&self) -> BTreeMap<NodeId, LinkStatus> {
         lock(&self.shared.outgoing)
             .iter()

@@ -23,6 +23,7 @@ pub struct Planners {
 }
 
 impl Planners {
+    /// Starts both threads. Fails if the operating system refuses a thread.
     pub fn start() -> io::Result<Self> {
         let (results, planned) = mpsc::channel(1);
         Ok(Self {

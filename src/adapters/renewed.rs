@@ -1,6 +1,6 @@
 //! Values that come from files, such as certificates. A changed file applies without a restart.
 
-use std::fmt::Display;
+use std::error::Error;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
@@ -8,8 +8,9 @@ use std::time::SystemTime;
 /// When each file was last changed.
 type Versions = Vec<Option<SystemTime>>;
 
-type Load<T> = dyn Fn() -> Result<T, String> + Send + Sync;
+type Load<T> = dyn Fn() -> anyhow::Result<T> + Send + Sync;
 
+/// A value that is loaded again when the modification time of one of its files changes.
 pub struct Renewed<T> {
     files: Vec<PathBuf>,
     load: Box<Load<T>>,
@@ -20,12 +21,12 @@ impl<T: Clone> Renewed<T> {
     /// Loads the value, and again each time that one of the files has changed.
     ///
     /// Errors: those of the first time. Later, the old value stays in use.
-    pub fn new<E: Display>(
+    pub fn new<E: Error + Send + Sync + 'static>(
         files: Vec<PathBuf>,
         load: impl Fn() -> Result<T, E> + Send + Sync + 'static,
     ) -> Result<Self, E> {
         let current = Mutex::new((versions(&files), load()?));
-        let load = Box::new(move || load().map_err(|error| error.to_string()));
+        let load = Box::new(move || load().map_err(anyhow::Error::new));
         Ok(Self {
             files,
             load,
@@ -33,6 +34,7 @@ impl<T: Clone> Renewed<T> {
         })
     }
 
+    /// Checks the files on each call, and returns the newest value that could be loaded.
     pub fn get(&self) -> T {
         let versions = versions(&self.files);
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
@@ -41,6 +43,7 @@ impl<T: Clone> Renewed<T> {
                 Ok(renewed) => *current = (versions, renewed),
                 // Perhaps only one of the files is there yet. The next connection tries again.
                 Err(error) => {
+                    let error = format!("{error:#}");
                     tracing::warn!(%error, "cannot use the changed files; the old ones stay in use")
                 }
             }

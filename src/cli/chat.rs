@@ -284,14 +284,18 @@ mod tests {
         ];
 
         for (script, expected, requests) in cases {
-            let (text, node) = converse(script, &["what now?"]).await;
-            assert!(text.contains(expected), "{script}: {text}");
-            assert_eq!(node.asked.len(), requests, "{script}: {:?}", node.asked);
-            let may_wait_only = |body: &RequestBody| {
-                !matches!(body, RequestBody::Change(ChangeCommand::Propose { .. }))
-            };
-            assert!(node.asked.iter().all(may_wait_only), "{:?}", node.asked);
+            check_conversation(script, expected, requests).await;
         }
+    }
+
+    async fn check_conversation(script: &str, expected: &str, requests: usize) {
+        let (text, node) = converse(script, &["what now?"]).await;
+        assert!(text.contains(expected), "{script}: {text}");
+        assert_eq!(node.asked.len(), requests, "{script}: {:?}", node.asked);
+        let may_wait_only = |body: &RequestBody| {
+            !matches!(body, RequestBody::Change(ChangeCommand::Propose { .. }))
+        };
+        assert!(node.asked.iter().all(may_wait_only), "{:?}", node.asked);
     }
 
     #[tokio::test]

@@ -45,7 +45,10 @@ pub(super) async fn follow_change(
         .ask(&RequestBody::Change(ChangeCommand::Show { change }))
         .await?;
     let status = style.print(&answer, out)?;
-    let is_open = matches!(&answer, OperatorResponse::Change(view) if view.summary.status != ChangeStatus::Done);
+    let is_open = matches!(
+        &answer,
+        OperatorResponse::Change(view) if view.summary.status != ChangeStatus::Done
+    );
 
     // Scripts must notice that the leaders have not moved.
     Ok(if status == ExitStatus::Yes && is_open {

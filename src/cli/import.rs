@@ -93,15 +93,18 @@ fn usage(message: String) -> CommandError {
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, String> {
+fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
-    let result =
-        File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content));
-    match result {
-        Err(error) => Err(error.to_string()),
-        Ok(_) if content.len() as u64 > FILE_BYTES_MAX => Err("larger than 4 MiB".to_owned()),
-        Ok(_) => Ok(content),
+    File::open(path)?
+        .take(FILE_BYTES_MAX + 1)
+        .read_to_end(&mut content)?;
+    if content.len() as u64 > FILE_BYTES_MAX {
+        return Err(io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            "larger than 4 MiB",
+        ));
     }
+    Ok(content)
 }
 
 fn write_files(folder: &Path, files: &[NewFile], existing: ExistingFiles) -> anyhow::Result<()> {

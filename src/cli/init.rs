@@ -68,7 +68,12 @@ fn print_prepared(
         OutputFormat::Json => {
             let node = settings.node.id;
             let dir = settings.node.data_dir.display().to_string();
-            let content = serde_json::json!({ "node": node, "cluster": cluster, "data_dir": dir, "words": words });
+            let content = serde_json::json!({
+                "node": node,
+                "cluster": cluster,
+                "data_dir": dir,
+                "words": words,
+            });
             render::json::line("prepared", content)
         }
     };
@@ -126,8 +131,8 @@ async fn find_cluster_id(settings: &Settings) -> anyhow::Result<ClusterId> {
         .await
         .map_err(|error| {
             let message = format!(
-                "cannot get the cluster ID from the brokers in kafka.bootstrap.servers ({error}): \
-                 start Kafka, correct the addresses, or set node.cluster"
+                "cannot get the cluster ID from the brokers in kafka.bootstrap.servers \
+                 ({error:#}): start Kafka, correct the addresses, or set node.cluster"
             );
             CommandError {
                 status: ExitStatus::Unreachable,

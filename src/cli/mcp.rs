@@ -40,8 +40,7 @@ impl AssistedNode for ApiEndpoint {
         &self,
         request: RequestBody,
         _: Option<Visitor>,
-    ) -> Result<OperatorResponse, String> {
-        let answer = self.clone().ask_or_preview(&request).await;
-        answer.map_err(|error| format!("{:#}", anyhow::Error::new(error)))
+    ) -> anyhow::Result<OperatorResponse> {
+        Ok(self.clone().ask_or_preview(&request).await?)
     }
 }

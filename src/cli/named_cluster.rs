@@ -253,8 +253,8 @@ mod tests {
 
     #[test]
     fn variables_of_kafka_ui_become_settings() {
-        let module = "org.apache.kafka.common.security.scram.ScramLoginModule required\n username=\"ui\" \
-                      password=\"p\u{e4} s\";";
+        let module = "org.apache.kafka.common.security.scram.ScramLoginModule required\n \
+                      username=\"ui\" password=\"p\u{e4} s\";";
         let variables = kafka_ui(&[
             ("@NAME", "shop"),
             ("@PROPERTIES_SECURITY_PROTOCOL", "SASL_PLAINTEXT"),

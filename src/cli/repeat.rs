@@ -36,7 +36,11 @@ pub(super) async fn watch(
         interrupted = tokio::signal::ctrl_c() => interrupted.map_err(anyhow::Error::from),
         _ = terminate.recv() => Ok(()),
         failed = async {
-            if on_screen { redraw(node, listing, out).await } else { append(node, listing, style, out).await }
+            if on_screen {
+                redraw(node, listing, out).await
+            } else {
+                append(node, listing, style, out).await
+            }
         } => failed,
     };
     if on_screen {

@@ -79,7 +79,10 @@ impl RestartCall {
         };
         let ended = tokio::select! {
             ended = runner.run(&mut progress, out) => ended,
-            _ = tokio::signal::ctrl_c() => Err(CommandError { status: ExitStatus::No, message: "interrupted".to_owned() }.into()),
+            _ = tokio::signal::ctrl_c() => {
+                let message = "interrupted".to_owned();
+                Err(CommandError { status: ExitStatus::No, message }.into())
+            }
         };
 
         let view = match ended {

@@ -199,7 +199,10 @@ fn run_injected_bugs(
                     "found_by": row.as_ref().map(|row| row.invariant.clone()),
                     "in": row.as_ref().map(|row| witness_text(&row.reproducer)),
                     "alone": row.as_ref().map(|row| row.uniqueness == Uniqueness::Unique),
-                    "first_seed": row.as_ref().and_then(|row| row.first_random_seed.as_ref()).map(|(seed, _)| *seed),
+                    "first_seed": row
+                        .as_ref()
+                        .and_then(|row| row.first_random_seed.as_ref())
+                        .map(|(seed, _)| *seed),
                 });
                 writeln!(to, "{value}")?;
             }

@@ -111,7 +111,9 @@ pub(super) async fn run(
         reword: named.reword(),
     };
     tokio::select! {
-        stopped = run_node(&settings, cluster, http, Some(watching), PollIntervals::default()) => exit_status(stopped?),
+        stopped = run_node(&settings, cluster, http, Some(watching), PollIntervals::default()) => {
+            exit_status(stopped?)
+        }
         _ = terminal_closed.recv() => Ok(ExitStatus::Yes),
     }
 }
@@ -182,7 +184,9 @@ pub(super) async fn ask_own_node(
 
         tokio::select! {
             biased;
-            stopped = run_node(&settings, cluster, http, Some(watching), intervals) => Err(anyhow::Error::new(stopped?)),
+            stopped = run_node(&settings, cluster, http, Some(watching), intervals) => {
+                Err(anyhow::Error::new(stopped?))
+            }
             status = asked => status,
         }
     };
@@ -199,8 +203,10 @@ async fn await_first_readings(node: &mut ApiEndpoint) {
     let is_known =
         |broker: &BrokerReplicasView| broker.bytes_in_per_s.is_some() || broker.unreachable;
     let mut ticks = tokio::time::interval(FIRST_READINGS_INTERVAL / 10);
-    while !matches!(node.ask(&RequestBody::Brokers).await, Ok(OperatorResponse::Brokers(view)) if view.brokers.iter().all(is_known))
-    {
+    while !matches!(
+        node.ask(&RequestBody::Brokers).await,
+        Ok(OperatorResponse::Brokers(view)) if view.brokers.iter().all(is_known)
+    ) {
         ticks.tick().await;
     }
 }

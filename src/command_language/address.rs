@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+/// Where a command reaches a node: `unix:PATH` or `HOST:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApiAddress {
     Unix(PathBuf),
@@ -11,6 +12,7 @@ pub enum ApiAddress {
     Tcp(String),
 }
 
+/// The text is neither `unix:PATH` nor `HOST:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a node address: use unix:PATH or HOST:PORT")]
 pub struct ApiAddressError(String);
@@ -27,7 +29,11 @@ pub enum AskError {
     /// The request was sent, but no answer came. The node may have carried it out.
     #[error(
         "the node at {address} did not answer ({why}): {}",
-        if *only_reads { "try again, or ask another node" } else { "it may have carried out the request, so check `tanist status` first" }
+        if *only_reads {
+            "try again, or ask another node"
+        } else {
+            "it may have carried out the request, so check `tanist status` first"
+        }
     )]
     Unanswered {
         address: ApiAddress,
@@ -93,6 +99,7 @@ pub struct TlsFiles {
     pub ca: PathBuf,
 }
 
+/// Why a command or a node cannot use its TLS files for the API.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error("cannot read the TLS file {}", .0.display())]

@@ -122,7 +122,12 @@ enum CommandArguments {
         /// The broker to restart, for example b3
         broker: BrokerId,
         /// Wait up to this long for a yes, for example 10m
-        #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, default_value = "0s")]
+        #[arg(
+            long,
+            value_name = "TIME",
+            value_parser = humantime::parse_duration,
+            default_value = "0s"
+        )]
         wait: Duration,
         /// Accept that partitions stop which need all their replicas, such as topics with one
         /// replica
@@ -212,7 +217,12 @@ enum CommandArguments {
     /// Show how large the topics are, how much arrives, their own settings, and when disks are full
     Capacity {
         /// Forecast for this many times the present traffic
-        #[arg(long, value_name = "FACTOR", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
+        #[arg(
+            long,
+            value_name = "FACTOR",
+            default_value_t = 1,
+            value_parser = clap::value_parser!(u32).range(1..=1000)
+        )]
         times: u32,
         /// Add a new topic that receives this much per second, for example 50MB (three replicas,
         /// kept for 7 days)
@@ -236,7 +246,12 @@ enum CommandArguments {
         broker: Option<BrokerId>,
         /// Show who led the partition at this time (UTC), for example 03:12, 2026-11-22T03:12 or
         /// "5 min ago"
-        #[arg(long, value_name = "TIME", requires = "partition", conflicts_with_all = ["since", "topic", "broker"])]
+        #[arg(
+            long,
+            value_name = "TIME",
+            requires = "partition",
+            conflicts_with_all = ["since", "topic", "broker"]
+        )]
         at: Option<Moment>,
     },
     /// Sum up what failed, what Tanist did, and how long clients waited with and without it
@@ -267,8 +282,8 @@ enum CommandArguments {
     },
     /// Stop all automatic changes
     #[command(
-        after_help = "Kafka finishes copies that a change has begun. To stop them, run `tanist change \
-             pause` first. If Tanist has no majority, create a file named PAUSE in the data \
+        after_help = "Kafka finishes copies that a change has begun. To stop them, run `tanist \
+             change pause` first. If Tanist has no majority, create a file named PAUSE in the data \
              directory of any node instead."
     )]
     Pause {
@@ -288,7 +303,7 @@ enum CommandArguments {
     },
     /// Try a failure in a dry run on a simulated Kafka cluster, from a scenario or at random
     Simulate(SimulateArguments),
-    /// Break a simulated Kafka cluster in your browser, and compare Tanist with Kafka alone
+    /// Play a failover on a simulated cluster, and compare Tanist with Kafka alone
     Demo(DemoArguments),
     /// Check or print settings
     #[command(subcommand)]
@@ -363,7 +378,10 @@ enum PeopleArguments {
         /// The user name, the name in the certificate, or the name at the identity provider
         name: PersonName,
         /// docs/api.md says what each role may do
-        #[arg(value_parser = PossibleValuesParser::new(UserRole::VARIANTS).try_map(|role| role.parse::<UserRole>()))]
+        #[arg(
+            value_parser = PossibleValuesParser::new(UserRole::VARIANTS)
+                .try_map(|role| role.parse::<UserRole>())
+        )]
         role: UserRole,
     },
     /// Create a token, with which a person or a program uses the web page and the HTTP API
@@ -480,7 +498,12 @@ enum AuditArguments {
     /// List the newest records
     List {
         /// List at most this many records
-        #[arg(long, value_name = "COUNT", default_value_t = LISTED_RECORDS, value_parser = clap::value_parser!(u32).range(1..=i64::from(LIST_RECORDS_MAX)))]
+        #[arg(
+            long,
+            value_name = "COUNT",
+            default_value_t = LISTED_RECORDS,
+            value_parser = clap::value_parser!(u32).range(1..=i64::from(LIST_RECORDS_MAX))
+        )]
         last: u32,
         /// List only the records of this incident or change, such as inc-17 or chg-31
         #[arg(long, value_name = "ID", value_parser = incident_or_change)]
@@ -654,6 +677,7 @@ pub enum Command {
     ReplayInFile { file: PathBuf, question: Replay },
 }
 
+/// Whether `tanist config import` may overwrite files with secrets (`--force`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExistingFiles {
     Keep,
@@ -755,6 +779,7 @@ pub enum UsageError {
 }
 
 impl Arguments {
+    /// Returns the format that `--output` selects for all commands.
     pub fn output(&self) -> OutputFormat {
         self.common.output
     }
@@ -774,109 +799,61 @@ impl Arguments {
             .zip(tls_ca)
             .map(|((cert, key), ca)| TlsFiles { cert, key, ca });
 
-        let config_for = |command| config.clone().ok_or(UsageError::NoConfig(command));
-        let target = Target {
+        self.command.into_command(Target {
             server,
-            config: config.clone(),
+            config,
             tls,
-        };
-        let query = match self.command {
-            CommandArguments::Watch(arguments) => return Ok(Command::Watch(arguments)),
-            CommandArguments::Run => return config_for("run").map(Command::Run),
-            CommandArguments::Node(NodeArguments::Certificates { hosts, folder }) => {
-                return Ok(Command::CreateCertificates { hosts, folder });
-            }
-            CommandArguments::Completions { shell } => return Ok(Command::Completions(shell)),
-            CommandArguments::ManPages { folder } => return Ok(Command::ManPages(folder)),
-            CommandArguments::Node(NodeArguments::Init { if_needed }) => {
-                return Ok(Command::Init {
-                    config: config_for("node init")?,
-                    if_needed,
-                });
-            }
-            CommandArguments::Node(NodeArguments::Rejoin) => {
-                return config_for("node rejoin").map(Command::Rejoin);
-            }
-            CommandArguments::Alerts { command: None } => Query::Alerts,
-            CommandArguments::Alerts {
+        })
+    }
+}
+
+impl CommandArguments {
+    #[expect(
+        clippy::too_many_lines,
+        reason = "one flat match with an arm for each command"
+    )]
+    fn into_command(self, target: Target) -> Result<Command, UsageError> {
+        let query = match self {
+            Self::Watch(arguments) => return Ok(Command::Watch(arguments)),
+            Self::Run => return config_for(target, "run").map(Command::Run),
+            Self::Node(arguments) => return arguments.into_command(target),
+            Self::Completions { shell } => return Ok(Command::Completions(shell)),
+            Self::ManPages { folder } => return Ok(Command::ManPages(folder)),
+            Self::Alerts { command: None } => Query::Alerts,
+            Self::Alerts {
                 command: Some(AlertsArguments::Test { level }),
             } => {
                 return Ok(Command::TestAlerts {
-                    config: config_for("alerts test")?,
+                    config: config_for(target, "alerts test")?,
                     level,
                 });
             }
-            CommandArguments::Config(ConfigArguments::Check { file }) => {
-                return Ok(Command::CheckConfig(file));
-            }
-            CommandArguments::Config(ConfigArguments::Print) => {
-                return Ok(Command::PrintConfig(config));
-            }
-            CommandArguments::Config(ConfigArguments::Import {
-                file,
-                secrets,
-                force,
-            }) => {
-                let existing = if force {
-                    ExistingFiles::Replace
-                } else {
-                    ExistingFiles::Keep
-                };
-                return Ok(Command::ImportConfig {
-                    file,
-                    secrets,
-                    existing,
-                });
-            }
-            CommandArguments::Doctor {
-                cluster:
-                    ClusterArguments {
-                        bootstrap_server,
-                        command_config,
-                    },
-                acls,
-            } => {
-                let kafka = match (bootstrap_server, config) {
-                    (Some(servers), _) => KafkaSource::Servers {
-                        servers,
-                        properties: command_config,
-                    },
-                    (None, Some(config)) => KafkaSource::Settings(config),
-                    (None, None) => return Err(UsageError::NoCluster),
-                };
+            Self::Config(arguments) => return Ok(arguments.into_command(target)),
+            Self::Doctor { cluster, acls } => {
+                let kafka = kafka_source(cluster, target.config)?;
                 return Ok(Command::Doctor { kafka, acls });
             }
-            CommandArguments::Demo(arguments) => {
+            Self::Demo(arguments) => {
                 return Ok(Command::Simulate(Simulation::Demo(arguments)));
             }
-            CommandArguments::Simulate(arguments) => {
+            Self::Simulate(arguments) => {
                 return Ok(Command::Simulate(arguments.into_simulation()));
             }
-            CommandArguments::Audit(command) => command.into_query(),
-            CommandArguments::Approve { id } => Query::Single(match id {
-                ApprovalId::Plan(digest) => RequestBody::Approve { digest },
-                ApprovalId::Change(change) => {
-                    RequestBody::Change(ChangeCommand::Approve { change })
-                }
-            }),
-            CommandArguments::Reject { id, reason } => Query::Single(match id {
-                ApprovalId::Plan(digest) => RequestBody::Reject { digest, reason },
-                ApprovalId::Change(change) => {
-                    RequestBody::Change(ChangeCommand::Reject { change, reason })
-                }
-            }),
-            CommandArguments::Plan(PlanArguments::List) => Query::Single(RequestBody::PlanList),
-            CommandArguments::Plan(PlanArguments::Show { digest }) => {
+            Self::Audit(command) => command.into_query(),
+            Self::Approve { id } => Query::Single(id.approve()),
+            Self::Reject { id, reason } => Query::Single(id.reject(reason)),
+            Self::Plan(PlanArguments::List) => Query::Single(RequestBody::PlanList),
+            Self::Plan(PlanArguments::Show { digest }) => {
                 Query::Single(RequestBody::PlanShow { digest })
             }
-            CommandArguments::Status => Query::Single(RequestBody::Status),
-            CommandArguments::Brokers { watch } => watch.query(Listing::Brokers),
-            CommandArguments::Partitions(arguments) => arguments.into_query(),
-            CommandArguments::Groups { name, topic } => {
+            Self::Status => Query::Single(RequestBody::Status),
+            Self::Brokers { watch } => watch.query(Listing::Brokers),
+            Self::Partitions(arguments) => arguments.into_query(),
+            Self::Groups { name, topic } => {
                 let topics = topic.iter().map(|topic| topic.text().to_owned()).collect();
                 Query::Single(RequestBody::Groups(GroupQuery { name, topics }))
             }
-            CommandArguments::RestartCheck {
+            Self::RestartCheck {
                 broker,
                 wait,
                 accept_interruption,
@@ -894,41 +871,37 @@ impl Arguments {
                     wait,
                 }
             }
-            CommandArguments::Restart(arguments) => arguments.into_query(),
-            CommandArguments::Why { question, details } => {
+            Self::Restart(arguments) => arguments.into_query(),
+            Self::Why { question, details } => {
                 let mut question: WhyQuestion = question.join(" ").parse()?;
-                question.detail = if details {
-                    Detail::Full
-                } else {
-                    question.detail
-                };
+                if details {
+                    question.detail = Detail::Full;
+                }
                 Query::Single(RequestBody::Why { question })
             }
-            CommandArguments::Ask { sentence } => Query::Ask(sentence.join(" ").parse()?),
-            CommandArguments::Chat => Query::Chat,
-            CommandArguments::Mcp => Query::Mcp,
-            CommandArguments::Risks => Query::Single(RequestBody::Risks),
-            CommandArguments::WhatIf(arguments) => return Ok(arguments.into_command(target)),
-            CommandArguments::Snapshot(arguments) => return Ok(arguments.into_command(target)),
-            CommandArguments::Replay(arguments) => return Ok(arguments.into_command(target)),
-            CommandArguments::Capacity { times, new_topic } => {
-                Query::Single(RequestBody::Capacity(Traffic {
-                    times,
-                    new_topic_bytes_per_s: new_topic,
-                }))
-            }
-            CommandArguments::Events {
+            Self::Ask { sentence } => Query::Ask(sentence.join(" ").parse()?),
+            Self::Chat => Query::Chat,
+            Self::Mcp => Query::Mcp,
+            Self::Risks => Query::Single(RequestBody::Risks),
+            Self::WhatIf(arguments) => return Ok(arguments.into_command(target)),
+            Self::Snapshot(arguments) => return Ok(arguments.into_command(target)),
+            Self::Replay(arguments) => return Ok(arguments.into_command(target)),
+            Self::Capacity { times, new_topic } => Query::Single(RequestBody::Capacity(Traffic {
+                times,
+                new_topic_bytes_per_s: new_topic,
+            })),
+            Self::Events {
                 at: Some(at),
                 partition: Some(partition),
                 ..
             } => Query::Single(RequestBody::PastPartition(PastPartition { partition, at })),
-            CommandArguments::Report {
+            Self::Report {
                 since: Since(since),
             } => Query::Single(RequestBody::Incidents {
                 since,
                 limit: LIST_RECORDS_MAX,
             }),
-            CommandArguments::Events {
+            Self::Events {
                 since: Since(since),
                 topic,
                 partition,
@@ -940,19 +913,92 @@ impl Arguments {
                 partition,
                 broker,
             })),
-            CommandArguments::Advise => Query::Single(RequestBody::Change(ChangeCommand::Advise)),
-            CommandArguments::Change(arguments) => arguments.into_query(),
-            CommandArguments::Demote(arguments) => propose(arguments.into()),
-            CommandArguments::Promote(arguments) => propose(arguments.into()),
-            CommandArguments::Undo { incident } => Query::Single(RequestBody::Undo { incident }),
-            CommandArguments::Isolate { broker } => Query::Single(RequestBody::Isolate { broker }),
-            CommandArguments::Pause { reason } => Query::Single(RequestBody::Pause { reason }),
-            CommandArguments::Resume => Query::Single(RequestBody::Resume),
-            CommandArguments::Maintenance(command) => Query::Single(command.request_body()),
-            CommandArguments::People(command) => command.into_query(),
+            Self::Advise => Query::Single(RequestBody::Change(ChangeCommand::Advise)),
+            Self::Change(arguments) => arguments.into_query(),
+            Self::Demote(arguments) => propose(arguments.into()),
+            Self::Promote(arguments) => propose(arguments.into()),
+            Self::Undo { incident } => Query::Single(RequestBody::Undo { incident }),
+            Self::Isolate { broker } => Query::Single(RequestBody::Isolate { broker }),
+            Self::Pause { reason } => Query::Single(RequestBody::Pause { reason }),
+            Self::Resume => Query::Single(RequestBody::Resume),
+            Self::Maintenance(command) => Query::Single(command.request_body()),
+            Self::People(command) => command.into_query(),
         };
 
         Ok(Command::Ask { query, target })
+    }
+}
+
+impl NodeArguments {
+    fn into_command(self, target: Target) -> Result<Command, UsageError> {
+        Ok(match self {
+            Self::Init { if_needed } => Command::Init {
+                config: config_for(target, "node init")?,
+                if_needed,
+            },
+            Self::Rejoin => Command::Rejoin(config_for(target, "node rejoin")?),
+            Self::Certificates { hosts, folder } => Command::CreateCertificates { hosts, folder },
+        })
+    }
+}
+
+impl ConfigArguments {
+    fn into_command(self, target: Target) -> Command {
+        match self {
+            Self::Check { file } => Command::CheckConfig(file),
+            Self::Print => Command::PrintConfig(target.config),
+            Self::Import {
+                file,
+                secrets,
+                force,
+            } => {
+                let existing = if force {
+                    ExistingFiles::Replace
+                } else {
+                    ExistingFiles::Keep
+                };
+                Command::ImportConfig {
+                    file,
+                    secrets,
+                    existing,
+                }
+            }
+        }
+    }
+}
+
+impl ApprovalId {
+    fn approve(self) -> RequestBody {
+        match self {
+            Self::Plan(digest) => RequestBody::Approve { digest },
+            Self::Change(change) => RequestBody::Change(ChangeCommand::Approve { change }),
+        }
+    }
+
+    fn reject(self, reason: Reason) -> RequestBody {
+        match self {
+            Self::Plan(digest) => RequestBody::Reject { digest, reason },
+            Self::Change(change) => RequestBody::Change(ChangeCommand::Reject { change, reason }),
+        }
+    }
+}
+
+/// Returns the settings file for a command that needs one.
+fn config_for(target: Target, command: &'static str) -> Result<PathBuf, UsageError> {
+    target.config.ok_or(UsageError::NoConfig(command))
+}
+
+fn kafka_source(
+    cluster: ClusterArguments,
+    config: Option<PathBuf>,
+) -> Result<KafkaSource, UsageError> {
+    match (cluster.bootstrap_server, config) {
+        (Some(servers), _) => Ok(KafkaSource::Servers {
+            servers,
+            properties: cluster.command_config,
+        }),
+        (None, Some(config)) => Ok(KafkaSource::Settings(config)),
+        (None, None) => Err(UsageError::NoCluster),
     }
 }
 

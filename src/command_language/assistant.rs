@@ -56,7 +56,11 @@ pub(super) async fn use_tool(
 pub fn chat_tools() -> Value {
     let is_offered = |tool: &Tool| !matches!(tool.name.as_ref(), "brokers" | "events" | "groups");
     let tool = |tool: Tool| {
-        let function = json!({ "name": tool.name, "description": tool.description, "parameters": *tool.input_schema });
+        let function = json!({
+            "name": tool.name,
+            "description": tool.description,
+            "parameters": *tool.input_schema,
+        });
         json!({ "type": "function", "function": function })
     };
     tools::list()

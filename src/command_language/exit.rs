@@ -10,6 +10,7 @@ use tanist_model::operator::view::Quorum;
 use tanist_model::operator::{AnswerFound, NotFound, OperatorResponse, RequestRefusal};
 use tanist_model::restart::RestartStatus;
 
+/// The exit code of the process. Scripts rely on these numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ExitStatus {
     /// Success.
@@ -47,6 +48,7 @@ impl From<ExitStatus> for ExitCode {
 }
 
 impl ExitStatus {
+    /// Returns the status with which a command ends after it has printed this answer.
     pub fn of_answer(answer: &OperatorResponse) -> Self {
         match answer {
             // The query itself succeeded, but scripts must notice that Tanist cannot act.

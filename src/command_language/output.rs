@@ -12,6 +12,7 @@ use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::view::StatusView;
 use tanist_text::render::{self, Style};
 
+/// How a command prints its answers, and how much room the terminal has.
 #[derive(Debug, Clone, Copy)]
 pub struct OutputStyle {
     pub format: OutputFormat,

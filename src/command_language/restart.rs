@@ -46,13 +46,27 @@ pub(crate) struct CallArguments {
     pub(crate) command: Option<String>,
     /// Run this one instead for controllers that are no brokers. {controller} stands for their
     /// node.id
-    #[arg(long, value_name = "COMMAND", value_parser = |text: &str| with_placeholder(text, "{controller}"))]
+    #[arg(
+        long,
+        value_name = "COMMAND",
+        value_parser = |text: &str| with_placeholder(text, "{controller}")
+    )]
     pub(crate) controller_command: Option<String>,
     /// Restart up to this many brokers together, if they share no partition
-    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(
+        long,
+        value_name = "COUNT",
+        default_value_t = 1,
+        value_parser = clap::value_parser!(u16).range(1..)
+    )]
     pub(crate) at_once: u16,
     /// Stop if there is no progress for this long, for example while a broker catches up
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, default_value = TIMEOUT_DEFAULT)]
+    #[arg(
+        long,
+        value_name = "TIME",
+        value_parser = humantime::parse_duration,
+        default_value = TIMEOUT_DEFAULT
+    )]
     pub(crate) timeout: Duration,
     /// Accept that partitions stop which need all their replicas, such as topics with one replica
     #[arg(long)]

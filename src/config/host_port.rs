@@ -9,6 +9,7 @@ use serde_json::Value as Json;
 
 use tanist_model::setting::{ListItem, SettingValue};
 
+/// An address such as `kafka-1:9092` or `[::1]:9092`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct HostPort {
@@ -19,6 +20,7 @@ pub struct HostPort {
 }
 
 impl HostPort {
+    /// Checks neither value. Use `str::parse` for text that people have written.
     pub fn new(host: &str, port: u16) -> Self {
         Self {
             host: host.to_owned(),
@@ -26,6 +28,7 @@ impl HostPort {
         }
     }
 
+    /// Returns whether the host is `localhost` or a loopback address. It resolves no names.
     pub fn is_loopback(&self) -> bool {
         self.host == "localhost"
             || self

@@ -6,6 +6,7 @@ mod login_module;
 mod properties;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use tanist_model::login::SaslMechanism;
@@ -50,7 +51,7 @@ const KNOWN_LOGIN_CLASSES: [&str; 7] = [
 /// What the properties can refer to.
 pub struct Sources<'a> {
     /// Returns the content of a file, or why it cannot be read.
-    pub file: &'a dyn Fn(&Path) -> Result<Vec<u8>, String>,
+    pub file: &'a dyn Fn(&Path) -> io::Result<Vec<u8>>,
     /// Returns the value of an environment variable.
     pub variable: &'a dyn Fn(&str) -> Option<String>,
 }

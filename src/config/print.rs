@@ -10,16 +10,20 @@ use tanist_model::setting::{Presence, Setting};
 use super::sections::Settings;
 
 const HEAD: &str = "\
-# Settings of one Tanist node. Everybody needs the first five. Read only the parts below that you need, and delete the
-# rest: a line without # shows the default, and a line with # an example. `tanist config check FILE` finds mistakes.
+# Settings of one Tanist node. Everybody needs the first five. Read only the parts below that you \
+need, and delete the
+# rest: a line without # shows the default, and a line with # an example. `tanist config check \
+FILE` finds mistakes.
 ";
 
 const AFTER_FIRST: &str = "
 
-# Use the same settings on all three nodes, apart from node.id, files and addresses. Restart a node after a change.
+# Use the same settings on all three nodes, apart from node.id, files and addresses. Restart a \
+node after a change.
 # `tanist change setting act.mode=auto` needs no restart.
 #
-# Times look like \"250ms\", \"30s\" or \"5m\", and sizes like \"50MB\". Environment variables override the file:
+# Times look like \"250ms\", \"30s\" or \"5m\", and sizes like \"50MB\". Environment variables \
+override the file:
 # TANIST__ACT__MODE=auto sets act.mode.
 ";
 
@@ -56,6 +60,7 @@ const PARTS: [(&str, &[&str]); 8] = [
     ("History", &["events."]),
 ];
 
+/// Returns all settings as TOML with explanations, for `tanist config print`.
 pub fn print(settings: &Settings) -> String {
     let mut settings = settings.clone();
     let mut entries = settings.entries();

@@ -10,14 +10,13 @@ use tanist_model::ids::NodeId;
 use tanist_model::login::SaslMechanism;
 
 use super::host_port::HostPort;
-use super::sections::{BROKERS_SECURITY, ListenerSecurity, Settings};
+use super::sections::{AlertsSection, BROKERS_SECURITY, ListenerSecurity, Settings};
 
 /// Returns the name of a setting for each broken rule, and what to do.
 pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
     let Settings {
         node,
         peers,
-        alerts,
         llm,
         api,
         http,
@@ -38,17 +37,6 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
         .and_then(url_problem)
         .filter(|problem| *problem != PLAIN_HTTP);
     let issuer_problem = api.oidc_issuer.as_deref().and_then(url_problem);
-    let pagerduty_url_problem = url_problem(&alerts.pagerduty_url);
-
-    // Alertmanager often has no certificate. Alerts are no secrets, but the value of the header
-    // "Authorization" is.
-    let needs_https = alerts.alertmanager_authorization_file.is_some();
-    let mut alertmanager_problems = alerts
-        .alertmanager_urls
-        .iter()
-        .filter_map(|url| url_problem(url));
-    let alertmanager_problem =
-        alertmanager_problems.find(|problem| needs_https || *problem != PLAIN_HTTP);
 
     let rules = [
         (
@@ -111,6 +99,31 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
             "llm.url",
             llm_url_problem.unwrap_or_default(),
         ),
+    ];
+
+    rules
+        .into_iter()
+        .filter(|(is_broken, ..)| *is_broken)
+        .map(|(_, name, reason)| (name.to_owned(), reason))
+        .chain(alert_rules(&settings.alerts))
+        .chain(security_rules(&settings.brokers_security))
+        .collect()
+}
+
+fn alert_rules(alerts: &AlertsSection) -> Vec<(String, &'static str)> {
+    let pagerduty_url_problem = url_problem(&alerts.pagerduty_url);
+
+    // Alertmanager often has no certificate. Alerts are no secrets, but the value of the header
+    // "Authorization" is.
+    let needs_https = alerts.alertmanager_authorization_file.is_some();
+    let mut alertmanager_problems = alerts
+        .alertmanager_urls
+        .iter()
+        .filter_map(|url| url_problem(url));
+    let alertmanager_problem =
+        alertmanager_problems.find(|problem| needs_https || *problem != PLAIN_HTTP);
+
+    let rules = [
         (
             alerts.slack_token_file.is_some() != alerts.slack_channel.is_some(),
             "alerts.slack.token_file",
@@ -138,10 +151,10 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
         ),
     ];
 
-    let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
-    broken
+    rules
+        .into_iter()
+        .filter(|(is_broken, ..)| *is_broken)
         .map(|(_, name, reason)| (name.to_owned(), reason))
-        .chain(security_rules(&settings.brokers_security))
         .collect()
 }
 
@@ -217,8 +230,9 @@ pub(super) fn security_rules(security: &ListenerSecurity) -> Vec<(String, &'stat
         ),
     ];
 
-    let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
-    broken
+    rules
+        .into_iter()
+        .filter(|(is_broken, ..)| *is_broken)
         .map(|(_, key, reason)| (format!("{BROKERS_SECURITY}.{key}"), reason))
         .collect()
 }

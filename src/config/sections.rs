@@ -71,10 +71,12 @@ pub enum SecurityProtocol {
 }
 
 impl SecurityProtocol {
+    /// Returns whether connections are encrypted: `SSL` and `SASL_SSL`.
     pub fn uses_tls(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
+    /// Returns whether connections begin with a SASL login: `SASL_PLAINTEXT` and `SASL_SSL`.
     pub fn uses_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
@@ -97,7 +99,8 @@ pub enum PersonClaim {
 pub(super) const BROKERS_SECURITY: &str = "kafka.brokers_security";
 
 const PEERS_HELP: &str = "\
-The three Tanist nodes, each with the address at which the other two reach it. Use the same list in all three files.
+The three Tanist nodes, each with the address at which the other two reach it. Use the same list \
+in all three files.
 An empty list, [], means a single node. It needs no certificates, and can only observe.";
 
 impl Settings {
@@ -260,7 +263,8 @@ settings! {
     pub struct KafkaSection {
         /// Brokers to connect to first, as in a Kafka client. Use the listener of your clients:
         /// Tanist judges brokers by it.
-        bootstrap_servers as "bootstrap.servers": Vec<HostPort>, required vec![HostPort::new("localhost", 9092)];
+        bootstrap_servers as "bootstrap.servers": Vec<HostPort>,
+            required vec![HostPort::new("localhost", 9092)];
     }
 }
 
@@ -286,10 +290,12 @@ settings! {
         /// User name, or the client ID for OAUTHBEARER.
         sasl_user as "sasl.user": Option<String>, optional "tanist";
         /// File that contains the password, or the client secret for OAUTHBEARER.
-        sasl_password_file as "sasl.password_file": Option<PathBuf>, optional "/etc/tanist/kafka.password";
+        sasl_password_file as "sasl.password_file": Option<PathBuf>,
+            optional "/etc/tanist/kafka.password";
         /// For OAUTHBEARER: address at which the identity provider issues tokens. Or a file that
         /// contains a token, such as "file:/var/run/secrets/kafka/token".
-        oauth_token_url as "oauth.token_url": Option<String>, optional "https://login.example.com/oauth2/token";
+        oauth_token_url as "oauth.token_url": Option<String>,
+            optional "https://login.example.com/oauth2/token";
         /// Scope to ask the identity provider for, if it requires one.
         oauth_scope as "oauth.scope": Option<String>, optional "kafka";
         /// Additional fields that the brokers require, such as { logicalCluster = "lkc-1",
@@ -328,20 +334,24 @@ settings! {
         slack_channel as "slack.channel": Option<String>, optional "#kafka-alerts";
         /// File that contains the URL of an incoming webhook of Slack, if you cannot have a bot.
         /// Tanist then sends a new message when an alert gets a higher level or ends.
-        slack_webhook_file as "slack.webhook_file": Option<PathBuf>, optional "/etc/tanist/slack.url";
+        slack_webhook_file as "slack.webhook_file": Option<PathBuf>,
+            optional "/etc/tanist/slack.url";
         /// Lowest level that Slack gets: "page" (somebody must act now), "ticket" (somebody should
         /// look at it during the day) or "information" (no action is needed).
         slack_level as "slack.level": AlertLevel, default AlertLevel::Ticket;
         /// File that contains the key of a PagerDuty integration of the type "Events API V2".
-        pagerduty_key_file as "pagerduty.key_file": Option<PathBuf>, optional "/etc/tanist/pagerduty.key";
+        pagerduty_key_file as "pagerduty.key_file": Option<PathBuf>,
+            optional "/etc/tanist/pagerduty.key";
         /// Lowest level that PagerDuty gets.
         pagerduty_level as "pagerduty.level": AlertLevel, default AlertLevel::Page;
         /// Address of PagerDuty. Accounts in the EU need
         /// https://events.eu.pagerduty.com/v2/enqueue.
-        pagerduty_url as "pagerduty.url": String, default "https://events.pagerduty.com/v2/enqueue".to_owned();
+        pagerduty_url as "pagerduty.url": String,
+            default "https://events.pagerduty.com/v2/enqueue".to_owned();
         /// File that contains the URL of a workflow of Microsoft Teams that posts to a channel when
         /// a webhook request is received.
-        teams_webhook_file as "teams.webhook_file": Option<PathBuf>, optional "/etc/tanist/teams.url";
+        teams_webhook_file as "teams.webhook_file": Option<PathBuf>,
+            optional "/etc/tanist/teams.url";
         /// Lowest level that Teams gets.
         teams_level as "teams.level": AlertLevel, default AlertLevel::Ticket;
         /// File that contains the URL of your own program, which gets all alerts as CloudEvents in
@@ -349,7 +359,8 @@ settings! {
         webhook_url_file as "webhook.url_file": Option<PathBuf>, optional "/etc/tanist/webhook.url";
         /// File that contains a secret of your choice. Tanist signs each event with it
         /// (HMAC-SHA256), so that your program can tell them from forged ones.
-        webhook_secret_file as "webhook.secret_file": Option<PathBuf>, optional "/etc/tanist/webhook.secret";
+        webhook_secret_file as "webhook.secret_file": Option<PathBuf>,
+            optional "/etc/tanist/webhook.secret";
         /// Certificate of an authority that signed the certificates of receivers, in addition to
         /// the authorities that this machine trusts (PEM).
         tls_ca as "tls.ca": Option<PathBuf>, optional "/etc/tanist/receivers-ca.crt";
@@ -373,7 +384,8 @@ settings! {
         /// It must support tools.
         chat: bool, default false;
         /// How long a plan that is not urgent waits for the review. A failover never waits.
-        timeout: Duration, default Duration::from_secs(10), within Duration::from_secs(1)..=Duration::from_mins(2);
+        timeout: Duration, default Duration::from_secs(10),
+            within Duration::from_secs(1)..=Duration::from_mins(2);
         /// Largest number of tokens in an answer (in the chat, at least 2000). Reasoning models
         /// need several thousand.
         answer_tokens_max: u32, default 120, within 100..=100_000;
@@ -398,7 +410,8 @@ settings! {
         public_url: Option<String>, optional "https://tanist-1.example.com:7403";
         /// Identity provider with which people sign in to the web page (OpenID Connect). Allow it
         /// to send them back to https://NODE:7403/sign-in/callback, for each node.
-        oidc_issuer as "oidc.issuer": Option<String>, optional "https://login.example.com/realms/company";
+        oidc_issuer as "oidc.issuer": Option<String>,
+            optional "https://login.example.com/realms/company";
         /// What the identity provider calls Tanist.
         oidc_client_id as "oidc.client_id": Option<String>, optional "tanist";
         /// File with the secret that belongs to this ID, if there is one.
@@ -470,7 +483,8 @@ settings! {
         command: Vec<String>, default Vec::new();
         /// How long a broker must hang before Tanist runs the command. Increase it if your brokers
         /// can pause for that long.
-        after: Duration, default Duration::from_secs(10), within Duration::from_secs(5)..=Duration::from_secs(3600);
+        after: Duration, default Duration::from_secs(10),
+            within Duration::from_secs(5)..=Duration::from_secs(3600);
     }
 }
 
@@ -486,6 +500,7 @@ settings! {
     pub struct EventsSection {
         /// How much disk space the changes for `tanist events` may use. Then, Tanist deletes the
         /// oldest ones.
-        size_max: Bytes, default Bytes(200_000_000), within Bytes(1_000_000)..=Bytes(100_000_000_000);
+        size_max: Bytes, default Bytes(200_000_000),
+            within Bytes(1_000_000)..=Bytes(100_000_000_000);
     }
 }

@@ -173,7 +173,10 @@ async fn node_stops_at_a_record_of_a_newer_version() {
     };
     let reason = stop_reason(None, vec![committed(1, 999)]).await;
     assert!(
-        matches!(&reason, StopReason::Faulted(why) if why.contains("entry 1") && why.ends_with("upgrade Tanist")),
+        matches!(
+            &reason,
+            StopReason::Faulted(why) if why.contains("entry 1") && why.ends_with("upgrade Tanist")
+        ),
         "{reason}"
     );
 }

@@ -1,15 +1,16 @@
 //! Signs people in with OpenID Connect: with the accounts of their company.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use futures::future::{BoxFuture, FutureExt as _};
 use openidconnect::core::{CoreAuthenticationFlow, CoreClient, CoreProviderMetadata};
 use openidconnect::{
-    AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointMaybeSet, EndpointNotSet,
-    EndpointSet, HttpRequest, HttpResponse, IssuerUrl, Nonce, PkceCodeChallenge, PkceCodeVerifier,
-    RedirectUrl, Scope, TokenResponse as _,
+    AuthorizationCode, ClientId, ClientSecret, CsrfToken, DiscoveryError, EndpointMaybeSet,
+    EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, IssuerUrl, Nonce, PkceCodeChallenge,
+    PkceCodeVerifier, RedirectUrl, Scope, TokenResponse as _,
 };
 use reqwest::Certificate;
 use tokio::sync::Semaphore;
@@ -48,7 +49,7 @@ pub(super) struct OpenIdConnect {
     ca: Option<PathBuf>,
     name: PersonClaim,
     /// The addresses and keys of the provider.
-    provider: Recent<Result<CoreProviderMetadata, String>>,
+    provider: Recent<Result<CoreProviderMetadata, Arc<DiscoveryError<reqwest::Error>>>>,
     /// Places for people who are signing in.
     free: Semaphore,
 }
@@ -72,13 +73,13 @@ impl OpenIdConnect {
         let send = |request| send(http.clone(), request);
         let discover = async {
             let found = CoreProviderMetadata::discover_async(issuer, &send).await;
-            found.map_err(|error| format!("{} does not answer as expected: {error}", self.issuer))
+            found.map_err(Arc::new)
         };
         let provider = self
             .provider
             .get(discover)
             .await
-            .map_err(anyhow::Error::msg)?;
+            .with_context(|| format!("{} does not answer as expected", self.issuer))?;
 
         let secret = self.secret_file.as_ref().map(|file| {
             let text = std::fs::read_to_string(file)
@@ -174,10 +175,8 @@ impl OpenIdConnect {
 }
 
 impl IdentityProvider for OpenIdConnect {
-    fn begin(&self, back_to: String) -> BoxFuture<'_, Result<SignIn, String>> {
-        self.begin(back_to)
-            .map(|result| result.map_err(|error| format!("{error:#}")))
-            .boxed()
+    fn begin(&self, back_to: String) -> BoxFuture<'_, anyhow::Result<SignIn>> {
+        self.begin(back_to).boxed()
     }
 
     fn finish(
@@ -185,10 +184,8 @@ impl IdentityProvider for OpenIdConnect {
         back_to: String,
         code: String,
         secrets: SignInSecrets,
-    ) -> BoxFuture<'_, Result<Person, String>> {
-        self.finish(back_to, code, secrets)
-            .map(|result| result.map_err(|error| format!("{error:#}")))
-            .boxed()
+    ) -> BoxFuture<'_, anyhow::Result<Person>> {
+        self.finish(back_to, code, secrets).boxed()
     }
 }
 

@@ -230,7 +230,7 @@ const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(5);
 /// Returns the cluster ID of the first broker that answers.
 ///
 /// Errors: the last broker's error.
-pub(crate) async fn query_cluster_id(kafka: &KafkaAccess) -> Result<ClusterId, String> {
+pub(crate) async fn query_cluster_id(kafka: &KafkaAccess) -> anyhow::Result<ClusterId> {
     let mut last_error = None;
     for broker in &kafka.brokers {
         let query = async {
@@ -251,5 +251,8 @@ pub(crate) async fn query_cluster_id(kafka: &KafkaAccess) -> Result<ClusterId, S
         }
     }
 
-    Err(last_error.map_or_else(|| "they report none".to_owned(), |error| error.to_string()))
+    match last_error {
+        Some(error) => Err(error.into()),
+        None => Err(anyhow::anyhow!("they report none")),
+    }
 }

@@ -60,8 +60,8 @@ pub(super) async fn check_model(
     while let ReviewAnswer::NoReview(why) = model.review(&brief, CHECK_INTERVAL).await.answer
         && !matches!(why, NoReview::Off | NoReview::Unsupported)
     {
-        let until = "Until it answers, plans go on without a review. With house rules, changes wait for \
-                     a person.";
+        let until = "Until it answers, plans go on without a review. With house rules, changes \
+                     wait for a person.";
         problem.send_replace(Some(format!("{} {until}", no_review(why))));
         tokio::time::sleep(CHECK_INTERVAL).await;
     }

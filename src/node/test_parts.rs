@@ -86,7 +86,8 @@ pub(super) async fn links(node: u64, peers: BTreeMap<NodeId, String>) -> Links {
         certificates::issue(&hosts, folder.path()).unwrap();
         folder
     });
-    let (node, store_id) = (NodeId(node), store_id(node));
+    let store_id = store_id(node);
+    let node = NodeId(node);
     let file = |kind: &str| {
         FOLDER
             .path()

@@ -54,7 +54,7 @@ impl Visitor {
 /// correct.
 pub trait IdentityProvider: std::fmt::Debug + Send + Sync {
     /// Prepares a sign-in. Afterwards, the provider sends the person to the address `back_to`.
-    fn begin(&self, back_to: String) -> BoxFuture<'_, Result<SignIn, String>>;
+    fn begin(&self, back_to: String) -> BoxFuture<'_, anyhow::Result<SignIn>>;
 
     /// Returns the person for a code from the provider.
     fn finish(
@@ -62,7 +62,7 @@ pub trait IdentityProvider: std::fmt::Debug + Send + Sync {
         back_to: String,
         code: String,
         secrets: SignInSecrets,
-    ) -> BoxFuture<'_, Result<Person, String>>;
+    ) -> BoxFuture<'_, anyhow::Result<Person>>;
 }
 
 /// A person who is about to sign in.
@@ -98,6 +98,7 @@ pub struct Session {
     changes: Vec<ChangeId>,
 }
 
+/// Everything that the HTTP port needs to recognise a visitor and to find their role.
 #[derive(Debug, Clone)]
 pub struct Access {
     pub people: People,
@@ -115,6 +116,7 @@ pub struct Access {
 pub struct StartToken(String);
 
 impl StartToken {
+    /// Keeps only the digest of the token.
     pub fn of(token: &str) -> Self {
         Self(digest(token))
     }

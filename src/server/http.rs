@@ -53,6 +53,7 @@ const HEADER_BYTES_MAX: usize = 16 * 1024;
 /// How long to wait after a failed `accept`, for example because of too many open files.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
+/// A page for monitoring systems: `/livez`, `/readyz` or `/metrics`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MonitoringPage {
     /// Whether the process works. If not, it should be restarted.
@@ -100,6 +101,7 @@ impl Drop for WebThread {
 }
 
 impl HttpServer {
+    /// Opens the port and starts the server's thread. Requests get no answers yet.
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         Ok(Self {
             listener: TcpListener::bind(address).await?,

@@ -32,6 +32,7 @@ use tanist_model::record::Inaction;
 /// Each node sends a report every 250 ms.
 const NODE_SILENCE_MAX: Duration = Duration::from_secs(2);
 
+/// The exposition format of `/metrics`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TextFormat {
     /// Version 0.0.4, which every client understands.
@@ -49,6 +50,7 @@ impl TextFormat {
         }
     }
 
+    /// Returns the value of the HTTP header `Content-Type`.
     pub fn content_type(self) -> &'static str {
         match self {
             Self::Prometheus => prometheus_text::CONTENT_TYPE,
@@ -72,6 +74,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
+    /// Returns the whole text of `/metrics`.
     pub fn encode(self, format: TextFormat) -> Result<String, fmt::Error> {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(self));

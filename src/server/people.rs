@@ -12,6 +12,7 @@ use tanist_model::operator::UserRole;
 use tanist_model::people::{PeopleView, PersonSetting, PersonView, RoleSource};
 use tanist_model::tanist_setting::{ChangedSetting, ChangedSettings};
 
+/// The roles and tokens of people. It follows the changes that admins make while the node runs.
 #[derive(Debug, Clone)]
 pub struct People {
     /// From the settings file.
@@ -90,9 +91,10 @@ impl People {
             .collect()
     }
 
+    /// Lists all people who have a role or a token, without the tokens themselves.
     pub fn view(&self) -> PeopleView {
-        let (mut known, mut with_token): (BTreeSet<Person>, BTreeSet<Person>) =
-            (self.roles.keys().cloned().collect(), BTreeSet::new());
+        let mut known: BTreeSet<Person> = self.roles.keys().cloned().collect();
+        let mut with_token: BTreeSet<Person> = BTreeSet::new();
         for setting in self
             .changed
             .borrow()

@@ -240,7 +240,11 @@ pub(super) fn problem(
 ) -> Response {
     let title = status.canonical_reason().unwrap_or("Error");
     let body = json!({
-        "type": "about:blank", "title": title, "status": status.as_u16(), "detail": detail, "answer": answer,
+        "type": "about:blank",
+        "title": title,
+        "status": status.as_u16(),
+        "detail": detail,
+        "answer": answer,
         "actions": answer.map(render::json::actions_of).unwrap_or_default(),
     });
     (
@@ -326,8 +330,11 @@ fn describe() -> Value {
     let answers: Vec<Value> = variants::<OperatorResponse>(&mut generator)
         .into_iter()
         .map(|(kind, content, _)| {
-            let mut properties =
-                json!({ "version": { "const": OPERATOR_VERSION }, "kind": { "const": kind }, "actions": actions });
+            let mut properties = json!({
+                "version": { "const": OPERATOR_VERSION },
+                "kind": { "const": kind },
+                "actions": actions,
+            });
             let mut required = vec!["version".to_owned(), "kind".to_owned()];
             if let (Some(content), Some(all)) = (content, properties.as_object_mut()) {
                 all.insert(kind.clone(), content);
@@ -351,7 +358,9 @@ fn describe() -> Value {
             "type": "object",
             "description": "What went wrong (RFC 9457). `detail` says what to do.",
             "properties": {
-                "type": { "type": "string" }, "title": { "type": "string" }, "status": { "type": "integer" },
+                "type": { "type": "string" },
+                "title": { "type": "string" },
+                "status": { "type": "integer" },
                 "detail": { "type": "string" }, "answer": {}, "actions": actions,
             },
             "required": ["type", "title", "status", "detail"],
@@ -423,10 +432,18 @@ fn variants<T: JsonSchema>(
 
 /// Describes the address of one request.
 fn path(name: &str, parameters: Option<Value>, summary: &str) -> Value {
-    let content = |kind: &str, schema: &str| json!({ kind: { "schema": { "$ref": format!("#/components/schemas/{schema}") } } });
+    let content = |kind: &str, schema: &str| -> Value {
+        json!({ kind: { "schema": { "$ref": format!("#/components/schemas/{schema}") } } })
+    };
     let responses = json!({
-        "200": { "description": "The answer", "content": content("application/json", "HttpAnswer") },
-        "default": { "description": "There is no answer", "content": content("application/problem+json", "HttpProblem") },
+        "200": {
+            "description": "The answer",
+            "content": content("application/json", "HttpAnswer"),
+        },
+        "default": {
+            "description": "There is no answer",
+            "content": content("application/problem+json", "HttpProblem"),
+        },
     });
     let summary = if summary.is_empty() {
         name.replace('_', " ")
@@ -435,7 +452,9 @@ fn path(name: &str, parameters: Option<Value>, summary: &str) -> Value {
     };
 
     if question(name).is_some() {
-        return json!({ "get": { "operationId": name, "summary": summary, "responses": responses } });
+        return json!({
+            "get": { "operationId": name, "summary": summary, "responses": responses },
+        });
     }
 
     let schema = parameters.unwrap_or_else(|| json!({ "type": "object", "maxProperties": 0 }));
@@ -447,7 +466,10 @@ fn path(name: &str, parameters: Option<Value>, summary: &str) -> Value {
         "operationId": name,
         "summary": summary,
         "parameters": [key],
-        "requestBody": { "required": true, "content": { "application/json": { "schema": schema } } },
+        "requestBody": {
+            "required": true,
+            "content": { "application/json": { "schema": schema } },
+        },
         "responses": responses,
     } })
 }

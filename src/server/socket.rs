@@ -24,9 +24,13 @@ use tanist_model::ids::Person;
 use tanist_model::operator::UserRole;
 use tanist_model::people::is_valid_name;
 
+/// Why a node cannot listen at `api.socket`.
 #[derive(Debug, thiserror::Error)]
 pub enum SocketError {
-    #[error("the socket {} is already in use: stop the other program, or change api.socket", .0.display())]
+    #[error(
+        "the socket {} is already in use: stop the other program, or change api.socket",
+        .0.display()
+    )]
     InUse(PathBuf),
     #[error(
         "cannot create the socket {}: create its directory with this node's user as the owner, \

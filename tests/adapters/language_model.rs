@@ -145,9 +145,16 @@ async fn chat_sends_tools_and_reads_calls() {
         if request["messages"].as_array().unwrap().last().unwrap()["role"] == "tool" {
             return streamed(&[json!({"content": "b2 is "}), json!({"content": "down."})]);
         }
-        let begin = json!({"index": 0, "id": "1", "function": {"name": "why", "arguments": "{\"question\":"}});
+        let begin = json!({
+            "index": 0,
+            "id": "1",
+            "function": {"name": "why", "arguments": "{\"question\":"},
+        });
         let end = json!({"index": 0, "function": {"arguments": "\"b2\"}"}});
-        streamed(&[json!({"content": null, "tool_calls": [begin]}), json!({"tool_calls": [end]})])
+        streamed(&[
+            json!({"content": null, "tool_calls": [begin]}),
+            json!({"tool_calls": [end]}),
+        ])
     })
     .await;
 
@@ -294,7 +301,11 @@ async fn huge_answer_is_read_only_up_to_the_limit() {
 
 #[tokio::test]
 async fn unusual_completions_are_understood() {
-    let eos = json!([{"finish_reason": "eos", "logprobs": 3, "message": {"content": format!("```json\n{GOOD}\n```")}}]);
+    let eos = json!([{
+        "finish_reason": "eos",
+        "logprobs": 3,
+        "message": {"content": format!("```json\n{GOOD}\n```")},
+    }]);
     assert_eq!(none(&review_from(completion(eos)).await.0), None);
 }
 
@@ -578,11 +589,21 @@ async fn tiny_model_fails_the_exam() {
 
 /// Returns questions that are typical for failovers, failbacks and unregistrations.
 fn real_questions() -> Vec<ReviewBrief> {
-    let unreachable = |nodes| Statement::Unreachable {
+    let mut briefs = failover_questions();
+    briefs.extend(unregistration_questions());
+    briefs.push(failback_question());
+    briefs
+}
+
+fn unreachable(nodes: u32) -> Statement {
+    Statement::Unreachable {
         broker: FAILED,
         nodes,
         voters: 3,
-    };
+    }
+}
+
+fn failover_questions() -> Vec<ReviewBrief> {
     let in_sync = |records_behind_max| Statement::InSync {
         brokers: vec![CANDIDATE],
         records_behind_max,
@@ -596,28 +617,7 @@ fn real_questions() -> Vec<ReviewBrief> {
     };
     let writes_unknown = Statement::ClientWritesUnknown { broker: FAILED };
     let lag_unknown = Statement::MetadataLagUnknown { broker: FAILED };
-    let unregister = |statements| ReviewBrief {
-        changes: vec![PlannedChange::Unregister { broker: FAILED }],
-        ..brief_with(statements)
-    };
 
-    let failback = ReviewBrief {
-        changes: vec![PlannedChange::RestoreLeaders { to: vec![FAILED] }],
-        ..brief_with(vec![
-            Statement::ReachableAgain {
-                broker: FAILED,
-                nodes: 3,
-                voters: 3,
-            },
-            Statement::InSync {
-                brokers: vec![FAILED],
-                records_behind_max: 0,
-            },
-            moves(2),
-        ])
-    };
-
-    let restart = Statement::NeedsRestart { broker: FAILED };
     vec![
         brief_with(vec![
             unreachable(3),
@@ -681,6 +681,23 @@ fn real_questions() -> Vec<ReviewBrief> {
             in_sync(0),
             moves(80),
         ]),
+    ]
+}
+
+fn unregistration_questions() -> Vec<ReviewBrief> {
+    let lags = Statement::LagsInMetadata { broker: FAILED };
+    let waiting = Statement::WritesWait {
+        broker: FAILED,
+        partitions: 12,
+    };
+    let writes_unknown = Statement::ClientWritesUnknown { broker: FAILED };
+    let unregister = |statements| ReviewBrief {
+        changes: vec![PlannedChange::Unregister { broker: FAILED }],
+        ..brief_with(statements)
+    };
+
+    let restart = Statement::NeedsRestart { broker: FAILED };
+    vec![
         unregister(vec![
             unreachable(3),
             lags.clone(),
@@ -701,6 +718,23 @@ fn real_questions() -> Vec<ReviewBrief> {
             writes_unknown,
             restart,
         ]),
-        failback,
     ]
+}
+
+fn failback_question() -> ReviewBrief {
+    ReviewBrief {
+        changes: vec![PlannedChange::RestoreLeaders { to: vec![FAILED] }],
+        ..brief_with(vec![
+            Statement::ReachableAgain {
+                broker: FAILED,
+                nodes: 3,
+                voters: 3,
+            },
+            Statement::InSync {
+                brokers: vec![FAILED],
+                records_behind_max: 0,
+            },
+            Statement::MovesPartitions { partitions: 2 },
+        ])
+    }
 }

@@ -71,7 +71,9 @@ async fn outage_that_tanist_has_reported_pages_only_once() {
         }
     };
 
-    let alert = |name: &str, cluster: &str, severity: &str| json!({ "labels": { "alertname": name, "cluster": cluster, "severity": severity } });
+    let alert = |name: &str, cluster: &str, severity: &str| -> serde_json::Value {
+        json!({ "labels": { "alertname": name, "cluster": cluster, "severity": severity } })
+    };
     let alerts = json!([
         alert("TanistIncident", "eu", "critical"),
         alert("KafkaPartitionsOffline", "eu", "critical"),

@@ -471,7 +471,7 @@ async fn restarted_broker_is_reported_as_back(watch: &mut Watch) {
 
 async fn stopped_broker_does_not_delay_others(watch: &mut Watch) {
     watch.skip_to_now().await;
-    let stop = Fault::stop(BrokerId(2));
+    let stop = Fault::hang(BrokerId(2));
     watch.cluster.inject(&stop).unwrap();
     let stopped = clock::timestamp();
     let timed_out = watch

@@ -10,7 +10,7 @@ use tanist_sim::world::TimelineEvent;
 const FIRST_FAULTS: [&str; 6] = [
     "terminate",
     "kill",
-    "stop",
+    "hang",
     "client-cut",
     "client-freeze",
     "controller-cut",
@@ -19,7 +19,7 @@ const FIRST_FAULTS: [&str; 6] = [
 /// Each with the findings that may name it.
 const SECOND_FAULTS: [(&str, &[FindingKind]); 4] = [
     ("kill", &[FindingKind::BrokerCrashed]),
-    ("stop", &[FindingKind::BrokerUnresponsive]),
+    ("hang", &[FindingKind::BrokerUnresponsive]),
     ("client-cut", &[FindingKind::ClientListenerUnreachable]),
     ("client-freeze", &[FindingKind::ClientListenerUnreachable]),
 ];
@@ -48,7 +48,7 @@ fn play(first: &str, moment: &str, (second, names): (&str, &[FindingKind])) -> R
     // A broker that stays silent while it follows the metadata log again looks like one whose disk
     // hangs, so it keeps that name.
     let stays_silent =
-        moment == MOMENTS[0] && second == "client-freeze" && ["terminate", "stop"].contains(&first);
+        moment == MOMENTS[0] && second == "client-freeze" && ["terminate", "hang"].contains(&first);
     let names = if stays_silent {
         &[FindingKind::BrokerUnresponsive]
     } else {

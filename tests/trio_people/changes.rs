@@ -255,6 +255,114 @@ async fn replicas_and_partitions(testbed: &Testbed, topic: &str) -> (Vec<usize>,
     (replicas, found.partitions.len())
 }
 
+async fn settings_change_and_return(nodes: &TestTrio, leader: u8, follower: u8, topic: &str) {
+    let setting = match assistant::suggest(
+        nodes,
+        leader,
+        &format!("config {topic} max.message.bytes=2000000"),
+    )
+    .await
+    {
+        Ok(suggested) => {
+            assistant::read_over_http(nodes, leader, &suggested).await;
+            nodes
+                .run_expecting(leader, &["approve", &suggested], 0)
+                .await;
+            await_end(nodes, leader, &suggested).await;
+            suggested
+        }
+        Err(reason) => {
+            skip("changes that AI assistants suggest", &reason);
+            change(
+                nodes,
+                leader,
+                &["change", "config", topic, "max.message.bytes=2000000"],
+            )
+            .await
+        }
+    };
+
+    change(nodes, leader, &["change", "undo", &setting]).await;
+    let setting = change(
+        nodes,
+        leader,
+        &["change", "config", "--all-brokers", "message.max.bytes=2MB"],
+    )
+    .await;
+    change(nodes, leader, &["change", "undo", &setting]).await;
+    change(
+        nodes,
+        leader,
+        &["change", "setting", "act.failback_after=10m"],
+    )
+    .await;
+
+    until(
+        "the new setting on another node",
+        CHANGED_WITHIN,
+        async || {
+            nodes
+                .run_command(follower, &["status"])
+                .await
+                .stdout
+                .contains("act.failback_after is 10m")
+                .then_some(())
+        },
+    )
+    .await;
+}
+
+async fn balance_has_a_measured_effect(nodes: &TestTrio, leader: u8, follower: u8) {
+    let balance = change(nodes, leader, &["change", "balance", "--leaders"]).await;
+    let effect = until(
+        "the effect of the new leaders",
+        CHANGED_WITHIN,
+        async || {
+            let shown = nodes
+                .run_command(follower, &["change", "show", &balance, "-o", "json"])
+                .await;
+            let effect = shown.json().ok()?["change"]["effect"].clone();
+            (!effect.is_null()).then_some(effect)
+        },
+    )
+    .await;
+
+    println!("{effect}");
+    assert_eq!(
+        (&effect["after"]["refusing_writes"], &effect["worse"]),
+        (&json!(0), &json!([])),
+        "{effect}"
+    );
+    let before = effect["before"]["leaders_percent"].as_u64().unwrap();
+    let after = effect["after"]["leaders_percent"].as_u64();
+    assert!(after.is_none_or(|after| after < before), "{effect}");
+}
+
+async fn change_survives_the_leader(nodes: &TestTrio, leader: u8, follower: u8, topic: &str) {
+    // The node that leads the trio dies as soon as the change is approved. Another node carries
+    // it out.
+    let output = nodes
+        .run_expecting(leader, &["change", "replicas", topic, "2", "-o", "json"], 4)
+        .await;
+
+    let id = format!("chg-{}", output.json().unwrap()["change"]["summary"]["id"]);
+    nodes.run_expecting(leader, &["approve", &id], 0).await;
+    nodes.trio.kill_node(leader).unwrap();
+    until(
+        "another node to end the change",
+        CHANGED_WITHIN,
+        async || {
+            nodes
+                .run_command(follower, &["change", "show", &id])
+                .await
+                .stdout
+                .contains("is done")
+                .then_some(())
+        },
+    )
+    .await;
+}
+
 #[test]
 fn people_change_topics_while_clients_use_them() {
     with_testbed(async |testbed| {
@@ -300,86 +408,8 @@ fn people_change_topics_while_clients_use_them() {
             (vec![3; 3], 3)
         );
 
-        let setting = match assistant::suggest(
-            &nodes,
-            leader,
-            &format!("config {topic} max.message.bytes=2000000"),
-        )
-        .await
-        {
-            Ok(suggested) => {
-                assistant::read_over_http(&nodes, leader, &suggested).await;
-                nodes
-                    .run_expecting(leader, &["approve", &suggested], 0)
-                    .await;
-                await_end(&nodes, leader, &suggested).await;
-                suggested
-            }
-            Err(reason) => {
-                skip("changes that AI assistants suggest", &reason);
-                change(
-                    &nodes,
-                    leader,
-                    &["change", "config", &topic, "max.message.bytes=2000000"],
-                )
-                .await
-            }
-        };
-
-        change(&nodes, leader, &["change", "undo", &setting]).await;
-        let setting = change(
-            &nodes,
-            leader,
-            &["change", "config", "--all-brokers", "message.max.bytes=2MB"],
-        )
-        .await;
-        change(&nodes, leader, &["change", "undo", &setting]).await;
-        change(
-            &nodes,
-            leader,
-            &["change", "setting", "act.failback_after=10m"],
-        )
-        .await;
-
-        until(
-            "the new setting on another node",
-            CHANGED_WITHIN,
-            async || {
-                nodes
-                    .run_command(follower, &["status"])
-                    .await
-                    .stdout
-                    .contains("act.failback_after is 10m")
-                    .then_some(())
-            },
-        )
-        .await;
-
-        let balance = change(&nodes, leader, &["change", "balance", "--leaders"]).await;
-        let effect = until(
-            "the effect of the new leaders",
-            CHANGED_WITHIN,
-            async || {
-                let shown = nodes
-                    .run_command(follower, &["change", "show", &balance, "-o", "json"])
-                    .await;
-                let effect = shown.json().ok()?["change"]["effect"].clone();
-                (!effect.is_null()).then_some(effect)
-            },
-        )
-        .await;
-
-        println!("{effect}");
-        assert_eq!(
-            (&effect["after"]["refusing_writes"], &effect["worse"]),
-            (&json!(0), &json!([])),
-            "{effect}"
-        );
-        assert!(
-            effect["after"]["leaders_percent"].as_u64()
-                < effect["before"]["leaders_percent"].as_u64(),
-            "{effect}"
-        );
+        settings_change_and_return(&nodes, leader, follower, &topic).await;
+        balance_has_a_measured_effect(&nodes, leader, follower).await;
 
         let leaders = testbed.cluster.topic(&topic).await.unwrap().partitions;
         assert!(
@@ -400,33 +430,7 @@ fn people_change_topics_while_clients_use_them() {
             (vec![3; 4], 4)
         );
 
-        // The node that leads the trio dies as soon as the change is approved. Another node carries
-        // it out.
-        let output = nodes
-            .run_expecting(
-                leader,
-                &["change", "replicas", &topic, "2", "-o", "json"],
-                4,
-            )
-            .await;
-
-        let id = format!("chg-{}", output.json().unwrap()["change"]["summary"]["id"]);
-        nodes.run_expecting(leader, &["approve", &id], 0).await;
-        nodes.trio.kill_node(leader).unwrap();
-        until(
-            "another node to end the change",
-            CHANGED_WITHIN,
-            async || {
-                nodes
-                    .run_command(follower, &["change", "show", &id])
-                    .await
-                    .stdout
-                    .contains("is done")
-                    .then_some(())
-            },
-        )
-        .await;
-
+        change_survives_the_leader(&nodes, leader, follower, &topic).await;
         assert_eq!(
             replicas_and_partitions(testbed, &topic).await,
             (vec![2; 4], 4)

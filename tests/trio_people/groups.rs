@@ -385,61 +385,14 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
         }
 
         assert_eq!(named, expected.into());
-        let group = |name: &str| view.groups.iter().find(|group| group.name == name).unwrap();
-        for name in HEALTHY {
-            // Without the right to read records, and without having seen the members, Tanist cannot
-            // know these.
-            let missing = match name {
-                "ends-with-marker" => Some(MissingEvidence::MayBeTransactions),
-                "has-old-offsets" => Some(MissingEvidence::MayHaveLeftTopic),
-                _ => None,
-            };
-            assert_eq!(
-                group(name).diagnosis.as_ref().map(|found| found.cause),
-                missing.map(LagCause::Unknown),
-                "{name}"
-            );
-        }
-
-        for name in ["member-hangs", "member-is-slow"] {
-            assert_eq!(
-                group(name)
-                    .diagnosis
-                    .as_ref()
-                    .unwrap()
-                    .member
-                    .as_ref()
-                    .unwrap()
-                    .name,
-                "app-2"
-            );
-        }
-
-        let lag = group("forgotten").progress.lag.time;
-        assert!(
-            lag.abs_diff(Duration::from_hours(2)) < Duration::from_mins(12),
-            "{lag:?}"
-        );
+        check_details(&view);
         let alerts = nodes.run_command(follower, &["status"]).await.stdout;
         assert!(
             alerts.contains("group forgotten has stopped") && alerts.contains("will soon delete"),
             "{alerts}"
         );
 
-        let admin: AdminClient<DefaultClientContext> = config(cluster).create().unwrap();
-        admin
-            .delete_groups(&["forgotten"], &AdminOptions::new())
-            .await
-            .unwrap()
-            .remove(0)
-            .unwrap();
-        until("the deleted group to disappear", PATIENCE, async || {
-            let answer = nodes.run_command(follower, &["groups", "forgotten"]).await;
-            (answer.exit_code == 1
-                && (answer.stdout + &answer.stderr).contains("may have been deleted"))
-            .then_some(())
-        })
-        .await;
+        deleted_group_disappears(cluster, &nodes, follower).await;
 
         // The other tests share the cluster.
         drop((clients, transaction));
@@ -452,6 +405,62 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
             cluster.delete_topic(name).await.unwrap();
         }
     });
+}
+
+/// Checks the healthy groups, the members at fault, and the lag of the group `forgotten`.
+fn check_details(view: &GroupsView) {
+    let group = |name: &str| view.groups.iter().find(|group| group.name == name).unwrap();
+    for name in HEALTHY {
+        // Without the right to read records, and without having seen the members, Tanist cannot
+        // know these.
+        let missing = match name {
+            "ends-with-marker" => Some(MissingEvidence::MayBeTransactions),
+            "has-old-offsets" => Some(MissingEvidence::MayHaveLeftTopic),
+            _ => None,
+        };
+        assert_eq!(
+            group(name).diagnosis.as_ref().map(|found| found.cause),
+            missing.map(LagCause::Unknown),
+            "{name}"
+        );
+    }
+
+    for name in ["member-hangs", "member-is-slow"] {
+        assert_eq!(
+            group(name)
+                .diagnosis
+                .as_ref()
+                .unwrap()
+                .member
+                .as_ref()
+                .unwrap()
+                .name,
+            "app-2"
+        );
+    }
+
+    let lag = group("forgotten").progress.lag.time;
+    assert!(
+        lag.abs_diff(Duration::from_hours(2)) < Duration::from_mins(12),
+        "{lag:?}"
+    );
+}
+
+async fn deleted_group_disappears(cluster: &Cluster, nodes: &TestTrio, follower: u8) {
+    let admin: AdminClient<DefaultClientContext> = config(cluster).create().unwrap();
+    admin
+        .delete_groups(&["forgotten"], &AdminOptions::new())
+        .await
+        .unwrap()
+        .remove(0)
+        .unwrap();
+    until("the deleted group to disappear", PATIENCE, async || {
+        let answer = nodes.run_command(follower, &["groups", "forgotten"]).await;
+        (answer.exit_code == 1
+            && (answer.stdout + &answer.stderr).contains("may have been deleted"))
+        .then_some(())
+    })
+    .await;
 }
 
 /// Runs a consumer that commits what it has read from some partitions, until the test is over or
@@ -485,6 +494,33 @@ fn read_and_commit(
             }
         }
     });
+}
+
+/// Repeats a command until its output contains these words.
+async fn await_words(nodes: &TestTrio, id: u8, command: &str, words: &str) {
+    let arguments: Vec<&str> = command.split(' ').collect();
+    until(words, Duration::from_secs(200), async || {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let text = nodes
+            .run_command(id, &arguments)
+            .await
+            .stdout
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ");
+        text.contains(words).then(|| println!("{text}"))
+    })
+    .await;
+}
+
+async fn empty_first_partition(cluster: &Cluster, topic: &str) {
+    let admin: AdminClient<DefaultClientContext> = config(cluster).create().unwrap();
+    let mut end = TopicPartitionList::new();
+    end.add_partition_offset(topic, 0, Offset::End).unwrap();
+    admin
+        .delete_records(&end, &AdminOptions::new())
+        .await
+        .unwrap();
 }
 
 /// The reports of the fourth batch, in which a group was said to keep up.
@@ -524,13 +560,7 @@ fn groups_keep_up_only_with_evidence_for_each_partition() {
         write("one-mail", 0..1, 1);
         commit_as("lost", cluster, "emptied").await;
         commit_as("one", cluster, "one-mail").await;
-        let admin: AdminClient<DefaultClientContext> = config(cluster).create().unwrap();
-        let mut end = TopicPartitionList::new();
-        end.add_partition_offset("emptied", 0, Offset::End).unwrap();
-        admin
-            .delete_records(&end, &AdminOptions::new())
-            .await
-            .unwrap();
+        empty_first_partition(cluster, "emptied").await;
 
         for (group, topic, committed, ends) in [
             ("shop", "shop-orders", 0..2, false),
@@ -545,19 +575,7 @@ fn groups_keep_up_only_with_evidence_for_each_partition() {
         let nodes = TestTrio::open(testbed, options("observe")).await;
         let (_, follower) = nodes.await_ready_without_topic().await;
         let says = async |command: &str, words: &str| {
-            let arguments: Vec<&str> = command.split(' ').collect();
-            until(words, Duration::from_secs(200), async || {
-                tokio::time::sleep(Duration::from_secs(1)).await;
-                let text = nodes
-                    .run_command(follower, &arguments)
-                    .await
-                    .stdout
-                    .split_whitespace()
-                    .collect::<Vec<_>>()
-                    .join(" ");
-                text.contains(words).then(|| println!("{text}"))
-            })
-            .await;
+            await_words(&nodes, follower, command, words).await;
         };
 
         says("groups shop", "shop keeps up").await;

@@ -20,7 +20,12 @@ fn model(request: &Value) -> Manner {
 
     let reply = match asked.contains(RULE) && asked.contains("max.message.bytes") {
         true => {
-            json!({"assessment": "2 MB is above 1 MB.", "because": [], "breaks": ["R1"], "verdict": "veto"})
+            json!({
+                "assessment": "2 MB is above 1 MB.",
+                "because": [],
+                "breaks": ["R1"],
+                "verdict": "veto",
+            })
         }
         false => json!({"because": ["S1"], "breaks": [], "verdict": "approve"}),
     };

@@ -41,7 +41,11 @@ impl InitialState {
     /// Returns the records that a node has received since then.
     async fn records(&self, nodes: &TestTrio, id: u8) -> Vec<Value> {
         let mut records = nodes.records(id).await;
-        records.retain(|entry| Some(self.index) < entry["index"].as_u64());
+        records.retain(|entry| {
+            entry["index"]
+                .as_u64()
+                .is_some_and(|index| index > self.index)
+        });
         records
     }
 

@@ -126,7 +126,9 @@ impl TestTrio {
                 let brokers = status["brokers"].as_array().cloned().unwrap_or_default();
                 let leads = brokers.iter().any(|broker| {
                     broker["id"] == VICTIM.0
-                        && Some(partitions_led_min) <= broker["partitions_led"].as_u64()
+                        && broker["partitions_led"]
+                            .as_u64()
+                            .is_some_and(|led| led >= partitions_led_min)
                 });
                 if brokers.len() == 3 && leads && brokers.iter().all(reachable_from_all) {
                     return (

@@ -89,7 +89,7 @@ impl Testbed {
                 self.cluster.await_ready(broker).await.unwrap();
             }
         }
-        self.cluster.heal(&Fault::stop(VICTIM)).unwrap();
+        self.cluster.heal(&Fault::hang(VICTIM)).unwrap();
         self.cluster.heal(&followers_cut_off()).unwrap();
         self.cluster
             .await_all_brokers_listed(PATIENCE)
@@ -181,7 +181,7 @@ impl Testbed {
     /// Freezes the victim. Returns the time. A frozen broker returns ten seconds sooner than a
     /// killed one, because Kafka makes a new process wait until the old session has expired.
     pub(crate) fn freeze_victim(&self) -> Instant {
-        self.cluster.inject(&Fault::stop(VICTIM)).unwrap()
+        self.cluster.inject(&Fault::hang(VICTIM)).unwrap()
     }
 
     /// Returns how long after the fault every partition has accepted a record with acks=all.

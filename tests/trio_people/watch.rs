@@ -279,7 +279,7 @@ fn dry_runs_need_no_node() {
                 exit_code,
             )
         };
-        assert!(what_if("--all --fault disk", 1).contains("rack r1"));
+        assert!(what_if("--all --fault disk-stall", 1).contains("rack r1"));
         assert!(what_if("rack:x", 2).contains("only b1, b2, b3, rack:r1"));
         std::fs::write(&file, &content[..content.len() - 10]).unwrap();
         assert!(what_if("b1", 2).contains("cut off or was changed"));

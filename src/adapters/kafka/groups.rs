@@ -36,6 +36,7 @@ const DENIED_RETRY_AFTER: Duration = Duration::from_mins(2);
 /// Clients choose the names, and alerts contain them. Groups with longer names are ignored.
 const NAME_BYTES_MAX: usize = 1000;
 
+/// Reads the consumer groups from all brokers, and keeps its connections between readings.
 pub struct GroupReader {
     /// Knows the addresses of the brokers, and when one has failed.
     client: Arc<Client<TcpNetwork>>,
@@ -67,6 +68,7 @@ struct GroupsOfBroker {
 }
 
 impl GroupReader {
+    /// Does not connect yet. The connections will be read-only, whatever rights `options` has.
     pub fn new(client: Arc<Client<TcpNetwork>>, options: &Options) -> Self {
         // With a client ID of its own, a quota for that ID does not slow down the pings.
         let client_id = Arc::from("tanist-groups");
@@ -367,11 +369,9 @@ impl Link {
                 .map(|group| group.name.clone())
                 .collect::<Vec<String>>()
         };
-        let (classic, new, mut found) = (
-            with(GroupProtocol::Classic),
-            with(GroupProtocol::Consumer),
-            Vec::new(),
-        );
+        let classic = with(GroupProtocol::Classic);
+        let new = with(GroupProtocol::Consumer);
+        let mut found = Vec::new();
 
         if !classic.is_empty() {
             found.extend(

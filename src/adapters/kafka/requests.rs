@@ -13,7 +13,7 @@ use super::wire::{
     TopicOutcome, TopicPartition, TopicView,
 };
 use crate::adapters::clock;
-use tanist_core::kafka::{CallError, Cause, Peer, Reply, Request, TopicSettings};
+use tanist_core::kafka::{CallError, Cause, Peer, Reassignment, Reply, Request, TopicSettings};
 use tanist_model::broker_setting::{AUTHORIZER, BROKER_SETTINGS};
 use tanist_model::change::SettingOwner;
 use tanist_model::change::advice::KafkaTimeout;
@@ -122,6 +122,34 @@ impl TopicNames {
         }
     }
 
+    fn orders(&self, reassignments: Vec<Reassignment>) -> Result<Vec<Order>, CallError> {
+        let mut orders = Vec::new();
+        for Reassignment {
+            partition,
+            replicas,
+        } in reassignments
+        {
+            orders.push(Order {
+                partition: self.partition_name(partition)?,
+                replicas: replicas.map(|ids| ids.into_iter().map(|id| id.0).collect()),
+            });
+        }
+        Ok(orders)
+    }
+
+    /// Leaves out the topics whose IDs are not known yet.
+    fn ongoing_reassignments(&self, listed: Vec<Reassigning>) -> Reply {
+        let known = listed.into_iter().filter_map(|listed| {
+            let ongoing = OngoingReassignment {
+                replicas: listed.replicas.into_iter().map(BrokerId).collect(),
+                adding: listed.adding.into_iter().map(BrokerId).collect(),
+                removing: listed.removing.into_iter().map(BrokerId).collect(),
+            };
+            Some((self.partition(&listed.partition)?, ongoing))
+        });
+        Reply::Reassignments(known.collect())
+    }
+
     /// Returns an error if Kafka refused everything.
     fn setting_results(&self, altered: Vec<Altered>) -> Result<Reply, CallError> {
         if let Some((code, message)) = altered
@@ -196,38 +224,9 @@ impl Exchange {
                     includes_fenced: view.includes_fenced,
                 }
             }
-            Request::Quorum => {
-                let incomplete = || {
-                    CallError::sent(
-                        Cause::Kafka(ResponseError::NotLeaderOrFollower),
-                        "no controller is active".to_owned(),
-                    )
-                };
-                Reply::Quorum(quorum_reading(&open.quorum(within).await?).ok_or_else(incomplete)?)
-            }
+            Request::Quorum => Reply::Quorum(self.read_quorum().await?),
             Request::Offsets { hosted, led } => {
-                let broker = self.broker();
-                let sent_at = clock::timestamp();
-                let log_ends = self
-                    .list_offsets(&hosted, ReplicaSide::OwnLog, &names)
-                    .await?;
-
-                // Log ends are useful without high watermarks, too.
-                let high_watermarks = self
-                    .list_offsets(&led, ReplicaSide::HighWatermark, &names)
-                    .await
-                    .unwrap_or_default();
-                let high_watermarks = high_watermarks
-                    .into_iter()
-                    .map(|(id, end)| (id, end.offset))
-                    .collect();
-
-                Reply::Offsets(OffsetsReading {
-                    broker,
-                    sent_at,
-                    log_ends,
-                    high_watermarks,
-                })
+                Reply::Offsets(self.read_offsets(&hosted, &led, &names).await?)
             }
             Request::LogDirs => Reply::LogDirs(log_dirs_reading(
                 self.broker(),
@@ -239,47 +238,13 @@ impl Exchange {
                 Reply::TopicSettings(self.read_topic_settings(&topics, &names).await?)
             }
             Request::ListReassignments => {
-                let convert = |Reassigning {
-                                   partition,
-                                   replicas,
-                                   adding,
-                                   removing,
-                               }| {
-                    let [replicas, adding, removing] = [replicas, adding, removing]
-                        .map(|ids| ids.into_iter().map(BrokerId).collect());
-                    Some((
-                        names.partition(&partition)?,
-                        OngoingReassignment {
-                            replicas,
-                            adding,
-                            removing,
-                        },
-                    ))
-                };
-
-                Reply::Reassignments(
-                    open.reassignments(within)
-                        .await?
-                        .body
-                        .into_iter()
-                        .filter_map(convert)
-                        .collect(),
-                )
+                names.ongoing_reassignments(open.reassignments(within).await?.body)
             }
             Request::Reassign {
                 reassignments,
                 factor_change,
             } => {
-                let orders = reassignments.into_iter().map(|reassignment| {
-                    let replicas = reassignment
-                        .replicas
-                        .map(|ids| ids.into_iter().map(|id| id.0).collect());
-                    Ok(Order {
-                        partition: names.partition_name(reassignment.partition)?,
-                        replicas,
-                    })
-                });
-                let orders = orders.collect::<Result<Vec<_>, CallError>>()?;
+                let orders = names.orders(reassignments)?;
                 names.partition_results(open.reassign(&orders, factor_change, within).await?.body)
             }
             Request::CheckReplica { partition, broker } => {
@@ -309,20 +274,8 @@ impl Exchange {
                 existing,
                 replicas,
             } => {
-                let count = usize::try_from(existing)
-                    .unwrap_or(usize::MAX)
-                    .saturating_add(replicas.len());
-                let count = i32::try_from(count).unwrap_or(i32::MAX);
-                let answer = open
-                    .create_partitions(
-                        &names.name(topic)?,
-                        count,
-                        &broker_numbers(replicas),
-                        within,
-                    )
-                    .await?;
-
-                topic_result(answer.body).map(|_| Reply::Done)?
+                self.create_partitions(&names.name(topic)?, existing, replicas)
+                    .await?
             }
             Request::CreateTopic(topic) => {
                 let answer = open
@@ -333,6 +286,64 @@ impl Exchange {
                 Reply::TopicCreated(id)
             }
         })
+    }
+
+    async fn read_quorum(&self) -> Result<QuorumReading, CallError> {
+        let answer = self.open.quorum(self.within).await?;
+        quorum_reading(&answer).ok_or_else(|| {
+            CallError::sent(
+                Cause::Kafka(ResponseError::NotLeaderOrFollower),
+                "no controller is active".to_owned(),
+            )
+        })
+    }
+
+    async fn read_offsets(
+        &self,
+        hosted: &[PartitionId],
+        led: &[PartitionId],
+        names: &TopicNames,
+    ) -> Result<OffsetsReading, CallError> {
+        let broker = self.broker();
+        let sent_at = clock::timestamp();
+        let log_ends = self
+            .list_offsets(hosted, ReplicaSide::OwnLog, names)
+            .await?;
+
+        // Log ends are useful without high watermarks, too.
+        let high_watermarks = self
+            .list_offsets(led, ReplicaSide::HighWatermark, names)
+            .await
+            .unwrap_or_default();
+        let high_watermarks = high_watermarks
+            .into_iter()
+            .map(|(id, end)| (id, end.offset))
+            .collect();
+
+        Ok(OffsetsReading {
+            broker,
+            sent_at,
+            log_ends,
+            high_watermarks,
+        })
+    }
+
+    async fn create_partitions(
+        &self,
+        topic: &str,
+        existing: u32,
+        replicas: Vec<Vec<BrokerId>>,
+    ) -> Result<Reply, CallError> {
+        let count = usize::try_from(existing)
+            .unwrap_or(usize::MAX)
+            .saturating_add(replicas.len());
+        let count = i32::try_from(count).unwrap_or(i32::MAX);
+
+        let answer = self
+            .open
+            .create_partitions(topic, count, &broker_numbers(replicas), self.within)
+            .await?;
+        topic_result(answer.body).map(|_| Reply::Done)
     }
 
     fn broker(&self) -> BrokerId {

@@ -24,6 +24,7 @@ use tanist_model::observation::{Fact, Observation, ProbeError};
 use tanist_model::time::Timestamp;
 use tanist_model::trio::NodeRole;
 
+/// Reaches real brokers, and remembers the addresses and topic names in their replies.
 #[derive(Debug)]
 pub struct TcpNetwork {
     bootstrap: Vec<Endpoint>,
@@ -35,6 +36,7 @@ pub struct TcpNetwork {
     stop: CancellationToken,
 }
 
+/// A connection to one broker for one purpose. A request without an answer closes it.
 #[derive(Debug)]
 pub struct TcpConnection {
     peer: Peer,

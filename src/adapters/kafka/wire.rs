@@ -77,6 +77,7 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
+    /// Names a partition by its topic and its number, which counts from 0.
     pub fn new(topic: impl Into<String>, partition: i32) -> Self {
         Self {
             topic: topic.into(),

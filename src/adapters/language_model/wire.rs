@@ -61,7 +61,10 @@ pub(super) fn review_request(
     brief: &ReviewBrief,
     format: RequestFormat,
 ) -> Value {
-    let messages = json!([{ "role": "system", "content": system_message(brief) }, { "role": "user", "content": user_message(brief) }]);
+    let messages = json!([
+        { "role": "system", "content": system_message(brief) },
+        { "role": "user", "content": user_message(brief) },
+    ]);
     let schema = json!({ "name": "review", "schema": reply_schema(brief), "strict": true });
     let tokens_min = if brief.rule_check.is_some() {
         RULE_CHECK_TOKENS
@@ -108,7 +111,11 @@ pub(super) fn chat_request(
         ChatMessage::Person(text) => json!({ "role": "user", "content": text }),
         ChatMessage::Model(text) => json!({ "role": "assistant", "content": text }),
         ChatMessage::Calls(calls) => {
-            json!({ "role": "assistant", "content": null, "tool_calls": calls.iter().map(call).collect::<Vec<_>>() })
+            json!({
+                "role": "assistant",
+                "content": null,
+                "tool_calls": calls.iter().map(call).collect::<Vec<_>>(),
+            })
         }
         ChatMessage::Result { call, text } => {
             json!({ "role": "tool", "tool_call_id": call, "content": text })
@@ -120,7 +127,13 @@ pub(super) fn chat_request(
         .chain(messages.iter().map(message))
         .collect();
     let tokens_max = options.answer_tokens_max.max(CHAT_TOKENS_MAX);
-    json!({ "model": options.model, "messages": messages, format.limit: tokens_max, "tools": tools, "stream": true })
+    json!({
+        "model": options.model,
+        "messages": messages,
+        format.limit: tokens_max,
+        "tools": tools,
+        "stream": true,
+    })
 }
 
 /// What the model has answered so far.

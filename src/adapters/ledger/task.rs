@@ -226,7 +226,10 @@ impl LedgerTask {
             PeerFrame::Message(bytes) => match serde_json::from_slice::<PeerMessage>(&bytes) {
                 Ok(message) => self.emit(LedgerEvent::MessageReceived { from, message }),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot decode a message from {from}: compare the versions of both nodes")
+                    tracing::warn!(
+                        %error,
+                        "cannot decode a message from {from}: compare the versions of both nodes"
+                    )
                 }
             },
         }

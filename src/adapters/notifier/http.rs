@@ -24,7 +24,10 @@ const QUOTED_CHARS_MAX: usize = 200;
 /// Why a message did not arrive, and what to do about it.
 #[derive(Debug, thiserror::Error)]
 pub enum DeliveryError {
-    #[error("cannot read {}: create this file, and let the user who runs Tanist read it", path.display())]
+    #[error(
+        "cannot read {}: create this file, and let the user who runs Tanist read it",
+        path.display()
+    )]
     File {
         path: PathBuf,
         #[source]
@@ -50,7 +53,10 @@ pub enum DeliveryError {
          alerts.tls.ca"
     )]
     Unreachable { host: String, why: String },
-    #[error("{host} has not answered within {} s, so the message may have arrived", REQUEST_TIMEOUT.as_secs())]
+    #[error(
+        "{host} has not answered within {} s, so the message may have arrived",
+        REQUEST_TIMEOUT.as_secs()
+    )]
     Unanswered { host: String },
     #[error("{host} redirects to another address: use the final address in the settings")]
     Redirected { host: String },

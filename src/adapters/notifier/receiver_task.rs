@@ -144,9 +144,13 @@ impl ReceiverTask {
     }
 
     fn needs_reminder(&self, alert: &SentAlert, known: Option<&Delivery>) -> bool {
-        let (Some(known), true) = (known, self.receiver.needs_reminders()) else {
+        let Some(known) = known else {
             return false;
         };
+        if !self.receiver.needs_reminders() {
+            return false;
+        }
+
         let ended = alert
             .ended_wall_ms
             .map(|ended| Duration::from_millis(clock::wall_ms().saturating_sub(ended)));

@@ -163,11 +163,19 @@ impl Alertmanager<'_> {
         maintenance: &Maintenance,
         replaced: Option<&Silence>,
     ) -> Result<(), DeliveryError> {
-        let matcher = |name: &str, value: &str| json!({ "name": name, "value": value, "isRegex": false, "isEqual": true });
+        let matcher = |name: &str, value: &str| -> serde_json::Value {
+            json!({ "name": name, "value": value, "isRegex": false, "isEqual": true })
+        };
         let silence = json!({
             "id": replaced.map(|silence| &silence.id),
-            "matchers": [matcher("cluster", &self.options.cluster), matcher("broker", &broker.0.to_string())],
-            "startsAt": replaced.map_or_else(|| rfc3339(clock::wall_ms()), |silence| silence.starts_at.clone()),
+            "matchers": [
+                matcher("cluster", &self.options.cluster),
+                matcher("broker", &broker.0.to_string()),
+            ],
+            "startsAt": replaced.map_or_else(
+                || rfc3339(clock::wall_ms()),
+                |silence| silence.starts_at.clone(),
+            ),
             "endsAt": rfc3339(maintenance.until_wall_ms),
             "createdBy": format!("{CREATED_BY}{}", maintenance.by),
             "comment": maintenance.reason,

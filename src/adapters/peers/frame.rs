@@ -32,6 +32,7 @@ pub(super) enum Frame {
     Peer(PeerFrame),
 }
 
+/// Why the bytes from another node cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     #[error("the bytes are not a valid frame")]
@@ -163,12 +164,17 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(4_000))]
 
         #[test]
-        fn decoding_random_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
+        fn decoding_random_bytes_never_panics(
+            bytes in proptest::collection::vec(any::<u8>(), 0..400)
+        ) {
             let _either = decode(BytesMut::from(&bytes[..]));
         }
 
         #[test]
-        fn decoding_a_corrupted_frame_never_panics(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
+        fn decoding_a_corrupted_frame_never_panics(
+            at in any::<prop::sample::Index>(),
+            byte in any::<u8>()
+        ) {
             let mut bytes = BytesMut::from(&encode(raft_frame())[..]);
             let at = at.index(bytes.len());
             bytes[at] = byte;
@@ -176,7 +182,9 @@ mod tests {
         }
 
         #[test]
-        fn decoding_a_random_stream_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..4000)) {
+        fn decoding_a_random_stream_never_panics(
+            bytes in proptest::collection::vec(any::<u8>(), 0..4000)
+        ) {
             let mut codec = codec(HELLO_BYTES_MAX);
             let mut stream = BytesMut::from(&bytes[..]);
             while let Ok(Some(frame)) = codec.decode(&mut stream) {

@@ -15,6 +15,7 @@ const PROTOCOL_VERSION: u32 = 1;
 /// Limits how much of another node's text is shown.
 const DETAIL_CHARS_MAX: usize = 300;
 
+/// What a node says about itself in the handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerIdentity {
     /// The Kafka cluster that its trio manages.
@@ -26,6 +27,7 @@ pub struct PeerIdentity {
     pub config_fingerprint: [u8; 32],
 }
 
+/// Why one node does not accept the other.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     pub refused_by: RefusedBy,
@@ -34,6 +36,7 @@ pub struct Refusal {
     pub detail: String,
 }
 
+/// Which end of a connection has refused the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RefusedBy {
     ThisNode,

@@ -39,16 +39,22 @@ pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener) {
                 };
                 let shared = Arc::clone(&shared);
                 let handshake =
-                    handshakes.spawn(async move { timeout(SETUP_TIMEOUT, perform_handshake(&shared, tcp)).await });
+                    handshakes.spawn(async move {
+                        timeout(SETUP_TIMEOUT, perform_handshake(&shared, tcp)).await
+                    });
                 places.retain(|handshake| !handshake.is_finished());
                 if let Some(closed) = places.add(address.ip(), handshake) {
                     closed.abort();
                 }
             }
             // Do not report connections without a hello, because anyone can open many of them.
-            Some(ended) = handshakes.join_next() => if let Ok(Ok(Some((node, connection)))) = ended {
-                let shared = Arc::clone(&shared);
-                accepted.spawn(async move { receive_until_closed(&shared, node, connection).await });
+            Some(ended) = handshakes.join_next() => {
+                if let Ok(Ok(Some((node, connection)))) = ended {
+                    let shared = Arc::clone(&shared);
+                    accepted.spawn(async move {
+                        receive_until_closed(&shared, node, connection).await
+                    });
+                }
             }
         }
     }

@@ -124,9 +124,14 @@ async fn send_until_closed(mut connection: PeerConnection, outbox: &Outbox) -> L
             _ = keepalive.tick() => connection.send(Frame::Keepalive).await,
             received = connection.next() => match received {
                 Ok(Frame::Keepalive) => Ok(()),
-                Ok(Frame::Refusal(refusal)) => return LinkFailure::Refused(Refusal::from_wire(&refusal)),
+                Ok(Frame::Refusal(refusal)) => {
+                    return LinkFailure::Refused(Refusal::from_wire(&refusal))
+                }
                 Ok(Frame::Hello(_) | Frame::Peer(_)) => {
-                    return LinkFailure::Refused(Refusal::new(Reason::Malformed, "it sends frames on the wrong connection"));
+                    return LinkFailure::Refused(Refusal::new(
+                        Reason::Malformed,
+                        "it sends frames on the wrong connection",
+                    ));
                 }
                 Err(error) if error.kind() == io::ErrorKind::TimedOut => {
                     Err(io::Error::new(io::ErrorKind::TimedOut, "the node sent nothing for 3 s"))

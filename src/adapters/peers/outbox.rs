@@ -14,6 +14,7 @@ use super::{LinkStatus, lock};
 const FRAMES_MAX: usize = 1_024;
 const BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
 
+/// Whether a frame has entered the queue. A queued frame can still be lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SendOutcome {
     /// The frame waits for the connection.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls_pki_types::{CertificateDer, InvalidDnsNameError, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::version::TLS13;
@@ -17,6 +17,7 @@ use x509_parser::extensions::GeneralName;
 use crate::adapters::renewed::Renewed;
 use tanist_model::ids::NodeId;
 
+/// The PEM files that the settings `node.tls` name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
     /// The CA. It must not sign anything but the certificates of Tanist nodes.
@@ -26,6 +27,7 @@ pub struct TlsFiles {
     pub key: PathBuf,
 }
 
+/// Why the files in `node.tls` cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error(
@@ -110,8 +112,8 @@ pub fn certificate_name(node: NodeId) -> String {
     format!("node-{}", node.0)
 }
 
-pub(super) fn server_name(node: NodeId) -> Result<ServerName<'static>, String> {
-    ServerName::try_from(certificate_name(node)).map_err(|error| error.to_string())
+pub(super) fn server_name(node: NodeId) -> Result<ServerName<'static>, InvalidDnsNameError> {
+    ServerName::try_from(certificate_name(node))
 }
 
 /// Returns whether a certificate belongs to this node. The signature must have been checked before.

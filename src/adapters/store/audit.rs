@@ -45,6 +45,7 @@ pub struct Identity {
     pub cluster: ClusterId,
 }
 
+/// Where the audit store lies, whose it is, and how long callers wait for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditOptions {
     /// A folder that nothing else uses. It is created if it does not exist.
@@ -53,6 +54,7 @@ pub struct AuditOptions {
     pub answer_within: Duration,
 }
 
+/// A record to append, with its entries for the indexes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewRecord {
     pub link: ChainedRecord,
@@ -61,6 +63,7 @@ pub struct NewRecord {
     pub keys: IndexKeys,
 }
 
+/// The result of the check that runs when the store is opened.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StoreCondition {
     /// There was no store, so an empty one was created.
@@ -72,6 +75,7 @@ pub enum StoreCondition {
     Quarantined { moved_to: PathBuf, why: String },
 }
 
+/// Where the chain of a newly opened store ends, and what it lacks.
 #[must_use]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenedStore {
@@ -169,6 +173,7 @@ impl AuditStore {
             .await
     }
 
+    /// Reads one record. Returns `None` if the store does not have it.
     pub async fn get(&self, index: RecordIndex) -> Result<Option<ChainedRecord>, AuditError> {
         self.call(move |service| service.with(|history| history.get(index)))
             .await
@@ -195,6 +200,7 @@ impl AuditStore {
         }
     }
 
+    /// Begins an export of the records that follow `after`. Nothing is read yet.
     pub fn export(&self, after: ChainHead) -> Export {
         Export::new(self.clone(), &self.options.identity.cluster, after)
     }

@@ -21,6 +21,7 @@ const FILES_MIN: u64 = 10;
 const EXTENSION: &str = "ndjson";
 const STATE_FILE: &str = "last-state.json";
 
+/// A folder of event files with a limit for their total size.
 #[derive(Debug, Clone)]
 pub struct EventFiles {
     dir: PathBuf,
@@ -36,10 +37,12 @@ struct EventFile {
 }
 
 impl EventFiles {
+    /// Does not touch the disk. `bytes_max` limits all files together.
     pub fn new(dir: PathBuf, bytes_max: u64) -> Self {
         Self { dir, bytes_max }
     }
 
+    /// Returns the folder of the files, which may not exist yet.
     pub fn dir(&self) -> &Path {
         &self.dir
     }

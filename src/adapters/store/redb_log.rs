@@ -43,12 +43,14 @@ const SNAPSHOT: &str = "snapshot";
 const CUT: &str = "cut";
 const WRITES: &str = "writes";
 
+/// The node and the Kafka cluster for which a store was prepared. No other node may open it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreOwner {
     pub cluster: ClusterId,
     pub node: NodeId,
 }
 
+/// The open redb file with a node's Raft state. Reads and writes block the calling thread.
 #[derive(Debug)]
 pub struct RaftStore {
     dir: PathBuf,
@@ -229,6 +231,7 @@ impl RaftStore {
         Ok(entries)
     }
 
+    /// Reads the value that another module has stored under this name, or `None` if there is none.
     pub fn note(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
         let failed = |error: redb::Error| StoreError::redb(&self.dir, "reading a note", error);
         let transaction = self.database.begin_read().map_err(|e| failed(e.into()))?;

@@ -198,7 +198,8 @@ pub(super) fn json(compared: &Comparison) -> Value {
         "saved": {
             "without_leader": saved_json(&with.leaderless, &alone.leaderless),
             "without_acks_all": saved_json(&with.acks_all_unavailable, &alone.acks_all_unavailable),
-            "lost_records": (writes != 0).then(|| difference(alone.lost_records, with.lost_records)),
+            "lost_records": (writes != 0)
+                .then(|| difference(alone.lost_records, with.lost_records)),
         },
     })
 }

@@ -122,7 +122,7 @@ fn tool_call(command: &str) -> Option<String> {
         Argument::Fixed(name, value) => call(name, value),
         Argument::Rest(name) => call(name, &values.trim().replace("--", "")),
         Argument::WhatIf => {
-            let (failed, fault) = values.split_once("--fault").unwrap_or((values, "crash"));
+            let (failed, fault) = values.split_once("--fault").unwrap_or((values, "kill"));
             let failed = failed
                 .split_whitespace()
                 .filter(|word| !word.starts_with("--"))

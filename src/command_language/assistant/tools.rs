@@ -42,15 +42,15 @@ const PROBLEMS: [&str; 6] = [
     "lagging",
 ];
 
-const SUGGESTIONS: &str = "One of these, with your names and values: `replicas orders 3`, `partitions clicks --to 24` \
-     (the new total), `partitions clicks --by 6` (how many to add), `config orders \
-     retention.ms=7d`, `config --broker b2 num.io.threads=16` (a setting of one broker), `config \
-     --all-brokers log.retention.ms=7d`, `drain b4` (moves everything away from a broker), \
-     `return b4`, `demote b4` (moves only its leadership away), `promote b4`, `balance --leaders` \
-     (copies no data), `balance --replicas --max-bytes 50GB`, `create payments --partitions 12 \
-     --profile critical` (or standard, scratch), `undo chg-31`. With --dry-run at the end, you \
-     only get the plan. To end a suggestion of your own that still waits, write withdraw and its \
-     ID.";
+const SUGGESTIONS: &str = "One of these, with your names and values: `replicas orders 3`, \
+     `partitions clicks --to 24` (the new total), `partitions clicks --by 6` (how many to add), \
+     `config orders retention.ms=7d`, `config --broker b2 num.io.threads=16` (a setting of one \
+     broker), `config --all-brokers log.retention.ms=7d`, `drain b4` (moves everything away from a \
+     broker), `return b4`, `demote b4` (moves only its leadership away), `promote b4`, `balance \
+     --leaders` (copies no data), `balance --replicas --max-bytes 50GB`, `create payments \
+     --partitions 12 --profile critical` (or standard, scratch), `undo chg-31`. With --dry-run at \
+     the end, you only get the plan. To end a suggestion of your own that still waits, write \
+     withdraw and its ID.";
 
 /// Returns all tools. Their names are those of the commands that give the same answer.
 pub(crate) fn list() -> Vec<Tool> {

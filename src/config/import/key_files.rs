@@ -55,10 +55,10 @@ pub(super) fn read_store(
         )
     };
     if content.starts_with(&JKS) {
-        let store =
-            open_jks(content, &password.value).map_err(|error| refused(&error, password))?;
+        let store = open_jks(content, &password.value)
+            .map_err(|error| refused(&jks_problem(error), password))?;
         jks_blocks(&store, &key_password.value, wanted)
-            .map_err(|error| refused(&error, key_password))
+            .map_err(|error| refused(&jks_problem(error), key_password))
     } else if content.starts_with(&JCEKS) {
         Err(format!(
             "{path} has Java's format JCEKS, which Tanist cannot read: convert it with `keytool \
@@ -81,7 +81,7 @@ pub(super) fn read_store(
     }
 }
 
-fn open_jks(content: &[u8], password: &str) -> Result<jks::KeyStore, String> {
+fn open_jks(content: &[u8], password: &str) -> Result<jks::KeyStore, KeyStoreError> {
     let mut store = jks::KeyStore::with_options(jks::KeyStoreOptions {
         ordered_aliases: true,
         ..Default::default()
@@ -90,7 +90,7 @@ fn open_jks(content: &[u8], password: &str) -> Result<jks::KeyStore, String> {
         // The password only protects a checksum at the end. Without one, Java does not check it
         // either.
         Err(KeyStoreError::InvalidDigest) if password.is_empty() => Ok(store),
-        loaded => loaded.map(|()| store).map_err(jks_problem),
+        loaded => loaded.map(|()| store),
     }
 }
 
@@ -99,7 +99,7 @@ fn jks_blocks(
     store: &jks::KeyStore,
     key_password: &str,
     wanted: Wanted,
-) -> Result<Vec<Block>, String> {
+) -> Result<Vec<Block>, KeyStoreError> {
     let block = |certificate: &jks::Certificate| Block::new(CERTIFICATE, &certificate.content);
     let aliases = store.aliases();
     if wanted == Wanted::TrustedCertificates {
@@ -124,9 +124,7 @@ fn jks_blocks(
         return Ok(Vec::new());
     };
 
-    let entry = store
-        .get_private_key_entry(alias, key_password.as_bytes())
-        .map_err(jks_problem)?;
+    let entry = store.get_private_key_entry(alias, key_password.as_bytes())?;
     Ok(entry
         .certificate_chain
         .iter()

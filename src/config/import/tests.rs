@@ -31,7 +31,7 @@ fn run(text: &str) -> Result<Imported, ImportError> {
         Some("secrets.properties") => Ok(b"password=from-file\n".to_vec()),
         Some("cut.jks") => Ok(vec![0xFE, 0xED, 0xFE, 0xED, 0, 0, 0, 2]),
         Some("old.jceks") => Ok(vec![0xCE, 0xCE, 0xCE, 0xCE, 0, 0, 0, 2]),
-        _ => std::fs::read(fixtures.join(path)).map_err(|error| error.to_string()),
+        _ => std::fs::read(fixtures.join(path)),
     };
     let variable = |name: &str| (name == "KAFKA_USER").then(|| "tanist".to_owned());
     import(

@@ -108,7 +108,11 @@ impl EventRecorder {
         match &written {
             Err(error) if !self.failing => {
                 let dir = self.files.dir().display();
-                tracing::warn!(%error, %dir, "cannot record changes of the cluster; they will be missing in `tanist events`");
+                tracing::warn!(
+                    %error,
+                    %dir,
+                    "cannot record changes of the cluster; they will be missing in `tanist events`"
+                );
             }
             Err(_) | Ok(()) => {}
         }

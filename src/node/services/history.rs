@@ -193,7 +193,10 @@ impl History {
                 self.stored_raft_index = None;
             }
             Err(error) => {
-                tracing::error!(%error, "cannot reopen the audit log; the next record starts another attempt")
+                tracing::error!(
+                    %error,
+                    "cannot reopen the audit log; the next record starts another attempt"
+                )
             }
         }
     }
@@ -212,7 +215,10 @@ impl History {
                 self.stored_raft_index = None;
             }
             Err(error) => {
-                tracing::error!(%error, "cannot quarantine the damaged audit log; check the disk of node.data_dir")
+                tracing::error!(
+                    %error,
+                    "cannot quarantine the damaged audit log; check the disk of node.data_dir"
+                )
             }
         }
     }
@@ -231,7 +237,10 @@ impl History {
                 self.ledger.set_checkpoint(Checkpoint { raft_index, head });
             }
             Err(error) => {
-                tracing::error!(%error, "cannot sync the audit log to disk; the Raft log grows until this works again")
+                tracing::error!(
+                    %error,
+                    "cannot sync the audit log to disk; the Raft log grows until this works again"
+                )
             }
         }
     }
@@ -350,7 +359,10 @@ pub(crate) async fn open_audit_log(
                 return opened;
             }
             Err(error) => {
-                tracing::error!(%error, "cannot open the audit log; trying again in {retry_interval:?}");
+                tracing::error!(
+                    %error,
+                    "cannot open the audit log; trying again in {retry_interval:?}"
+                );
             }
         }
         tokio::time::sleep(retry_interval).await;

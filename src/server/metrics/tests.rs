@@ -466,8 +466,10 @@ fn all_metrics_are_documented() {
 const METRICS_PAGE: &str = "\
 # Metrics
 
-`http://HOST:7403/metrics` on each node shows these metrics. [Monitor with Prometheus](alerts.md#monitor-with-prometheus)
-explains how to collect them. Each node shows what it sees itself, so combine the nodes with `max without (instance)`. The
+`http://HOST:7403/metrics` on each node shows these metrics. [Monitor with \
+Prometheus](alerts.md#monitor-with-prometheus)
+explains how to collect them. Each node shows what it sees itself, so combine the nodes with `max \
+without (instance)`. The
 label `broker` is the broker's ID.
 
 | metric | type | labels | meaning |

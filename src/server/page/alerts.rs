@@ -108,7 +108,9 @@ fn open(alerts: &[&Notification], now_wall_ms: u64, visitor: &Visitor) -> Markup
                     h3 { (level) ": " (alert.title) }
                     p.soft { "Since " (render::time_text(alert.since_wall_ms, now_wall_ms)) }
                     @for line in &details(alert) { p { (with_controls(line, visitor)) } }
-                    @if alert.is_about_partitions { p { a href="/partitions" { "Show the partitions" } } }
+                    @if alert.is_about_partitions {
+                        p { a href="/partitions" { "Show the partitions" } }
+                    }
                 }
                 @if let Some(incident) = alert.incident {
                     a.button href={ "/incidents/" (incident) } { "Open " (incident) }
@@ -161,14 +163,27 @@ async fn ended(site: &Site, status: &StatusView) -> Markup {
 
     let time = |wall_ms| render::time_text(wall_ms, status.now_wall_ms);
     html! { @if !ended.is_empty() {
-        header { div { h2 { "Ended" } " " p { "Earlier ones are in the " a href="/audit" { "audit log" } "." } } }
+        header {
+            div {
+                h2 { "Ended" } " "
+                p { "Earlier ones are in the " a href="/audit" { "audit log" } "." }
+            }
+        }
         table.table {
-            thead { tr { th scope="col" { "Began" } th scope="col" { "Ended" } th scope="col" { "Alert" } } }
+            thead {
+                tr {
+                    th scope="col" { "Began" }
+                    th scope="col" { "Ended" }
+                    th scope="col" { "Alert" }
+                }
+            }
             tbody { @for (end, alert) in ended.iter().rev() { tr {
                 td.nowrap { (time(alert.since_wall_ms)) } td.nowrap { (time(*end)) }
                 td {
                     (alert.title)
-                    @if let Some(incident) = alert.incident { " " a href={ "/incidents/" (incident) } { (incident) } }
+                    @if let Some(incident) = alert.incident {
+                        " " a href={ "/incidents/" (incident) } { (incident) }
+                    }
                 }
             } } }
         }
@@ -180,12 +195,19 @@ fn risks(view: Option<&RisksView>, visitor: &Visitor) -> Markup {
         (parts::heading("What would hurt next", "The worst first, each with what prevents it."))
         @match view {
             None => p.soft { "This node has no current metadata, so it cannot tell." },
-            Some(view) if view.risks.is_empty() && !view.impacts.is_empty() => p.soft { "Nothing apart from what has stopped already." },
-            Some(view) if view.risks.is_empty() => p.soft { "Nothing: any one broker can fail, and all topics still accept writes." },
+            Some(view) if view.risks.is_empty() && !view.impacts.is_empty() => p.soft {
+                "Nothing apart from what has stopped already."
+            },
+            Some(view) if view.risks.is_empty() => p.soft {
+                "Nothing: any one broker can fail, and all topics still accept writes."
+            },
             Some(view) => ol { @for (rank, risk) in (1..).zip(&view.risks) {
                 li.change.brief.ranked id={ "risk-" (rank) } {
                     b.soft { (rank) }
-                    div { p { (with_controls(&render::listed_risk_text(risk, view), visitor)) } (counted(risk)) }
+                    div {
+                        p { (with_controls(&render::listed_risk_text(risk, view), visitor)) }
+                        (counted(risk))
+                    }
                 }
             } },
         }
@@ -249,9 +271,18 @@ fn losses(view: Option<&RisksView>) -> Markup {
                     th.wide scope="col" { "Topics" }
                 } }
                 tbody { @for forecast in &view.failures { tr {
-                    th scope="row" { (what_if::link(&forecast.failed, &render::targets_text(&forecast.failed))) }
-                    @let stopping = only(|filter| filter.stops_without = forecast.failed.first().cloned());
-                    td.num { (count_link(forecast.offline.values().chain(forecast.under_min_isr.values()).sum(), &stopping)) }
+                    th scope="row" {
+                        (what_if::link(&forecast.failed, &render::targets_text(&forecast.failed)))
+                    }
+                    @let stopping = only(
+                        |filter| filter.stops_without = forecast.failed.first().cloned(),
+                    );
+                    td.num {
+                        (count_link(
+                            forecast.offline.values().chain(forecast.under_min_isr.values()).sum(),
+                            &stopping,
+                        ))
+                    }
                     td { @match (forecast.offline.is_empty(), forecast.under_min_isr.is_empty()) {
                         (true, _) => "writes with acks=all",
                         (false, true) => "reads and writes",
@@ -260,7 +291,9 @@ fn losses(view: Option<&RisksView>) -> Markup {
                     td.wide { (topics(forecast)) }
                 } } }
             }
-            @if 0 < view.more_failures { p.soft { (view.more_failures) " more failures would stop writes." } }
+            @if 0 < view.more_failures {
+                p.soft { (view.more_failures) " more failures would stop writes." }
+            }
         }
     }
 }

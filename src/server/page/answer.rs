@@ -43,7 +43,9 @@ pub(super) async fn show(site: &Site, answer: &OperatorResponse, attempt: &Attem
                 patch,
             } = render::refusal_parts(why);
             text.extend(instead.map(|instead| text!(" Instead: {}", instead)));
-            let patch = html! { section.part id="answer" { @if let Some(patch) = patch { (parts::text(&patch)) } } };
+            let patch = html! {
+                section.part id="answer" { @if let Some(patch) = patch { (parts::text(&patch)) } }
+            };
             vec![refusal(site, &text, attempt, is_temporary(why)), patch]
         }
         OperatorResponse::NotFound(_)
@@ -155,7 +157,11 @@ fn plan(site: &Site, view: &ChangeView, attempt: &Attempt) -> Vec<Markup> {
             &render::request_text(&summary.request),
             &more,
         ),
-        html! { section.part id="plan" { (changes::facts(view, &site.visitor)) div.actions { (actions) } } },
+        html! {
+            section.part id="plan" {
+                (changes::facts(view, &site.visitor)) div.actions { (actions) }
+            }
+        },
     ]
 }
 
@@ -215,6 +221,8 @@ fn other(site: &Site, answer: &OperatorResponse, text: &Text, attempt: &Attempt)
             &with_controls(&more, &site.visitor),
             &back(attempt, "Back"),
         ),
-        html! { section.part id="answer" { @if !lines.trim().is_empty() { (parts::text(&lines)) } } },
+        html! {
+            section.part id="answer" { @if !lines.trim().is_empty() { (parts::text(&lines)) } }
+        },
     ]
 }

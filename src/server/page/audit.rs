@@ -112,7 +112,8 @@ pub(super) async fn page(
     });
 
     let more = html! {
-        "Tanist records every decision, also the decision to do nothing. " code { "tanist audit verify" } " detects changed records."
+        "Tanist records every decision, also the decision to do nothing. "
+        code { "tanist audit verify" } " detects changed records."
     };
     let buttons = html! {
         (parts::button(&site.visitor, &RequestBody::AuditVerify, "Check it now", false)) " "
@@ -121,13 +122,22 @@ pub(super) async fn page(
     let found = html! {
         section.part id="records" {
             form.filters action="/audit" role="search" {
-                label.field { "Broker, incident or change " input name="about" value=(search.about) placeholder="b3, inc-17 or chg-31" size="20"; }
-                label.field { "From (UTC) " input name="from" value=(search.from) placeholder="03:12 or 2d" size="16"; }
+                label.field {
+                    "Broker, incident or change "
+                    input name="about" value=(search.about) placeholder="b3, inc-17 or chg-31"
+                        size="20";
+                }
+                label.field {
+                    "From (UTC) "
+                    input name="from" value=(search.from) placeholder="03:12 or 2d" size="16";
+                }
                 button.button.main { "Search" }
             }
             h2.visually-hidden { "Records" }
             (self::records(&records))
-            @if let (Some(Subject::Everything), [newest, .., oldest]) = (subject, entries.as_slice()) {
+            @if let (Some(Subject::Everything), [newest, .., oldest]) =
+                (subject, entries.as_slice())
+            {
                 (neighbours(oldest.index, newest.index, status.audit.index))
             }
         }
@@ -147,7 +157,9 @@ fn neighbours(oldest: RecordIndex, newest: RecordIndex, last: RecordIndex) -> Ma
     html! {
         p.actions {
             @if 1 < oldest.0 { a.button href={ "/audit?first=" (older) } { "Older" } " " }
-            @if newest < last { a.button href={ "/audit?first=" (newest.0.saturating_add(1)) } { "Newer" } }
+            @if newest < last {
+                a.button href={ "/audit?first=" (newest.0.saturating_add(1)) } { "Newer" }
+            }
         }
     }
 }
@@ -275,12 +287,18 @@ async fn read_on(
 pub(super) fn records(records: &[RecordText]) -> Markup {
     html! {
         div.records {
-            p.heads { span { "Record" } " " span { "Time (UTC)" } " " span { "About" } " " span { "What happened" } }
+            p.heads {
+                span { "Record" } " "
+                span { "Time (UTC)" } " "
+                span { "About" } " "
+                span { "What happened" }
+            }
             @for record in records {
                 details.record id={ "r" (record.index) } {
                     summary {
                         span { (record.index) } " " span { (record.at) } " "
-                        span { (record.about.as_deref().unwrap_or("–")) } " " span { (record.summary) }
+                        span { (record.about.as_deref().unwrap_or("–")) } " "
+                        span { (record.summary) }
                     }
                     div.evidence { (parts::text(&record.details)) }
                 }

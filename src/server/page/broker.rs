@@ -76,7 +76,9 @@ pub(super) async fn page(
         parts::verdict(
             sign,
             &headline,
-            &html! { (more) " " (what_if::link(&[FailureTarget::Broker(id)].into(), "What if it fails?")) },
+            &html! {
+                (more) " " (what_if::link(&[FailureTarget::Broker(id)].into(), "What if it fails?"))
+            },
         ),
         answers(
             broker,
@@ -91,7 +93,10 @@ pub(super) async fn page(
         last_hour,
         html! { div.halves id="state" {
             (seen(broker, status))
-            (load(id, if let OperatorResponse::Brokers(view) = &brokers { Some(view) } else { None }))
+            (load(
+                id,
+                if let OperatorResponse::Brokers(view) = &brokers { Some(view) } else { None },
+            ))
         } },
         topics::disks(&disks),
         service(id, status, &site.visitor),
@@ -157,10 +162,15 @@ fn answers(
                 None => "Unknown, because Tanist has no leader or no current metadata.",
             } } }
             div { dt { "What happened" } " " dd { @match incident {
-                Some(open) => { (open.happened) " " a href={ "/incidents/" (open.id) } { "Open " (open.id) } },
+                Some(open) => {
+                    (open.happened) " " a href={ "/incidents/" (open.id) } { "Open " (open.id) }
+                },
                 None => "Nothing. No incident of this broker is open.",
             } } }
-            div { dt { "What you need to do" } " " dd { (incident.and_then(|open| open.to_do.as_deref()).unwrap_or("Nothing.")) } }
+            div {
+                dt { "What you need to do" } " "
+                dd { (incident.and_then(|open| open.to_do.as_deref()).unwrap_or("Nothing.")) }
+            }
         }
     }
 }
@@ -168,23 +178,40 @@ fn answers(
 fn seen(broker: &BrokerView, status: &StatusView) -> Markup {
     html! {
         section.part {
-            (parts::heading("As Tanist sees it", if status.is_single_node() { "" } else { "Two of three nodes decide." }))
+            (parts::heading(
+                "As Tanist sees it",
+                if status.is_single_node() { "" } else { "Two of three nodes decide." },
+            ))
             table.table {
-                thead { tr { th scope="col" { "Node" } th scope="col" { "Sees" } th.num scope="col" { "For" } } }
+                thead {
+                    tr {
+                        th scope="col" { "Node" }
+                        th scope="col" { "Sees" }
+                        th.num scope="col" { "For" }
+                    }
+                }
                 tbody { @for node in &status.nodes {
                     @let seen = broker.observations.get(&node.id);
                     @let reachability = seen.map(|seen| seen.reachability);
                     tr {
                         th scope="row" { (node.id) }
                         td { (dot(reachability)) " " (view(reachability).1) }
-                        td.num { @if let Some(seen) = seen { (render::duration(in_seconds(seen.unchanged_for))) } @else { "–" } }
+                        td.num {
+                            @if let Some(seen) = seen {
+                                (render::duration(in_seconds(seen.unchanged_for)))
+                            } @else {
+                                "–"
+                            }
+                        }
                     }
                 } }
             }
             @if let Some(detection) = &broker.detection {
                 dl.facts {
-                    dt { "Counts as down after a silence of" } dd { (render::duration(detection.timeout)) }
-                    dt { "Longest pause in the last day" } dd { (render::duration(detection.longest_pause)) }
+                    dt { "Counts as down after a silence of" }
+                    dd { (render::duration(detection.timeout)) }
+                    dt { "Longest pause in the last day" }
+                    dd { (render::duration(detection.longest_pause)) }
                 }
             }
         }
@@ -218,19 +245,45 @@ fn load(id: BrokerId, view: Option<&BrokersView>) -> Markup {
         section.part {
             (parts::heading("Load", "Beside the mean of all brokers."))
             table.table {
-                thead { tr { th scope="col" { "What" } th.num scope="col" { (id) } th.num scope="col" { "Mean" } } }
+                thead {
+                    tr {
+                        th scope="col" { "What" }
+                        th.num scope="col" { (id) }
+                        th.num scope="col" { "Mean" }
+                    }
+                }
                 tbody {
-                    (row("Partitions that it leads", own.partitions_led, only(|filter| filter.leader = Some(id)),
-                        mean(|broker| broker.partitions_led.into())))
-                    (row("Replicas", own.replicas, only(|filter| filter.broker = Some(id)), mean(|broker| broker.replicas.into())))
-                    (row("Replicas that are not in sync", own.replicas_out_of_sync, only(|filter| filter.out_of_sync = Some(id)),
-                        mean(|broker| broker.replicas_out_of_sync.into())))
+                    (row(
+                        "Partitions that it leads",
+                        own.partitions_led,
+                        only(|filter| filter.leader = Some(id)),
+                        mean(|broker| broker.partitions_led.into()),
+                    ))
+                    (row(
+                        "Replicas",
+                        own.replicas,
+                        only(|filter| filter.broker = Some(id)),
+                        mean(|broker| broker.replicas.into()),
+                    ))
+                    (row(
+                        "Replicas that are not in sync",
+                        own.replicas_out_of_sync,
+                        only(|filter| filter.out_of_sync = Some(id)),
+                        mean(|broker| broker.replicas_out_of_sync.into()),
+                    ))
                     @if let Some(bytes) = own.log_bytes {
                         @let all = sum(|broker| broker.log_bytes.unwrap_or_default()) / count;
-                        tr { td { "Data" } td.num { b { (render::bytes(bytes)) } } td.num { (render::bytes(all)) } }
+                        tr {
+                            td { "Data" }
+                            td.num { b { (render::bytes(bytes)) } }
+                            td.num { (render::bytes(all)) }
+                        }
                     }
                     @if let Some(slowest) = &own.slowest_partition {
-                        tr { td { "Furthest behind" } td.num colspan="2" { (partition_link(slowest)) } }
+                        tr {
+                            td { "Furthest behind" }
+                            td.num colspan="2" { (partition_link(slowest)) }
+                        }
                     }
                 }
             }
@@ -276,14 +329,27 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
                         "Other brokers lead the partitions of a demoted broker. Kafka copies no \
                          data." }
                 }
-                (parts::button(visitor, &RequestBody::Change(ChangeCommand::preview(request)), label, false))
+                (parts::button(
+                    visitor,
+                    &RequestBody::Change(ChangeCommand::preview(request)),
+                    label,
+                    false,
+                ))
             }
             article.change.brief id="maintenance" {
                 div { h3 { "For a few hours" } " "
-                    p.soft { "Tanist demotes " (id) " and raises no alerts about it. This ends by itself." }
+                    p.soft {
+                        "Tanist demotes " (id)
+                        " and raises no alerts about it. This ends by itself."
+                    }
                 }
                 @if status.maintenance.contains_key(&id) {
-                    (parts::button(visitor, &RequestBody::EndMaintenance { brokers: [id].into() }, "End maintenance", true))
+                    (parts::button(
+                        visitor,
+                        &RequestBody::EndMaintenance { brokers: [id].into() },
+                        "End maintenance",
+                        true,
+                    ))
                 } @else {
                     (parts::form(&begin, &hours, &html! { button.button { "Begin maintenance" } }))
                 }
@@ -312,7 +378,9 @@ pub(super) fn history(note: &str, events: &OperatorResponse) -> Markup {
             (parts::heading("History", note))
             @if rows.is_empty() { p.soft { "Nothing has changed." } } @else {
                 table.table {
-                    thead { tr { th scope="col" { "Time (UTC)" } th scope="col" { "What changed" } } }
+                    thead {
+                        tr { th scope="col" { "Time (UTC)" } th scope="col" { "What changed" } }
+                    }
                     tbody { @for (time, what) in rows.iter().rev().take(HISTORY_ROWS_MAX) {
                         tr { td.nowrap { (time) } td { (what) } }
                     } }

@@ -137,7 +137,12 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
         section.part id="plan" { h2 { "Plan" } (facts(&view, &site.visitor)) }
         section.part id="effect" {
             @if let Some(effect) = &view.effect {
-                h2 { "Result" } (parts::text(&render::effect_table(&view.plan.preview, effect, Style::plain(PLAN_COLUMNS))))
+                h2 { "Result" }
+                (parts::text(&render::effect_table(
+                    &view.plan.preview,
+                    effect,
+                    Style::plain(PLAN_COLUMNS),
+                )))
             }
         }
     };
@@ -164,7 +169,12 @@ fn plan(view: &PlanView, visitor: &Visitor) -> Markup {
     html! {
         article.change id={ "plan-" (view.digest.short()) } {
             div.part {
-                header { div { h2 { "Plan for " (view.incident) } " " p { "Plan " (view.digest.short()) } } }
+                header {
+                    div {
+                        h2 { "Plan for " (view.incident) } " "
+                        p { "Plan " (view.digest.short()) }
+                    }
+                }
                 (parts::text(&text))
             }
             aside.part { (parts::decide(visitor, &view.digest)) }
@@ -181,7 +191,10 @@ fn change(view: &ChangeView, site: &Site) -> Markup {
     html! {
         article.change id=(id) {
             div.part {
-                (parts::heading(&render::request_text(&view.summary.request), &format!("{id}, from {}", render::requester(&view.summary))))
+                (parts::heading(
+                    &render::request_text(&view.summary.request),
+                    &format!("{id}, from {}", render::requester(&view.summary)),
+                ))
                 (facts(view, &site.visitor))
             }
             aside.part {
@@ -219,10 +232,15 @@ fn running(summary: &ChangeSummary, site: &Site) -> Markup {
                 header { div {
                     h3 { (render::request_text(&summary.request)) } " "
                     p {
-                        a href={ "/changes/" (id) } { (id) } ", from " (render::requester(summary)) ", "
-                        (with_controls(&text!("{}.", render::change_status(summary)), &site.visitor))
+                        a href={ "/changes/" (id) } { (id) }
+                        ", from " (render::requester(summary)) ", "
+                        (with_controls(
+                            &text!("{}.", render::change_status(summary)),
+                            &site.visitor,
+                        ))
                         @if percent.is_some() {
-                            " " a href=(partitions::address(&partitions::only(|filter| filter.reassigning = true))) { "Show the partitions" }
+                            @let moving = partitions::only(|filter| filter.reassigning = true);
+                            " " a href=(partitions::address(&moving)) { "Show the partitions" }
                         }
                     }
                 } }
@@ -261,19 +279,27 @@ pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
     };
     match &summary.status {
         ChangeStatus::AwaitingApproval { .. } => html! {
-            @if !is_own && !summary.approvals.contains(&visitor.person) { (button(ChangeCommand::Approve { change }, "Approve", true)) }
+            @if !is_own && !summary.approvals.contains(&visitor.person) {
+                (button(ChangeCommand::Approve { change }, "Approve", true))
+            }
             (reject(visitor, change, "Reject"))
-            @if visitor.role < UserRole::Approver { a href="/sign-in" { "Sign in" } " as an approver to start it." }
+            @if visitor.role < UserRole::Approver {
+                a href="/sign-in" { "Sign in" } " as an approver to start it."
+            }
         },
         ChangeStatus::Running => {
             let pause = RequestBody::Change(ChangeCommand::Pause {
                 change,
                 reason: Reason::to_fill_in(),
             });
-            html! { (with_reason(visitor, &pause, "/change/pause/reason", "Pause")) (reject(visitor, change, "End")) }
+            html! {
+                (with_reason(visitor, &pause, "/change/pause/reason", "Pause"))
+                (reject(visitor, change, "End"))
+            }
         }
         ChangeStatus::Paused { .. } => html! {
-            (button(ChangeCommand::Resume { change }, "Continue", true)) (reject(visitor, change, "End"))
+            (button(ChangeCommand::Resume { change }, "Continue", true))
+            (reject(visitor, change, "End"))
         },
         ChangeStatus::Done if can_be_undone(&summary.request) => button(
             ChangeCommand::preview(ChangeRequest::Undo { change }),
@@ -325,14 +351,20 @@ fn ended(changes: &[&ChangeSummary], now_wall_ms: u64, site: &Site) -> Markup {
                     th scope="col" { "Result" }
                     th.num scope="col" { span.visually-hidden { "Actions" } }
                 } }
-                tbody { @for one in changes.iter().take(ENDED_MAX) { @if let Some(id) = one.id { tr id=(id) {
-                    th scope="row" { a href={ "/changes/" (id) } { (id) } }
-                    td { (render::request_text(&one.request)) }
-                    td.wide { (render::requester(one)) }
-                    td.wider { (render::time_text(one.requested_wall_ms, now_wall_ms)) }
-                    td { (with_controls(&render::change_status(one), &site.visitor)) }
-                    td.num { (buttons(one, site)) }
-                } } } }
+                tbody {
+                    @for one in changes.iter().take(ENDED_MAX) {
+                        @if let Some(id) = one.id {
+                            tr id=(id) {
+                                th scope="row" { a href={ "/changes/" (id) } { (id) } }
+                                td { (render::request_text(&one.request)) }
+                                td.wide { (render::requester(one)) }
+                                td.wider { (render::time_text(one.requested_wall_ms, now_wall_ms)) }
+                                td { (with_controls(&render::change_status(one), &site.visitor)) }
+                                td.num { (buttons(one, site)) }
+                            }
+                        }
+                    }
+                }
             }
         }
     }

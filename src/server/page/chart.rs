@@ -181,7 +181,9 @@ fn chart(trend: &Trend, axis: &TimeAxis, marks: &[Mark]) -> Markup {
     let top = top_of(trend);
     let (line, area) = paths(&trend.points, width, top);
     html! { figure.chart {
-        figcaption { span { (text::title(measure)) } " " b { (text::value_text(measure, trend.now())) } }
+        figcaption {
+            span { (text::title(measure)) } " " b { (text::value_text(measure, trend.now())) }
+        }
         span.scale { (text::value_text(measure, Some(top))) }
         svg role="img" aria-label=(text::summary(trend)) {
             svg viewBox={ "0 0 " (width) " " (HEIGHT) } preserveAspectRatio="none" {
@@ -189,7 +191,10 @@ fn chart(trend: &Trend, axis: &TimeAxis, marks: &[Mark]) -> Markup {
                 // The browser shows the title under the pointer.
                 @for (age, point) in trend.points.iter().enumerate().take(width) {
                     rect x=(width - 1 - age) width="1" height=(HEIGHT) {
-                        title { (text::minute_text(axis.time_of(age))) ": " (text::value_text(measure, *point)) }
+                        title {
+                            (text::minute_text(axis.time_of(age))) ": "
+                            (text::value_text(measure, *point))
+                        }
                     }
                 }
             }
@@ -199,7 +204,9 @@ fn chart(trend: &Trend, axis: &TimeAxis, marks: &[Mark]) -> Markup {
             }
         }
         ol.times aria-hidden="true" {
-            li { (text::minute_text(axis.begin_wall_ms())) } li { (text::minute_text(axis.time_of(width / 2 - 1))) } li { "now" }
+            li { (text::minute_text(axis.begin_wall_ms())) }
+            li { (text::minute_text(axis.time_of(width / 2 - 1))) }
+            li { "now" }
         }
     } }
 }
@@ -219,7 +226,9 @@ pub(super) fn small_line(view: &TrendsView, name: &str) -> Markup {
         .collect();
     let (line, _) = paths(&points, width / joined, top_of(trend));
     html! {
-        svg.small-line role="img" aria-label=(text::summary(trend)) viewBox={ "0 0 " (width / joined) " " (HEIGHT) } preserveAspectRatio="none" {
+        svg.small-line role="img" aria-label=(text::summary(trend))
+            viewBox={ "0 0 " (width / joined) " " (HEIGHT) } preserveAspectRatio="none"
+        {
             path.line d=(line) {}
         }
     }

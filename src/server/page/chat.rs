@@ -252,7 +252,8 @@ fn composer(talk: &Talk, seal: Option<&Key>) -> Markup {
         form id="composer" method="post" action="/chat" {
             (hidden)
             div.composer {
-                input name="say" aria-label="Question or request" placeholder="Ask a question, or say what to change"
+                input name="say" aria-label="Question or request"
+                    placeholder="Ask a question, or say what to change"
                     autocomplete="off" autofocus required;
                 button.button.main { "Send" }
             }

@@ -61,7 +61,11 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     let mut parts = vec![
         verdict(&overview, status),
         answers(&overview, &data, &site.visitor),
-        html! { section.part id="brokers" aria-label="Racks and brokers" { (racks(&data)) (legend(&status.nodes)) } },
+        html! {
+            section.part id="brokers" aria-label="Racks and brokers" {
+                (racks(&data)) (legend(&status.nodes))
+            }
+        },
         html! { div.halves id="more" {
             section.part {
                 h2 { "Partitions" }
@@ -116,8 +120,12 @@ fn verdict(overview: &Overview, status: &StatusView) -> Markup {
     };
     let show = html! { @if let Some(worst) = status.impacts.first() {
         @let refuses = worst.effect == Availability::RefusesWrites;
-        @let problem = Some(if refuses { PartitionProblem::UnderMinIsr } else { PartitionProblem::Offline });
-        a.button href=(partitions::address(&PartitionQuery { problem, ..partitions::all() })) { "Show the partitions" }
+        @let problem = Some(
+            if refuses { PartitionProblem::UnderMinIsr } else { PartitionProblem::Offline },
+        );
+        a.button href=(partitions::address(&PartitionQuery { problem, ..partitions::all() })) {
+            "Show the partitions"
+        }
     } };
 
     parts::verdict_with(
@@ -169,9 +177,14 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
         dl.answers id="answers" {
             div { dt { "What happened" } " "
                 @for incident in &overview.incidents {
-                    dd { (incident.happened) " " a href={ "/incidents/" (incident.id) } { "Open " (incident.id) } }
+                    dd {
+                        (incident.happened) " "
+                        a href={ "/incidents/" (incident.id) } { "Open " (incident.id) }
+                    }
                 }
-                @if overview.incidents.is_empty() { dd { (happened) " " a href="/incidents" { "Earlier incidents" } } }
+                @if overview.incidents.is_empty() {
+                    dd { (happened) " " a href="/incidents" { "Earlier incidents" } }
+                }
             }
             div { dt { "What Tanist did" } " "
                 @for incident in &overview.incidents { dd {
@@ -183,9 +196,15 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
             div { dt { "What you need to do" } " "
                 @if to_do.is_empty() && overview.alerts.is_empty() { dd { "Nothing." } }
                 @for text in &to_do { dd { (with_controls(text, visitor)) } }
-                @for (key, title) in &overview.alerts { dd { a.wraps href={ "/alerts#alert-" (key) } { "Alert: " (title) } } }
-                @for plan in overview.incidents.iter().filter_map(|incident| incident.plan.as_ref()) {
-                    dd { a href={ "/changes#plan-" (plan.short()) } { "Show the plan" } " " (parts::decide(visitor, plan)) }
+                @for (key, title) in &overview.alerts {
+                    dd { a.wraps href={ "/alerts#alert-" (key) } { "Alert: " (title) } }
+                }
+                @for plan in overview.incidents.iter().filter_map(|incident| incident.plan.as_ref())
+                {
+                    dd {
+                        a href={ "/changes#plan-" (plan.short()) } { "Show the plan" } " "
+                        (parts::decide(visitor, plan))
+                    }
                 }
             }
         }
@@ -209,11 +228,20 @@ fn racks(data: &ClusterData) -> Markup {
                 section.rack aria-labelledby={ "rack-" (number) } {
                     header {
                         h2 id={ "rack-" (number) } {
-                            @match rack { Some(rack) => { "Rack " (rack.0) }, None => { "No rack" } }
+                            @match rack {
+                                Some(rack) => { "Rack " (rack.0) },
+                                None => { "No rack" },
+                            }
                         }
                         p {
                             (rack_risk(data, *rack, brokers))
-                            @if let Some(rack) = rack { " " (what_if::link(&[FailureTarget::Rack((*rack).clone())].into(), "What if?")) }
+                            @if let Some(rack) = rack {
+                                " "
+                                (what_if::link(
+                                    &[FailureTarget::Rack((*rack).clone())].into(),
+                                    "What if?",
+                                ))
+                            }
                         }
                     }
                     ul.brokers { @for broker in brokers { li { (broker_card(broker, data)) } } }
@@ -252,7 +280,9 @@ fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -
         0 => html! {},
         count => html! {
             (parts::sign(Sign::Warning))
-            " " a href=(partitions::address(&only(|filter| filter.stops_without = Some(FailureTarget::Rack(rack.clone()))))) {
+            @let stopping =
+                only(|filter| filter.stops_without = Some(FailureTarget::Rack(rack.clone())));
+            " " a href=(partitions::address(&stopping)) {
                 (count) @if count == 1 { " topic depends on it" } @else { " topics depend on it" }
             }
         },
@@ -282,11 +312,17 @@ fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
             summary {
                 span.head {
                     b { (broker.id) } " "
-                    span.soft { @if broker.is_unreachable() { span.bad { (state) } } @else { (state) } } " "
+                    span.soft {
+                        @if broker.is_unreachable() { span.bad { (state) } } @else { (state) }
+                    }
+                    " "
                     (views(broker, &data.status.nodes))
                 }
                 span.pair {
-                    span { b { (broker.partitions_led) } @if broker.partitions_led == 1 { " leader" } @else { " leaders" } }
+                    span {
+                        b { (broker.partitions_led) }
+                        @if broker.partitions_led == 1 { " leader" } @else { " leaders" }
+                    }
                     span { b { (broker.replicas) } " replicas" }
                 }
                 (bar(led, "bar thick"))
@@ -313,7 +349,10 @@ fn load(broker: &BrokerReplicasView, data: &ClusterData) -> Markup {
     html! {
         @if broker.bytes_in_per_s.is_some() || broker.disk_percent.is_some() { span.pair {
             @if let Some(bytes) = broker.bytes_in_per_s.filter(|_| !broker.unreachable) {
-                span.load { (render::bytes(bytes)) "/s in " (bar(bytes.saturating_mul(100).checked_div(most).unwrap_or(0), "bar")) }
+                span.load {
+                    (render::bytes(bytes)) "/s in "
+                    (bar(bytes.saturating_mul(100).checked_div(most).unwrap_or(0), "bar"))
+                }
             }
             @if let Some(percent) = broker.disk_percent {
                 " " span.load { (percent) "\u{a0}% of disk " (bar(percent.into(), "bar")) }
@@ -326,12 +365,22 @@ fn broker_facts(broker: &BrokerView, replicas: Option<&BrokerReplicasView>) -> M
     html! {
         dl.facts {
             dt { "Restart, load and history" } dd { (broker_link(broker.id)) }
-            dt { "If it fails" } dd { (what_if::link(&[FailureTarget::Broker(broker.id)].into(), "What if?")) }
-            dt { "Leaders" } dd { (count_link(broker.partitions_led, &only(|filter| filter.leader = Some(broker.id)))) }
-            dt { "Replicas" } dd { (count_link(broker.replicas, &only(|filter| filter.broker = Some(broker.id)))) }
+            dt { "If it fails" }
+            dd { (what_if::link(&[FailureTarget::Broker(broker.id)].into(), "What if?")) }
+            dt { "Leaders" }
+            dd {
+                (count_link(broker.partitions_led, &only(|filter| filter.leader = Some(broker.id))))
+            }
+            dt { "Replicas" }
+            dd { (count_link(broker.replicas, &only(|filter| filter.broker = Some(broker.id)))) }
             @if let Some(replicas) = replicas {
                 dt { "Not in sync" }
-                dd { (count_link(replicas.replicas_out_of_sync, &only(|filter| filter.out_of_sync = Some(broker.id)))) }
+                dd {
+                    (count_link(
+                        replicas.replicas_out_of_sync,
+                        &only(|filter| filter.out_of_sync = Some(broker.id)),
+                    ))
+                }
                 @if let Some(partition) = &replicas.slowest_partition {
                     dt { "Furthest behind" } dd { (partitions::partition_link(partition)) }
                 }
@@ -373,10 +422,24 @@ fn views(broker: &BrokerView, nodes: &[NodeView]) -> Markup {
 fn legend(nodes: &[NodeView]) -> Markup {
     html! {
         ul.legend aria-label="Legend" {
-            li { svg.bar.thick aria-hidden="true" { rect.used width="100%" height="100%" {} } " leads" }
-            li { svg.bar.thick aria-hidden="true" { rect.all width="100%" height="100%" {} } " follows" }
-            li { "As " (join_commas(nodes.iter().map(|node| node.id))) @if nodes.len() == 1 { " sees it:" } @else { " see it:" } }
-            @for seen in [Reachability::Reachable, Reachability::Late, Reachability::Refused, Reachability::TimedOut] {
+            li {
+                svg.bar.thick aria-hidden="true" { rect.used width="100%" height="100%" {} }
+                " leads"
+            }
+            li {
+                svg.bar.thick aria-hidden="true" { rect.all width="100%" height="100%" {} }
+                " follows"
+            }
+            li {
+                "As " (join_commas(nodes.iter().map(|node| node.id)))
+                @if nodes.len() == 1 { " sees it:" } @else { " see it:" }
+            }
+            @for seen in [
+                Reachability::Reachable,
+                Reachability::Late,
+                Reachability::Refused,
+                Reachability::TimedOut,
+            ] {
                 li { (dot(Some(seen))) " " (view(Some(seen)).1) }
             }
         }
@@ -393,7 +456,10 @@ fn partition_facts(counts: Option<PartitionCounts>) -> Markup {
                         @let query = PartitionQuery { problem: Some(problem), ..partitions::all() };
                         dt { (label) } dd { (count_link(counts.matching(query.problem), &query)) }
                     }
-                    dt { "Being reassigned" } dd { (count_link(counts.reassigning, &only(|filter| filter.reassigning = true))) }
+                    dt { "Being reassigned" }
+                    dd {
+                        (count_link(counts.reassigning, &only(|filter| filter.reassigning = true)))
+                    }
                 },
                 None => { dt { "Not known" } dd { "This node has no current metadata." } },
             }

@@ -48,9 +48,13 @@ pub(super) fn with_controls(text: &Text, visitor: &Visitor) -> Markup {
 pub(super) fn with_code(words: &str) -> Markup {
     let has_pairs = words.matches('`').count().is_multiple_of(2);
     html! {
-        @if !has_pairs { (parts::linked(words)) } @else { @for (index, piece) in words.split('`').enumerate() {
-            @if index % 2 == 1 { code { (piece) } } @else { (parts::linked(piece)) }
-        } }
+        @if !has_pairs {
+            (parts::linked(words))
+        } @else {
+            @for (index, piece) in words.split('`').enumerate() {
+                @if index % 2 == 1 { code { (piece) } } @else { (parts::linked(piece)) }
+            }
+        }
     }
 }
 

@@ -31,7 +31,9 @@ impl Attempt {
     pub(super) fn form(&self, request: &RequestBody, label: &str) -> Markup {
         let fields = html! {
             input type="hidden" name="back" value=(self.back);
-            @if let Some(plan) = &self.seen_plan { input type="hidden" name="seen_plan" value=(plan); }
+            @if let Some(plan) = &self.seen_plan {
+                input type="hidden" name="seen_plan" value=(plan);
+            }
         };
         parts::form(request, &fields, &html! { button.button.main { (label) } })
     }

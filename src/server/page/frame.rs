@@ -43,7 +43,9 @@ pub(super) fn html(page: &Page, status: &StatusView, site: &Site, address: Optio
         div.notice id="notice" role="status" tabindex="-1" hidden { div {
             b { "This page was last updated " span id="age" { "0\u{a0}s" } " ago." }
             " It cannot reach " (status.node) " and keeps trying."
-            @for (node, page) in &site.options.nodes { " " a href={ (page) (address.unwrap_or("/")) } { "Open " (node) } }
+            @for (node, page) in &site.options.nodes {
+                " " a href={ (page) (address.unwrap_or("/")) } { "Open " (node) }
+            }
         } }
         script src="/tanist.js" defer {}
         (header(page.tab, status, site))
@@ -51,9 +53,13 @@ pub(super) fn html(page: &Page, status: &StatusView, site: &Site, address: Optio
         // Buttons within sentences send this form.
         form id="do" method="post" action="/do" hidden {}
         footer.foot {
-            p { @if let Some(cluster) = &status.cluster { "Cluster " (cluster.0) ". " } "Tanist " (env!("CARGO_PKG_VERSION")) ", node " (status.node) "." }
+            p {
+                @if let Some(cluster) = &status.cluster { "Cluster " (cluster.0) ". " }
+                "Tanist " (env!("CARGO_PKG_VERSION")) ", node " (status.node) "."
+            }
             nav aria-label="More pages" {
-                (link(Tab::Topics, "/topics", "Topics")) " " (link(Tab::Settings, "/settings", "Settings"))
+                (link(Tab::Topics, "/topics", "Topics")) " "
+                (link(Tab::Settings, "/settings", "Settings"))
                 " " a href="/sign-in" { "Sign in or out" }
             }
         }
@@ -87,10 +93,14 @@ pub(crate) fn document(title: &Markup, content: &Markup) -> Markup {
 pub(crate) fn problem(status: StatusCode, why: &str) -> Response {
     let (first, more) = why.trim_end().split_once('\n').unwrap_or((why, ""));
     let content = html! {
-        header.top { a.brand href="/" { svg.mark aria-hidden="true" { use href="#mark" {} } b { "Tanist" } } }
+        header.top {
+            a.brand href="/" { svg.mark aria-hidden="true" { use href="#mark" {} } b { "Tanist" } }
+        }
         main.page id="main" {
             (parts::verdict(parts::Sign::Unknown, first, &with_code(more)))
-            @if status == StatusCode::SERVICE_UNAVAILABLE { p { a.button.main href="" { "Try again" } } }
+            @if status == StatusCode::SERVICE_UNAVAILABLE {
+                p { a.button.main href="" { "Try again" } }
+            }
             p { a href="/" { "Open the cluster page" } }
         }
     };
@@ -138,7 +148,9 @@ pub(super) fn header(current: Tab, status: &StatusView, site: &Site) -> Markup {
         .filter(|plan| matches!(plan.state, PlanState::PendingApproval { .. }));
     let waiting = changes.count() + plans.count();
     let entry = |tab, address: &str, name: &str, count: Markup| {
-        html! { a href=(address) aria-current=[(current == tab).then_some("page")] { (name) (count) } }
+        html! {
+            a href=(address) aria-current=[(current == tab).then_some("page")] { (name) (count) }
+        }
     };
     html! {
         header.top id="top" {
@@ -188,7 +200,14 @@ fn trio(status: &StatusView) -> Markup {
     html! {
         p.trio {
             a href="/settings" { "mode " b { (mode) } }
-            " " a href="/#nodes" { @if status.is_single_node() { b { "1" } " node" } @else { b { (heard) " of " (status.nodes.len()) } " nodes" } }
+            " "
+            a href="/#nodes" {
+                @if status.is_single_node() {
+                    b { "1" } " node"
+                } @else {
+                    b { (heard) " of " (status.nodes.len()) } " nodes"
+                }
+            }
             " " time { (tanist_text::render::time_text(status.now_wall_ms, status.now_wall_ms)) }
         }
     }

@@ -85,10 +85,16 @@ pub(super) async fn of_topic(site: &Site, topic: &TopicName) -> Markup {
     .await;
     html! { section.part id="groups" { @match answer {
         Ok(view) => {
-            (parts::heading("Consumer groups", &format!("{} {}", text::headline(&view), text::blind_spots(&view).join(" "))))
+            (parts::heading(
+                "Consumer groups",
+                &format!("{} {}", text::headline(&view), text::blind_spots(&view).join(" ")),
+            ))
             (list(site, &view).await)
         },
-        Err(why) => (parts::heading("Consumer groups", &with_controls(&parts::full_sentence(&why), &site.visitor))),
+        Err(why) => (parts::heading(
+            "Consumer groups",
+            &with_controls(&parts::full_sentence(&why), &site.visitor)
+        )),
     } } }
 }
 
@@ -126,9 +132,15 @@ pub(super) fn address(name: &str) -> String {
 
 fn search() -> Markup {
     html! { header {
-        div { h2 { "Consumer groups" } " " p { "The worst first. Each line shows the lag of the last hour." } }
+        div {
+            h2 { "Consumer groups" } " "
+            p { "The worst first. Each line shows the lag of the last hour." }
+        }
         form.actions action="/groups" {
-            label.actions.soft { "Group " input name="name" placeholder="billing" required size="14"; } button.button { "Show" }
+            label.actions.soft {
+                "Group " input name="name" placeholder="billing" required size="14";
+            }
+            button.button { "Show" }
         }
     } }
 }
@@ -164,7 +176,9 @@ async fn list(site: &Site, view: &GroupsView) -> Markup {
             p { b { (text::verdict(group, now)) } " " (explanation(group, now, visitor)) }
         }
         (table("Group", &["Members", "Topics"], rows.collect(), now))
-        @if let Some(note) = text::left_out(view.count, view.groups.len(), "group") { p.soft { (note) } }
+        @if let Some(note) = text::left_out(view.count, view.groups.len(), "group") {
+            p.soft { (note) }
+        }
     }
 }
 
@@ -178,7 +192,10 @@ fn members(group: &GroupView, now_wall_ms: u64) -> Markup {
         )
     });
     html! {
-        (parts::heading("Members", if group.members.is_empty() { "Tanist sees none." } else { "The worst first." }))
+        (parts::heading(
+            "Members",
+            if group.members.is_empty() { "Tanist sees none." } else { "The worst first." },
+        ))
         (table("Member", &["Host", "Partitions"], rows.collect(), now_wall_ms))
     }
 }
@@ -189,9 +206,16 @@ fn partitions(group: &GroupView, now_wall_ms: u64) -> Markup {
         (link, vec![html! { (text::reader(row)) }], row.progress)
     });
     html! {
-        (parts::heading("Partitions", &format!("Read at {}.", render::time_text(now_wall_ms, now_wall_ms))))
+        (parts::heading(
+            "Partitions",
+            &format!("Read at {}.", render::time_text(now_wall_ms, now_wall_ms)),
+        ))
         (table("Partition", &["Member"], rows.collect(), now_wall_ms))
-        @if let Some(note) = text::left_out(group.partition_count, group.partitions.len(), "partition") { p.soft { (note) } }
+        @if let Some(note) =
+            text::left_out(group.partition_count, group.partitions.len(), "partition")
+        {
+            p.soft { (note) }
+        }
     }
 }
 
@@ -214,7 +238,8 @@ fn table(
             @let [lag, records, since, pace] = text::progress_cells(progress, now_wall_ms);
             tr {
                 th scope="row" { (name) } @for cell in more { td.wide { (cell) } }
-                td.num { @if progress.is_behind { b.warn { (lag) } } @else { (lag) } } td.num { (records) }
+                td.num { @if progress.is_behind { b.warn { (lag) } } @else { (lag) } }
+                td.num { (records) }
                 td.num.wide { (since) } td.num.wide { (pace) }
             }
         } }

@@ -114,7 +114,11 @@ async fn story(
     };
     if let OperatorResponse::Records(newest) = site.ask(newest).await {
         let last = entries.last().map(|entry| entry.index);
-        entries.extend(newest.into_iter().filter(|entry| last < Some(entry.index)));
+        entries.extend(
+            newest
+                .into_iter()
+                .filter(|entry| last.is_none_or(|last| entry.index > last)),
+        );
         entries.sort_by_key(|entry| entry.index);
     }
 
@@ -157,8 +161,13 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
         (id) ", began at " (began) ". "
         @if !story.reason.is_empty() { (with_controls(&story.reason, visitor)) " " }
         @match (end, &now) {
-            (Some(end), _) => { "It ended at " (render::time_text(end.wall_ms, status.now_wall_ms)) "." },
-            (None, Some(open)) => { @if story.reason.is_empty() { (with_controls(&open.done, visitor)) } @if let Some(to_do) = &open.to_do { " " b { (to_do) } } },
+            (Some(end), _) => {
+                "It ended at " (render::time_text(end.wall_ms, status.now_wall_ms)) "."
+            },
+            (None, Some(open)) => {
+                @if story.reason.is_empty() { (with_controls(&open.done, visitor)) }
+                @if let Some(to_do) = &open.to_do { " " b { (to_do) } }
+            },
             (None, None) => {},
         }
     };
@@ -170,7 +179,9 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
     let undo = RequestBody::Undo { incident: *id };
     let actions = html! {
         a.button href={ "/incidents/" (id) "/report.md" } { "Report" } " "
-        @if let Some(plan) = now.as_ref().and_then(|open| open.plan.as_ref()) { (parts::decide(visitor, plan)) }
+        @if let Some(plan) = now.as_ref().and_then(|open| open.plan.as_ref()) {
+            (parts::decide(visitor, plan))
+        }
         @if end.is_none() && acted && answers {
             (parts::button(visitor, &undo, &format!("Let {} lead now", story.report.broker), false))
         }
@@ -267,7 +278,9 @@ fn with_tanist(
             " " svg.lane aria-hidden="true" {
                 rect.did width=(scale.percent(tanist)) height="100%" {}
                 rect.used x=(scale.percent(tanist)) width=(scale.percent(kafka)) height="100%" {}
-                text x=(scale.percent_after(total)) y="50%" { (alone.time().map(sooner).unwrap_or_default()) }
+                text x=(scale.percent_after(total)) y="50%" {
+                    (alone.time().map(sooner).unwrap_or_default())
+                }
             }
         }
     }
@@ -287,7 +300,9 @@ fn stages(stages: &[Stage], totals: &Scale) -> Markup {
         totals.tenths(scale.step.saturating_mul(COLUMNS)) / 10
     );
     html! {
-        svg.lens viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true" { path d=(wedge) {} }
+        svg.lens viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true" {
+            path d=(wedge) {}
+        }
         (scale.axis())
         ol {
             @for (stage, begin) in stages.iter().zip(begins) {
@@ -295,8 +310,10 @@ fn stages(stages: &[Stage], totals: &Scale) -> Markup {
                     b.at { (render::duration(stage.after)) }
                     " " div { b { (stage.name) } " " p { (stage.text) } }
                     " " svg.lane aria-hidden="true" {
-                        rect class=(if stage.waited_for == WaitedFor::Tanist { "did" } else { "used" })
-                            x=(scale.percent(begin)) width=(scale.percent(stage.after.saturating_sub(begin)))
+                        @let waited_for_tanist = stage.waited_for == WaitedFor::Tanist;
+                        rect class=(if waited_for_tanist { "did" } else { "used" })
+                            x=(scale.percent(begin))
+                            width=(scale.percent(stage.after.saturating_sub(begin)))
                             height="100%" {}
                     }
                 }
@@ -364,7 +381,9 @@ impl Scale {
         html! {
             div.axis aria-hidden="true" { ol {
                 li { "0\u{a0}" (unit) }
-                @for column in 1..COLUMNS { li { (self.step.saturating_mul(column).as_millis() / unit_ms) } }
+                @for column in 1..COLUMNS {
+                    li { (self.step.saturating_mul(column).as_millis() / unit_ms) }
+                }
             } }
         }
     }
@@ -383,7 +402,11 @@ fn details(story: &IncidentStory) -> Markup {
                         th scope="col" { "Vote" }
                     } }
                     tbody { @for vote in &story.votes {
-                        tr { th scope="row" { (vote.node) } td { (dot(vote.reachability)) " " (vote.seen) } td { (vote.vote) } }
+                        tr {
+                            th scope="row" { (vote.node) }
+                            td { (dot(vote.reachability)) " " (vote.seen) }
+                            td { (vote.vote) }
+                        }
                     } }
                 }
             }
@@ -394,7 +417,10 @@ fn details(story: &IncidentStory) -> Markup {
                         dt { "Steps" } dd { @for step in &plan.steps { p { (step) } } }
                         dt { "Risk" } dd { (plan.risk) }
                         dt { "Guard" } dd { (with_code(&plan.guard)) }
-                        @if !plan.review.is_empty() { dt { "Review" } dd { @for line in &plan.review { p { (line) } } } }
+                        @if !plan.review.is_empty() {
+                            dt { "Review" }
+                            dd { @for line in &plan.review { p { (line) } } }
+                        }
                     }
                 }
             }
@@ -413,7 +439,12 @@ fn consumer_groups(answer: OperatorResponse) -> Markup {
 fn choices(story: &IncidentStory) -> Markup {
     html! {
         @for choice in story.choices.iter().take(CHOICES_MAX) { section.part {
-            header { div { h2 { "Who could lead " (choice.partitions) } " " p { "The lowest score wins. " (choice.why) } } }
+            header {
+                div {
+                    h2 { "Who could lead " (choice.partitions) } " "
+                    p { "The lowest score wins. " (choice.why) }
+                }
+            }
             table.table {
                 thead { tr {
                     th scope="col" { "Broker" }
@@ -428,7 +459,11 @@ fn choices(story: &IncidentStory) -> Markup {
             }
         } }
         @if CHOICES_MAX < story.choices.len() {
-            p.soft { "The " a href="#records" { "record of the decision" } " lists " (story.choices.len() - CHOICES_MAX) " more groups of partitions." }
+            p.soft {
+                "The "
+                a href="#records" { "record of the decision" }
+                " lists " (story.choices.len() - CHOICES_MAX) " more groups of partitions."
+            }
         }
     }
 }
@@ -436,7 +471,12 @@ fn choices(story: &IncidentStory) -> Markup {
 fn records(story: &IncidentStory) -> Markup {
     html! {
         section.part id="records" {
-            header { div { h2 { "Records" } " " p { code { "tanist audit verify" } " detects changed records." } } }
+            header {
+                div {
+                    h2 { "Records" } " "
+                    p { code { "tanist audit verify" } " detects changed records." }
+                }
+            }
             (super::audit::records(&story.records))
         }
     }
@@ -445,7 +485,12 @@ fn records(story: &IncidentStory) -> Markup {
 /// The list of incidents.
 fn incidents(view: &IncidentsView, current: IncidentId) -> Markup {
     html! {
-        header { div { h2 { (if view.has_more { "Newest incidents" } else { "All incidents" }) } " " p { (render::totals(view)) } } }
+        header {
+            div {
+                h2 { (if view.has_more { "Newest incidents" } else { "All incidents" }) } " "
+                p { (render::totals(view)) }
+            }
+        }
         table.table {
             thead { tr {
                 th scope="col" { "Incident" }
@@ -458,7 +503,11 @@ fn incidents(view: &IncidentsView, current: IncidentId) -> Markup {
             } }
             tbody { @for one in &view.incidents { tr {
                 th scope="row" {
-                    a href={ "/incidents/" (one.id) } aria-current=[(one.id == current).then_some("true")] { (one.id) }
+                    a href={ "/incidents/" (one.id) }
+                        aria-current=[(one.id == current).then_some("true")]
+                    {
+                        (one.id)
+                    }
                 }
                 td.nowrap { (render::time_text(one.began_wall_ms, view.now_wall_ms)) }
                 td { (broker_link(one.broker)) }
@@ -492,8 +541,14 @@ fn without_incidents(status: &StatusView, session_timeout: Duration) -> Page {
             section.part id="forecast" {
                 header { div {
                     h2 { "If " (busiest.id) " crashed now" } " "
-                    p { "It leads " (count_link(busiest.partitions_led, &only(|filter| filter.leader = Some(busiest.id))))
-                        " partitions, and no other broker leads more." }
+                    p {
+                        "It leads "
+                        (count_link(
+                            busiest.partitions_led,
+                            &only(|filter| filter.leader = Some(busiest.id)),
+                        ))
+                        " partitions, and no other broker leads more."
+                    }
                 } }
                 figure.race aria-label={ "Forecast for a crash of " (busiest.id) } {
                     (scale.axis())

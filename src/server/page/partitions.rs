@@ -309,7 +309,8 @@ fn headline(
 pub(super) fn search_form() -> Markup {
     html! {
         form.actions action="/partitions" role="search" {
-            input type="search" name="search" aria-label="Topic or partition" placeholder="Topic or partition" required size="20";
+            input type="search" name="search" aria-label="Topic or partition"
+                placeholder="Topic or partition" required size="20";
             button.button { "Search" }
         }
     }
@@ -322,7 +323,10 @@ pub(super) fn list(query: &PartitionQuery, view: &PartitionsView, status: &Statu
     html! {
         section.part id="partitions" {
             header {
-                div { h2 { "Partitions" } " " p { "The worst come first. The marked broker leads." } }
+                div {
+                    h2 { "Partitions" } " "
+                    p { "The worst come first. The marked broker leads." }
+                }
                 (search_form())
             }
             (problem_links(query, view.counts))
@@ -330,7 +334,10 @@ pub(super) fn list(query: &PartitionQuery, view: &PartitionsView, status: &Statu
             @if shown < count { p.soft {
                 "These are " (shown) " of " (count) ". "
                 @if let Some(limit) = MORE_ROWS.into_iter().find(|limit| shown < *limit) {
-                    a href=(address(&PartitionQuery { page: PartitionPage::Worst { limit }, ..query.clone() })) { "Show " (limit.min(count)) }
+                    @let page = PartitionPage::Worst { limit };
+                    a href=(address(&PartitionQuery { page, ..query.clone() })) {
+                        "Show " (limit.min(count))
+                    }
                 }
             } }
         }
@@ -372,7 +379,11 @@ fn table(partitions: &[PartitionView], status: &StatusView) -> Markup {
             @if Some(broker) == leader {
                 b.tile.stopped[is_silent] { (broker) span.visually-hidden { " leads" } }
             } @else { (broker_link(broker)) }
-            @if is_silent { " " span.bad { "no answer" } } @else if !replica.in_sync { " " span.bad { "out of sync" } }
+            @if is_silent {
+                " " span.bad { "no answer" }
+            } @else if !replica.in_sync {
+                " " span.bad { "out of sync" }
+            }
         } " " }
     };
 
@@ -380,25 +391,48 @@ fn table(partitions: &[PartitionView], status: &StatusView) -> Markup {
         table.table {
             thead { tr {
                 th scope="col" { "Partition" }
-                @for rack in &columns { th scope="col" { @match rack { Some(rack) => { "Rack " (rack) }, None => "Replicas" } } }
+                @for rack in &columns {
+                    th scope="col" {
+                        @match rack { Some(rack) => { "Rack " (rack) }, None => "Replicas" }
+                    }
+                }
                 th.num.wide scope="col" { "In sync" }
                 th.num.wide scope="col" { "Furthest behind" }
             } }
-            tbody { @for one in partitions { tr id={ "partition-" (one.topic) "-" (one.partition) } {
-                th.name scope="row" {
-                    (one.topic) "-" (one.partition)
-                    @if let Some(problem) = render::problem_text(one) {
-                        " " span class=(if has_stopped(one) { "bad" } else { "warn" }) { (problem) }
+            tbody {
+                @for one in partitions {
+                    tr id={ "partition-" (one.topic) "-" (one.partition) } {
+                        th.name scope="row" {
+                            (one.topic) "-" (one.partition)
+                            @if let Some(problem) = render::problem_text(one) {
+                                " "
+                                span class=(if has_stopped(one) { "bad" } else { "warn" }) {
+                                    (problem)
+                                }
+                            }
+                        }
+                        @for rack in &columns {
+                            td {
+                                @for other in one.replicas.iter().filter(|other|
+                                    racks.get(&other.broker).copied().flatten() == *rack
+                                ) {
+                                    (replica(other, one.leader))
+                                }
+                            }
+                        }
+                        td.num.wide {
+                            (one.replicas.iter().filter(|replica| replica.in_sync).count()) " of "
+                            (one.replicas.len())
+                        }
+                        td.num.wide {
+                            @match one.worst_lag().records {
+                                0 => "–",
+                                records => (count_text(records, "record")),
+                            }
+                        }
                     }
                 }
-                @for rack in &columns { td {
-                    @for other in one.replicas.iter().filter(|other| racks.get(&other.broker).copied().flatten() == *rack) {
-                        (replica(other, one.leader))
-                    }
-                } }
-                td.num.wide { (one.replicas.iter().filter(|replica| replica.in_sync).count()) " of " (one.replicas.len()) }
-                td.num.wide { @match one.worst_lag().records { 0 => "–", records => (count_text(records, "record")) } }
-            } } }
+            }
         }
     }
 }

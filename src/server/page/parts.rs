@@ -71,7 +71,9 @@ pub(crate) fn heading(title: &str, note: &(impl Render + ?Sized)) -> Markup {
 
 /// A form that sends a request. The fields can fill in parts of it.
 pub(super) fn form(request: &RequestBody, fields: &Markup, buttons: &Markup) -> Markup {
-    html! { form.actions method="post" action="/do" { (self::request(request)) (fields) (buttons) } }
+    html! {
+        form.actions method="post" action="/do" { (self::request(request)) (fields) (buttons) }
+    }
 }
 
 /// The request of a form, as a hidden field.
@@ -138,7 +140,10 @@ pub(super) fn with_reason(
 
 /// The field for a reason, with room for this many characters.
 pub(super) fn reason(field: &str, size: u8) -> Markup {
-    html! { input name=(field) aria-label="Reason, for the audit log" placeholder="Reason" required size=(size); }
+    html! {
+        input name=(field) aria-label="Reason, for the audit log" placeholder="Reason" required
+            size=(size);
+    }
 }
 
 /// The buttons for a failover that waits for a person.
@@ -152,7 +157,11 @@ pub(super) fn decide(visitor: &Visitor, plan: &PlanDigest) -> Markup {
         reason: Reason::to_fill_in(),
     };
     if visitor.role < reject.rule().role {
-        return html! { "To approve it, " a href="/sign-in" { "sign in" } " or type " code { "tanist approve " (plan.short()) } };
+        return html! {
+            "To approve it, "
+            a href="/sign-in" { "sign in" }
+            " or type " code { "tanist approve " (plan.short()) }
+        };
     }
 
     html! {

@@ -48,7 +48,8 @@ pub(super) async fn part(site: &Site) -> Markup {
             }
             @if may_change {
                 form.actions method="post" action="/people" {
-                    input name="name" aria-label="Name" placeholder="Name, such as deploy-bot" required size="22";
+                    input name="name" aria-label="Name" placeholder="Name, such as deploy-bot"
+                        required size="22";
                     " " (roles(UserRole::Reader))
                     " " button.button name="do" value=(ADD) { "Add" }
                 }
@@ -60,20 +61,30 @@ pub(super) async fn part(site: &Site) -> Markup {
 fn row(person: &Person, known: &PersonView, may_change: bool) -> Markup {
     let name = html! { input type="hidden" name="name" value=(person); };
     let button = |action, label: &str| {
-        html! { button.button name="do" value=(action) { (label) span.visually-hidden { " for " (person) } } }
+        html! {
+            button.button name="do" value=(action) {
+                (label) span.visually-hidden { " for " (person) }
+            }
+        }
     };
     html! {
         tr id={ "person-" (person) } {
             th scope="row" { (person) }
             @if may_change {
-                td { form.actions method="post" action="/people" { (name) (roles(known.role)) " " (button(ROLE, "Change")) } }
+                td {
+                    form.actions method="post" action="/people" {
+                        (name) (roles(known.role)) " " (button(ROLE, "Change"))
+                    }
+                }
             } @else {
                 td { (known.role) }
             }
             td.wide { (render::role_source(&known.role_source)) }
             td { form.actions method="post" action="/people" {
                 (name)
-                @if may_change { (button(TOKEN, if known.has_token { "Replace" } else { "Create" })) " " }
+                @if may_change {
+                    (button(TOKEN, if known.has_token { "Replace" } else { "Create" })) " "
+                }
                 @if may_change && known.has_token { (button(REVOKE, "Revoke")) }
                 @if !may_change { (if known.has_token { "yes" } else { "no" }) }
             } }
@@ -160,8 +171,11 @@ async fn show_token(site: &Site, person: &Person, token: &str) -> Response {
 
     let more = html! {
         p { code { (token) } }
-        p { "Tanist does not show it again. " (person) " signs in with it on every node, and programs send it as "
-            code { "Authorization: Bearer TOKEN" } "." }
+        p {
+            "Tanist does not show it again. " (person)
+            " signs in with it on every node, and programs send it as "
+            code { "Authorization: Bearer TOKEN" } "."
+        }
         p { a href="/settings#people" { "Back to the settings" } }
     };
     let parts = vec![

@@ -94,7 +94,8 @@ fn mode(status: &StatusView, visitor: &Visitor) -> Markup {
                 fieldset.choice disabled[!may_change] {
                     legend.visually-hidden { "Mode" }
                     @for (mode, name, effect) in MODES { label {
-                        input type="radio" name="/change/propose/request/tanist_setting/value" value=(mode.name())
+                        input type="radio" name="/change/propose/request/tanist_setting/value"
+                            value=(mode.name())
                             checked[mode == status.mode];
                         " " b { (name) } " " span { (effect) }
                     } }
@@ -102,7 +103,9 @@ fn mode(status: &StatusView, visitor: &Visitor) -> Markup {
                 @if !may_change {
                     p.soft { "Only an admin can change the settings on this page." }
                 } @else {
-                    p.actions { (parts::reason(REASON_FIELD, 14)) " " button.button { "Change the mode" } " "
+                    p.actions {
+                        (parts::reason(REASON_FIELD, 14)) " "
+                        button.button { "Change the mode" } " "
                         span.soft {
                             "Limiting Tanist takes effect at once. Allowing it more needs an \
                              approval." }
@@ -132,7 +135,10 @@ fn house_rules(status: &StatusView, site: &Site) -> Markup {
                  a person."))
             @if !rules.is_empty() { ol.rules { @for rule in &rules { li { (rule) } } } }
             @if !has_model {
-                p.soft { "Only a language model can check rules. Name one in " code { "llm.url" } " and " code { "llm.model" } "." }
+                p.soft {
+                    "Only a language model can check rules. Name one in " code { "llm.url" } " and "
+                    code { "llm.model" } "."
+                }
             } @else if rules.is_empty() {
                 p.soft {
                     "There are none yet. With rules, the names of topics and racks go to the \
@@ -142,10 +148,15 @@ fn house_rules(status: &StatusView, site: &Site) -> Markup {
                 summary.link { "Change the rules" }
                 form.part method="post" action="/do" {
                     (parts::request(&request))
-                    textarea name="/change/propose/request/tanist_setting/value" aria-label="One rule on each line" rows="5"
+                    textarea name="/change/propose/request/tanist_setting/value"
+                        aria-label="One rule on each line" rows="5"
                         placeholder="One rule on each line" required { (rules.join("\n")) }
-                    p.actions { (parts::reason(REASON_FIELD, 14)) " " button.button { "Request the change" } " "
-                        span.soft { "It needs an approval. To remove all rules, write " code { "[]" } "." }
+                    p.actions {
+                        (parts::reason(REASON_FIELD, 14)) " "
+                        button.button { "Request the change" } " "
+                        span.soft {
+                            "It needs an approval. To remove all rules, write " code { "[]" } "."
+                        }
                     }
                 }
             } }
@@ -158,9 +169,15 @@ fn others(status: &StatusView, site: &Site) -> Markup {
         section.part id="others" {
             (parts::heading("Settings that can change without a restart",
                 "They apply on all nodes. All other settings stand in the files of the nodes."))
-            @for setting in TANIST_SETTINGS.iter().filter(|setting| !["act.mode", HOUSE_RULES].contains(&setting.name)) {
+            @for setting in TANIST_SETTINGS
+                .iter()
+                .filter(|setting| !["act.mode", HOUSE_RULES].contains(&setting.name))
+            {
                 @let changed = status.settings.get(setting.name);
-                @let in_file = site.options.settings.get(setting.name).map_or("", |value| value.trim_matches('"'));
+                @let in_file = site.options.settings.get(setting.name).map_or(
+                    "",
+                    |value| value.trim_matches('"'),
+                );
                 @let value = changed.map_or(in_file, |changed| changed.value.as_str());
                 @let request = change(setting.name, value);
                 article.change.brief id=(setting.name) {
@@ -168,12 +185,14 @@ fn others(status: &StatusView, site: &Site) -> Markup {
                         h3 { code { (setting.name) } " is " (value) }
                         p.soft { "It decides " (setting.effect) "." }
                         @if let Some(changed) = changed { p.soft.small {
-                            (changed.by.name()) " changed it at " (render::time_text(changed.wall_ms, status.now_wall_ms)) "."
+                            (changed.by.name()) " changed it at "
+                            (render::time_text(changed.wall_ms, status.now_wall_ms)) "."
                         } }
                     }
                     @if request.rule().role <= site.visitor.role {
                         (parts::form(&request, &html! {
-                            input name="/change/propose/request/tanist_setting/value" aria-label="New value" value=(value) required size="5";
+                            input name="/change/propose/request/tanist_setting/value"
+                                aria-label="New value" value=(value) required size="5";
                             (parts::reason(REASON_FIELD, 14))
                         }, &html! { button.button { "Change" } }))
                     }
@@ -190,11 +209,19 @@ fn receivers(site: &Site) -> Markup {
     html! {
         section.part id="receivers" {
             header {
-                div { h2 { "Who is told?" } " " p { "Tanist tells people about each problem once." } }
-                @if !site.options.receivers.is_empty() { " " (parts::button(&site.visitor, &test, "Send a test", false)) }
+                div {
+                    h2 { "Who is told?" } " "
+                    p { "Tanist tells people about each problem once." }
+                }
+                @if !site.options.receivers.is_empty() {
+                    " " (parts::button(&site.visitor, &test, "Send a test", false))
+                }
             }
             @if site.options.receivers.is_empty() {
-                p { "There is no receiver yet. Name one in the settings files, such as " code { "alerts.alertmanager.urls" } "." }
+                p {
+                    "There is no receiver yet. Name one in the settings files, such as "
+                    code { "alerts.alertmanager.urls" } "."
+                }
             } @else {
                 table.table {
                     thead { tr { th scope="col" { "Receiver" } th scope="col" { "Gets" } } }
@@ -242,7 +269,9 @@ async fn history(status: &StatusView, site: &Site) -> Markup {
             h2 { "Who changed what" }
             table.table {
                 thead { tr {
-                    th scope="col" { "Time (UTC)" } th scope="col" { "Who" } th scope="col" { "Request" }
+                    th scope="col" { "Time (UTC)" }
+                    th scope="col" { "Who" }
+                    th scope="col" { "Request" }
                     th.wide scope="col" { "Result" }
                 } }
                 tbody { @for change in own { tr {
@@ -262,7 +291,12 @@ fn files(site: &Site) -> Markup {
         section.part id="files" {
             details {
                 summary.link { "Show all settings of this node" }
-                dl.facts { @for (name, value) in site.options.settings.iter() { dt { code { (name) } } dd { (value) } } }
+                dl.facts {
+                    @for (name, value) in site.options.settings.iter() {
+                        dt { code { (name) } }
+                        dd { (value) }
+                    }
+                }
             }
         }
     }

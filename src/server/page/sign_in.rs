@@ -54,7 +54,9 @@ pub(super) async fn page(
         @if session_cookie(&headers).is_some() {
             form method="post" action="/sign-out" { button.button { "Sign out" } }
         }
-        @if access.provider.is_some() { p { a.button.main href=(start) { "Sign in with your company's account" } } }
+        @if access.provider.is_some() {
+            p { a.button.main href=(start) { "Sign in with your company's account" } }
+        }
     };
 
     Html(form(&access, &known, None).into_string()).into_response()
@@ -83,7 +85,7 @@ pub(super) async fn start(
 
     let SignIn { page, secrets } = match provider.begin(callback(&client, &headers)).await {
         Ok(begun) => begun,
-        Err(why) => return provider_problem(&why),
+        Err(error) => return provider_problem(&format!("{error:#}")),
     };
     let kept = encode(&[
         ("state", &secrets.state),
@@ -134,7 +136,7 @@ pub(super) async fn finish(
         .await
     {
         Ok(person) => person,
-        Err(why) => return provider_problem(&why),
+        Err(error) => return provider_problem(&format!("{error:#}")),
     };
     if access
         .people
@@ -276,17 +278,31 @@ fn form(access: &Access, known: &Markup, problem: Option<Denied>) -> Markup {
             // `next`.
             form.part method="post" {
                 label.field { "Token "
-                    input name="token" type="password" autocomplete="current-password" required autofocus;
+                    input name="token" type="password" autocomplete="current-password" required
+                        autofocus;
                 }
                 @if let Some(problem) = problem {
-                    p.bad role="alert" { @if access.start_token.is_some() { "This token is not valid." } @else { (problem.text()) } }
+                    p.bad role="alert" {
+                        @if access.start_token.is_some() {
+                            "This token is not valid."
+                        } @else {
+                            (problem.text())
+                        }
+                    }
                 }
                 button.button.main { "Sign in" }
             }
             @if access.start_token.is_some() {
-                p.soft { "Open the address that " code { "tanist watch" } " has printed. Each start has a new token. In Docker, " code { "docker logs" } " shows it." }
+                p.soft {
+                    "Open the address that " code { "tanist watch" }
+                    " has printed. Each start has a new token. In Docker, " code { "docker logs" }
+                    " shows it."
+                }
             } @else {
-                p.soft { "No token? On a machine that runs Tanist, type " code { "tanist people token NAME" } "." }
+                p.soft {
+                    "No token? On a machine that runs Tanist, type "
+                    code { "tanist people token NAME" } "."
+                }
             }
         }
     };

@@ -22,7 +22,10 @@ pub(super) fn hidden(site: &Site, status: &StatusView, partition_count: Option<u
         section.part id="hidden" hidden[lines.is_empty()] {
             h2 { "What Tanist cannot see" }
             ul.points { @for line in &lines { li { (line) } } }
-            p.soft { "To print the commands that grant the rights: " code { "tanist doctor --acls " (cluster) } }
+            p.soft {
+                "To print the commands that grant the rights: "
+                code { "tanist doctor --acls " (cluster) }
+            }
         }
     }
 }
@@ -43,9 +46,15 @@ pub(super) fn next_steps(site: &Site) -> Markup {
 
     html! {
         section.part id="next-steps" {
-            (parts::heading("Next steps", "Each step is useful by itself. docs/install.md has the details."))
+            (parts::heading(
+                "Next steps",
+                "Each step is useful by itself. docs/install.md has the details.",
+            ))
             @if let Some(socket) = watch_arguments.and(site.options.settings.get("api.socket")) {
-                p.soft { "To run a command that these pages name, add " code { "--server unix:" (socket) } "." }
+                p.soft {
+                    "To run a command that these pages name, add "
+                    code { "--server unix:" (socket) } "."
+                }
             }
             ol.points {
                 @if watch_arguments.is_some() { li {
@@ -54,9 +63,18 @@ pub(super) fn next_steps(site: &Site) -> Markup {
                          have done. Install the package, and write " code { (SETTINGS_FILE) } ":" }
                     pre.text { "node.id = 1\npeers = []\nkafka.bootstrap.servers = " (servers) }
                     @if has_login {
-                        p { "Add the login that this command prints: " code { "sudo tanist config import client.properties --secrets /etc/tanist" } ". The user tanist must be able to read its files." }
+                        p {
+                            "Add the login that this command prints: "
+                            code {
+                                "sudo tanist config import client.properties --secrets /etc/tanist"
+                            }
+                            ". The user tanist must be able to read its files."
+                        }
                     }
-                    pre.text { "sudo -u tanist tanist node init --config " (SETTINGS_FILE) "\nsudo systemctl enable --now tanist" }
+                    pre.text {
+                        "sudo -u tanist tanist node init --config " (SETTINGS_FILE)
+                        "\nsudo systemctl enable --now tanist"
+                    }
                 } }
                 li { p {
                     b { "Run three nodes. " }
@@ -65,7 +83,8 @@ pub(super) fn next_steps(site: &Site) -> Markup {
                     code { "tanist audit export > audit.ndjson" }
                 } }
                 li { p {
-                    b { "Let it act. " } "When you agree with what " code { "tanist report" } " says it would have done, run "
+                    b { "Let it act. " } "When you agree with what " code { "tanist report" }
+                    " says it would have done, run "
                     code { "tanist change setting act.mode=auto" }
                         ". Other brokers then take over from a dead one without waiting for \
                          Kafka's timeout."

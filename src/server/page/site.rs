@@ -99,6 +99,7 @@ pub(super) enum PageError {
 }
 
 impl Site {
+    /// Returns the pages as `visitor` sees them. They get their data through `answer`.
     pub fn new(answer: Answer, visitor: Visitor, options: SiteOptions) -> Self {
         Self {
             answer,

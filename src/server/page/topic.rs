@@ -195,25 +195,39 @@ fn change(name: &TopicName, view: &PartitionsView, visitor: &Visitor) -> Markup 
     };
     html! {
         section.part id="change" {
-            (parts::heading(&format!("Change {name}"), "Tanist first shows what a change does and costs. Nothing is sent before that."))
+            (parts::heading(
+                &format!("Change {name}"),
+                "Tanist first shows what a change does and costs. Nothing is sent before that.",
+            ))
             (row("Replicas", "How many brokers have a copy of each record.", &factor, &html! {
-                input name="/change/preview/request/replicas/count" aria-label="Replicas" value=(replicas) inputmode="numeric" size="4";
+                input name="/change/preview/request/replicas/count" aria-label="Replicas"
+                    value=(replicas) inputmode="numeric" size="4";
             }))
             @if !internal { (row("Partitions",
                 "Kafka can add partitions, but cannot remove them. Records with the same key may \
                  then go to another one.",
                 &partitions, &html! {
-                input name="/change/preview/request/partitions/count/to" aria-label="Partitions in total" value=(view.counts.partitions)
+                input name="/change/preview/request/partitions/count/to"
+                    aria-label="Partitions in total" value=(view.counts.partitions)
                     inputmode="numeric" size="4";
             })) }
-            (row("Retention", "How long Kafka keeps records. A shorter time deletes records.", &retention, &html! {
-                select name="/change/preview/request/setting/value" aria-label="Keep records for" required {
-                    option value="" { "Choose" }
-                    @for days in RETENTION_DAYS {
-                        option value=(days * 86_400_000) { (days) @if days == 1 { " day" } @else { " days" } }
+            (row(
+                "Retention",
+                "How long Kafka keeps records. A shorter time deletes records.",
+                &retention,
+                &html! {
+                    select name="/change/preview/request/setting/value"
+                        aria-label="Keep records for" required
+                    {
+                        option value="" { "Choose" }
+                        @for days in RETENTION_DAYS {
+                            option value=(days * 86_400_000) {
+                                (days) @if days == 1 { " day" } @else { " days" }
+                            }
+                        }
                     }
-                }
-            }))
+                },
+            ))
         }
     }
 }

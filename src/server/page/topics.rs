@@ -57,12 +57,19 @@ fn topics(view: &CapacityView) -> Markup {
         }
         table.table {
             thead { tr {
-                th scope="col" { "Topic" } th.num scope="col" { "Partitions" } th.num scope="col" { "Size" }
+                th scope="col" { "Topic" }
+                th.num scope="col" { "Partitions" }
+                th.num scope="col" { "Size" }
                 th.num.wide scope="col" { "Arrives" } th.num.wide scope="col" { "Kept for" }
             } }
             tbody { @for topic in &view.topics { (row(topic)) } }
         }
-        @if 0 < view.more_topics { p.soft { "and " (render::count_text(view.more_topics, "smaller topic")) ", which the search finds" } }
+        @if 0 < view.more_topics {
+            p.soft {
+                "and " (render::count_text(view.more_topics, "smaller topic"))
+                ", which the search finds"
+            }
+        }
     }
 }
 
@@ -70,7 +77,12 @@ fn row(topic: &TopicSize) -> Markup {
     html! {
         tr id={ "topic-" (topic.name) } {
             th.name scope="row" { a href={ "/topics/" (topic.name) } { (topic.name) } }
-            td.num { (partitions::count_link(topic.partitions, &PartitionQuery { topic: topic.name.parse().ok(), ..partitions::all() })) }
+            td.num {
+                (partitions::count_link(
+                    topic.partitions,
+                    &PartitionQuery { topic: topic.name.parse().ok(), ..partitions::all() },
+                ))
+            }
             td.num { (render::bytes(topic.bytes)) }
             td.num.wide { (render::bytes(topic.bytes_in_per_s)) "/s" }
             td.num.wide { (render::kept_for(topic)) }
@@ -91,9 +103,12 @@ pub(super) fn disks(disks: &[DiskView]) -> Markup {
                 tr {
                     th scope="row" { (broker_link(disk.broker)) }
                     td { svg.bar.thick role="img" aria-label={ (used) " % used" } {
-                        rect.all width="100%" height="100%" {} rect.used width={ (used) "%" } height="100%" {}
+                        rect.all width="100%" height="100%" {}
+                        rect.used width={ (used) "%" } height="100%" {}
                     } }
-                    td.num { (render::bytes(disk.free_bytes)) " of " (render::bytes(disk.total_bytes)) }
+                    td.num {
+                        (render::bytes(disk.free_bytes)) " of " (render::bytes(disk.total_bytes))
+                    }
                     td.num { (render::full_in(disk)) }
                 }
             } }

@@ -119,12 +119,18 @@ fn form(question: &WhatIf, status: &StatusView) -> Markup {
             select id="what" name="what" {
                 option value="" { "any one broker or rack" }
                 @for failed in &choices {
-                    option value=(targets_value(failed)) selected[*failed == question.failed] { (render::targets_text(failed)) }
+                    option value=(targets_value(failed)) selected[*failed == question.failed] {
+                        (render::targets_text(failed))
+                    }
                 }
             }
-            select name="how" aria-label="How it fails" { @for fault in BrokerFailure::value_variants() {
-                option value=(fault.word()) selected[*fault == question.fault] { (text::fault_text(*fault)) }
-            } }
+            select name="how" aria-label="How it fails" {
+                @for fault in BrokerFailure::value_variants() {
+                    option value=(fault.word()) selected[*fault == question.fault] {
+                        (text::fault_text(*fault))
+                    }
+                }
+            }
             button.button.main { "Show" }
         }
     }
@@ -160,22 +166,42 @@ fn forecast(view: &WhatIfView, visitor: &Visitor) -> Vec<Markup> {
         html! { div.halves id="comparison" {
             section.part {
                 h2 { "With and without Tanist" }
-                (table(&text::COMPARISON_HEAD, text::comparison_rows(view), |name| html! { (name) }))
+                (table(
+                    &text::COMPARISON_HEAD,
+                    text::comparison_rows(view),
+                    |name| html! { (name) },
+                ))
             }
             section.part {
                 h2 { "What Tanist decides" }
-                ul.points { @for line in text::decision_lines(view) { li { (with_controls(&line, visitor)) } } }
+                ul.points {
+                    @for line in text::decision_lines(view) {
+                        li { (with_controls(&line, visitor)) }
+                    }
+                }
             }
         } },
         html! { section.part id="stopped" { @if !stopped.is_empty() {
             h2 { "Topics that stop" }
-            (table(&text::STOPPED_HEAD, stopped, |topic| html! { a href={ "/topics/" (topic) } { (topic) } }))
+            (table(
+                &text::STOPPED_HEAD,
+                stopped,
+                |topic| html! { a href={ "/topics/" (topic) } { (topic) } },
+            ))
         } } },
         html! { section.part id="leaders" { @if !view.leaders.is_empty() {
             h2 { "New leaders" }
-            (table(&text::LEADERS_HEAD, text::leader_rows(view), |partitions| html! { (partitions) }))
+            (table(
+                &text::LEADERS_HEAD,
+                text::leader_rows(view),
+                |partitions| html! { (partitions) },
+            ))
         } } },
-        html! { p.soft id="basis" { (text::basis_text(&view.basis)) " " a href=(all) { "Compare all single failures" } } },
+        html! {
+            p.soft id="basis" {
+                (text::basis_text(&view.basis)) " " a href=(all) { "Compare all single failures" }
+            }
+        },
     ]
 }
 
@@ -189,12 +215,22 @@ fn single_failures(view: &SingleFailuresView, visitor: &Visitor) -> Vec<Markup> 
             &warnings,
         ),
         html! { section.part id="failures" {
-            (parts::heading("Every single failure, the worst first", "The times say how long other writes wait."))
+            (parts::heading(
+                "Every single failure, the worst first",
+                "The times say how long other writes wait.",
+            ))
             table.table {
                 (head(&text::FAILURES_HEAD))
                 tbody { @for failure in &view.failures {
-                    @let question = WhatIf { failed: [failure.failed.clone()].into(), fault: view.fault, ..WhatIf::default() };
-                    (row(&text::failure_row(failure), |name| html! { a href=(address(&question)) { (name) } }))
+                    @let question = WhatIf {
+                        failed: [failure.failed.clone()].into(),
+                        fault: view.fault,
+                        ..WhatIf::default()
+                    };
+                    (row(
+                        &text::failure_row(failure),
+                        |name| html! { a href=(address(&question)) { (name) } },
+                    ))
                 } }
             }
         } },
@@ -209,7 +245,9 @@ fn table<const COLUMNS: usize>(
     name: impl Fn(&str) -> Markup,
 ) -> Markup {
     html! {
-        table.table { (head(names)) tbody { @for cells in rows.iter().take(ROWS_MAX) { (row(cells, &name)) } } }
+        table.table {
+            (head(names)) tbody { @for cells in rows.iter().take(ROWS_MAX) { (row(cells, &name)) } }
+        }
         @if ROWS_MAX < rows.len() { p.soft { "And " (rows.len() - ROWS_MAX) " more." } }
     }
 }
@@ -227,7 +265,11 @@ fn head(names: &[&str]) -> Markup {
 
 fn row(cells: &[String], name: impl Fn(&str) -> Markup) -> Markup {
     html! { tr { @for (column, cell) in cells.iter().enumerate() {
-        @if column == 0 { td { (name(cell)) } } @else { td.num.wide[NARROW_COLUMNS <= column] { (cell) } }
+        @if column == 0 {
+            td { (name(cell)) }
+        } @else {
+            td.num.wide[NARROW_COLUMNS <= column] { (cell) }
+        }
     } } }
 }
 
@@ -244,7 +286,14 @@ fn levels(view: &WhatIfView) -> Markup {
         .map(|broker| broker.now.partitions.max(broker.with_tanist.partitions))
         .max();
     let key = |class: &str, label: &str| {
-        html! { li { svg.bar.thick aria-hidden="true" { rect class=(class) width="100%" height="100%" {} } " " (label) } }
+        html! {
+            li {
+                svg.bar.thick aria-hidden="true" {
+                    rect class=(class) width="100%" height="100%" {}
+                }
+                " " (label)
+            }
+        }
     };
     html! { section.part id="levels" {
         header {
@@ -253,7 +302,10 @@ fn levels(view: &WhatIfView) -> Markup {
         }
         div.racks.levels { @for (rack, brokers) in &racks {
             section.rack {
-                header { h3 { @match rack { Some(rack) => { "Rack " (rack.0) }, None => { "No rack" } } } p { (rack_change(brokers)) } }
+                header {
+                    h3 { @match rack { Some(rack) => { "Rack " (rack.0) }, None => { "No rack" } } }
+                    p { (rack_change(brokers)) }
+                }
                 ul { @for broker in brokers { (level(broker, most.unwrap_or_default())) } }
             }
         } }
@@ -306,8 +358,13 @@ fn level(broker: &BrokerForecast, most: u32) -> Markup {
             BrokerFate::Fails if then == 0 => "fails",
             BrokerFate::Fails | BrokerFate::Works => (then),
         } }
-        @if let (Some(now), Some(then)) = (broker.now.bytes_in_per_s, broker.with_tanist.bytes_in_per_s) {
-            small.soft { (render::bytes(now)) "/s in" @if now != then { ", then " (render::bytes(then)) "/s" } }
+        @if let (Some(now), Some(then)) =
+            (broker.now.bytes_in_per_s, broker.with_tanist.bytes_in_per_s)
+        {
+            small.soft {
+                (render::bytes(now)) "/s in"
+                @if now != then { ", then " (render::bytes(then)) "/s" }
+            }
         }
     } }
 }

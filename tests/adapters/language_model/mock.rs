@@ -29,9 +29,11 @@ pub(crate) enum Manner {
 
 /// Returns a completion whose model said this.
 pub(crate) fn said(content: &str) -> Manner {
-    completion(
-        json!([{"index": 0, "finish_reason": "stop", "message": {"role": "assistant", "content": content}}]),
-    )
+    completion(json!([{
+        "index": 0,
+        "finish_reason": "stop",
+        "message": {"role": "assistant", "content": content},
+    }]))
 }
 
 /// Returns a completion with these choices.

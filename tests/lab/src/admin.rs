@@ -32,6 +32,7 @@ const PARTITION_CREATE_TIMEOUT: Duration = Duration::from_millis(10);
 /// Limits error messages. All 2,000 partitions of a topic would fill half a megabyte.
 const PARTITIONS_SHOWN_MAX: usize = 3;
 
+/// A topic to create, with a fixed place for every replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicPlan {
     pub name: String,
@@ -92,6 +93,7 @@ pub struct AdminClient {
 }
 
 impl Cluster {
+    /// Connects to the active controller. Asks each controller once, and fails if none is active.
     pub async fn admin_client(&self) -> Result<AdminClient, LabError> {
         let mut answers = Vec::new();
         for address in self.controller_addresses() {
@@ -179,6 +181,7 @@ impl Cluster {
         .await
     }
 
+    /// Asks any broker to delete the topic. Does not wait until all brokers know of it.
     pub async fn delete_topic(&self, name: &str) -> Result<(), LabError> {
         let broker = self.connect_any_broker().await?;
         let deleted = broker.delete_topics(&[name.to_owned()], CALL_TIMEOUT).await;
@@ -281,6 +284,7 @@ impl Cluster {
         }
     }
 
+    /// Returns each broker's view of the topic. Leaves out brokers that do not answer.
     pub async fn topic_views(&self, topic: &str) -> Vec<TopicView> {
         let names = [topic.to_owned()];
         let names = &names;
@@ -342,6 +346,7 @@ impl AdminClient {
             .map_err(failed)
     }
 
+    /// Removes the broker's registration from the cluster (`UnregisterBroker`).
     pub async fn unregister(&self, broker: BrokerId) -> Result<(), LabError> {
         let answer = self.controller.unregister(broker.0, CALL_TIMEOUT).await;
         answer.map(|_| ()).map_err(|error| LabError::Kafka {
@@ -365,6 +370,7 @@ impl AdminClient {
         check_outcomes("elect", answer.map(|answer| answer.body))
     }
 
+    /// Makes the first replica of each partition its leader. It is no error if it leads already.
     pub async fn elect_preferred(&self, topic: &TopicView) -> Result<(), LabError> {
         let partitions: Vec<TopicPartition> = topic_partitions(topic).collect();
         let answer = self

@@ -38,7 +38,13 @@ enum Command {
         /// Folder of the cluster
         dir: PathBuf,
         /// Fault to inject
-        #[arg(value_parser = Fault::from_str, long_help = format!("One of: {}. Some of them exist only in simulations", FaultKind::VARIANTS.join(", ")))]
+        #[arg(
+            value_parser = Fault::from_str,
+            long_help = format!(
+                "One of: {}. Some of them exist only in simulations",
+                FaultKind::VARIANTS.join(", "),
+            )
+        )]
         fault: Fault,
         /// Delay before the fault begins
         #[arg(long, value_parser = humantime::parse_duration, default_value = "0s")]
@@ -234,7 +240,9 @@ async fn up(options: ClusterOptions) -> Result<(), LabError> {
         .map_err(LabError::socket("wait for SIGTERM"))?;
     tokio::select! {
         served = control.serve() => served,
-        interrupted = tokio::signal::ctrl_c() => interrupted.map_err(LabError::socket("wait for Ctrl-C")),
+        interrupted = tokio::signal::ctrl_c() => {
+            interrupted.map_err(LabError::socket("wait for Ctrl-C"))
+        }
         _ = terminate.recv() => Ok(()),
     }
 }

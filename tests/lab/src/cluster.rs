@@ -92,10 +92,12 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// Returns the ID that the brokers report to their clients.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
 
+    /// Returns the options with which this cluster was started.
     pub fn options(&self) -> &ClusterOptions {
         &self.options
     }
@@ -110,6 +112,7 @@ impl Cluster {
         self.folder.path()
     }
 
+    /// Returns all brokers, whether they run or not.
     pub fn brokers(&self) -> Vec<BrokerId> {
         self.nodes
             .iter()
@@ -118,6 +121,7 @@ impl Cluster {
             .collect()
     }
 
+    /// Returns all controllers, including those that are also brokers or do not run.
     pub fn controller_ids(&self) -> Vec<ControllerId> {
         self.nodes
             .iter()
@@ -157,6 +161,8 @@ impl Cluster {
         self.links.direct(Route::Client(broker, listener))
     }
 
+    /// Returns how many requests the proxy of this listener has seen, or `None` if there is no
+    /// proxy.
     pub fn broker_request_count(&self, broker: BrokerId, listener: Listener) -> Option<u64> {
         self.links.request_count(Route::Client(broker, listener))
     }
@@ -166,6 +172,7 @@ impl Cluster {
         self.links.connection_count(node)
     }
 
+    /// Returns `None` if the broker is unknown or its process has ended.
     pub fn broker_pid(&self, broker: BrokerId) -> Option<u32> {
         self.process(broker.0)
             .ok()
@@ -173,6 +180,7 @@ impl Cluster {
             .map(|process| process.pid())
     }
 
+    /// Returns `None` if the controller is unknown or its process has ended.
     pub fn controller_pid(&self, controller: ControllerId) -> Option<u32> {
         self.process(controller.0)
             .ok()
@@ -207,10 +215,12 @@ impl Cluster {
         self.await_ready(broker).await
     }
 
+    /// Waits until the broker has finished its start. Fails after `START_TIMEOUT`.
     pub async fn await_ready(&self, broker: BrokerId) -> Result<(), LabError> {
         self.await_node_ready(broker.0, START_TIMEOUT).await
     }
 
+    /// Waits until the broker's process has ended. Fails after `EXIT_TIMEOUT`.
     pub async fn await_exit(&self, broker: BrokerId) -> Result<(), LabError> {
         let process = self.process(broker.0)?;
         let wait = Wait::begin(format!("{broker} to exit"), EXIT_TIMEOUT);

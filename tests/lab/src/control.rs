@@ -21,8 +21,10 @@ use crate::settings;
 use crate::{BrokerId, ControllerId, Fault, LabError, Listener};
 
 const SOCKET_FILE: &str = "lab.sock";
+/// The file in a cluster's folder that lists its addresses and processes.
 pub const DESCRIPTION_FILE: &str = "lab.json";
 
+/// What a command asks of the process that runs the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Request {
@@ -45,6 +47,7 @@ pub enum Request {
     Down,
 }
 
+/// The result of a [`Request`], with a text for the user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reply {
@@ -62,6 +65,7 @@ pub struct Description {
     pub controllers: Vec<ControllerEntry>,
 }
 
+/// A broker in [`DESCRIPTION_FILE`]. It has no `pid` if it was not running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerEntry {
     pub id: BrokerId,
@@ -71,6 +75,7 @@ pub struct BrokerEntry {
     pub listeners: BTreeMap<String, SocketAddr>,
 }
 
+/// A controller in [`DESCRIPTION_FILE`]. It has no `pid` if it was not running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ControllerEntry {
     pub id: ControllerId,
@@ -80,6 +85,7 @@ pub struct ControllerEntry {
 }
 
 impl Description {
+    /// Describes the addresses and processes that the cluster has now.
     pub fn of(cluster: &Cluster) -> Self {
         let brokers = cluster.brokers().into_iter().map(|id| BrokerEntry {
             id,
@@ -109,6 +115,7 @@ impl Description {
         }
     }
 
+    /// Reads [`DESCRIPTION_FILE`] in a cluster's folder. Fails if it is missing or invalid.
     pub fn read(dir: &Path) -> Result<Self, LabError> {
         let path = dir.join(DESCRIPTION_FILE);
         let not_running = |reason: String| {
@@ -276,6 +283,7 @@ fn fault_list(faults: &[Fault]) -> String {
     }
 }
 
+/// Asks the cluster in this folder and waits for its reply. Fails if no cluster runs there.
 pub async fn send_request(dir: &Path, request: &Request) -> Result<Reply, LabError> {
     let no_answer = |error: String| {
         LabError::Usage(format!("no cluster answers in {}: {error}", dir.display()))

@@ -51,7 +51,9 @@ const PARTITIONS: i32 = 6;
 pub async fn run(args: DemoArgs) -> Result<(), LabError> {
     tokio::select! {
         played = play(&args) => played,
-        interrupted = tokio::signal::ctrl_c() => interrupted.map_err(LabError::socket("wait for Ctrl-C")),
+        interrupted = tokio::signal::ctrl_c() => {
+            interrupted.map_err(LabError::socket("wait for Ctrl-C"))
+        }
     }
 }
 

@@ -52,6 +52,7 @@ const CLUSTER_AGE_MAX: Duration = Duration::from_secs(240);
 /// A failed batch is repeated once, on a new cluster.
 const ATTEMPTS: u32 = 2;
 
+/// Records the selected states on each Kafka release. Fails at once if a state is unknown.
 pub async fn run(args: DifferentialArgs) -> Result<(), LabError> {
     let end = args.within.map(|within| clock::now() + within);
     let known: BTreeSet<String> = CellBatch::all()

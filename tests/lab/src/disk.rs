@@ -239,9 +239,16 @@ fn text(path: &Path) -> String {
 fn run_tool(program: &'static str, arguments: &[&str]) -> Result<(), LabError> {
     let skipped =
         |reason: String| LabError::Skipped(format!("{program} {}: {reason}", arguments.join(" ")));
-    let output = Command::new(program).args(arguments).stdin(Stdio::null()).output().map_err(|error| {
-        skipped(format!("{error} (Debian: apt-get install e2fsprogs mount util-linux nbdkit libnbd-bin fuse3)"))
-    })?;
+    let output = Command::new(program)
+        .args(arguments)
+        .stdin(Stdio::null())
+        .output()
+        .map_err(|error| {
+            skipped(format!(
+                "{error} (Debian: apt-get install e2fsprogs mount util-linux nbdkit \
+                 libnbd-bin fuse3)"
+            ))
+        })?;
     if output.status.success() {
         Ok(())
     } else {

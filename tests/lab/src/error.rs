@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// Why the lab could not start, break, heal or measure a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum LabError {
     #[error("cannot start {program}: install it (Debian: apt-get install {package})")]
@@ -38,7 +39,10 @@ pub enum LabError {
         awaited: String,
         log_tail: String,
     },
-    #[error("timed out after {} while waiting for {awaited}; {last_seen}", humantime::format_duration(*.within))]
+    #[error(
+        "timed out after {} while waiting for {awaited}; {last_seen}",
+        humantime::format_duration(*.within)
+    )]
     TimedOut {
         /// The condition, such as "b1 to exit".
         awaited: String,

@@ -47,7 +47,7 @@ impl Cluster {
         match fault.kind {
             FaultKind::Kill => self.signal(target, Signal::SIGKILL),
             FaultKind::Terminate => self.signal(target, Signal::SIGTERM),
-            FaultKind::Stop => self.signal(target, Signal::SIGSTOP),
+            FaultKind::Hang => self.signal(target, Signal::SIGSTOP),
             FaultKind::ClientCut(_) | FaultKind::ControllerCut => {
                 self.change_links(fault, target, |mode| mode.gate = Gate::Cut)
             }
@@ -80,7 +80,7 @@ impl Cluster {
     fn heal_at(&self, fault: &Fault, target: FaultTarget) -> Result<(), LabError> {
         match fault.kind {
             FaultKind::Kill | FaultKind::Terminate => self.restart_process(fault, target),
-            FaultKind::Stop => self.signal(target, Signal::SIGCONT),
+            FaultKind::Hang => self.signal(target, Signal::SIGCONT),
             FaultKind::ClientCut(_)
             | FaultKind::ControllerCut
             | FaultKind::ClientFreeze(..)
@@ -155,7 +155,9 @@ impl Cluster {
     /// Lets the requests for reassignments of one Tanist node wait on their way to the brokers, or
     /// go on.
     pub fn hold_reassignments(&self, node: NodeId, holds: bool) {
-        let is_from_node = |route| matches!(route, Route::Client(_, listener) if listener == Listener::Tanist(node));
+        let is_from_node = |route| -> bool {
+            matches!(route, Route::Client(_, listener) if listener == Listener::Tanist(node))
+        };
         self.links
             .change_modes(is_from_node, |mode| mode.holds_reassignments = holds);
     }

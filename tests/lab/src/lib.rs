@@ -4,6 +4,20 @@
 //! A [`Cluster`](cluster::Cluster) runs Kafka processes on this machine. Most of their connections
 //! go through proxies that can cut, freeze, delay or limit them. A [`Fault`] describes what to
 //! break, and [`client`] measures what clients notice.
+//!
+//! # Example
+//!
+//! Plan a topic whose two partitions both lose their leader if broker 2 fails.
+//! [`Cluster::create_topic`] would create it in a running cluster.
+//!
+//! ```
+//! use tanist_lab::{BrokerId, TopicPlan};
+//!
+//! let [b1, b2, b3] = [1, 2, 3].map(BrokerId);
+//! let topic = TopicPlan::led_by("orders", b2, 2, &[b1, b2, b3]);
+//!
+//! assert_eq!(topic.replicas, [[b2, b1, b3], [b2, b1, b3]]);
+//! ```
 
 pub mod admin;
 pub mod bench;

@@ -22,6 +22,7 @@ use crate::forward;
 use crate::reserved_port::ReservedPort;
 use crate::{BrokerId, Direction, LabError};
 
+/// Whether a proxy lets connections and data pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Gate {
     Open,
@@ -41,6 +42,7 @@ impl Gate {
     }
 }
 
+/// All faults that a proxy applies at one time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinkMode {
     pub gate: Gate,
@@ -55,6 +57,7 @@ pub struct LinkMode {
     pub held_follower: Option<BrokerId>,
 }
 
+/// A running proxy in front of one address.
 #[derive(Debug)]
 pub struct Link {
     mode: watch::Sender<LinkMode>,
@@ -105,6 +108,7 @@ impl Link {
         }
     }
 
+    /// Returns the proxy's own address, to which clients connect.
     pub fn address(&self) -> SocketAddr {
         self.shared.port.address()
     }
@@ -114,10 +118,12 @@ impl Link {
         self.mode.send_modify(change);
     }
 
+    /// Returns how many requests the proxy has seen on all its connections.
     pub fn request_count(&self) -> u64 {
         self.shared.requests.all.load(Ordering::Relaxed)
     }
 
+    /// Returns whether a request waits in the proxy now. See [`LinkMode::holds_reassignments`].
     pub fn holds_a_reassignment(&self) -> bool {
         self.shared.requests.held.load(Ordering::Relaxed) > 0
     }
@@ -205,7 +211,9 @@ async fn accept_connections(
                 // listening.
                 Err(_) => time::sleep(RECHECK_INTERVAL).await,
             },
-            () = shared.recheck.notified() => if refuses_connections(shared.target).await { return },
+            () = shared.recheck.notified() => {
+                if refuses_connections(shared.target).await { return }
+            }
             Some(_) = connections.join_next() => {}
         }
     }
@@ -219,7 +227,9 @@ async fn carry_connection(
     let mut gate_mode = mode.clone();
     let connected = tokio::select! {
         connected = TcpStream::connect(shared.target) => connected,
-        _ = gate_mode.wait_for(|mode| mode.gate == Gate::Cut) => Err(io::ErrorKind::ConnectionReset.into()),
+        _ = gate_mode.wait_for(|mode| mode.gate == Gate::Cut) => {
+            Err(io::ErrorKind::ConnectionReset.into())
+        }
     };
     match connected {
         Ok(server) => {

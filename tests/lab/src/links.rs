@@ -135,7 +135,9 @@ impl Links {
 
     /// Returns how many connections this Tanist node has opened to brokers.
     pub(crate) fn connection_count(&self, node: NodeId) -> u64 {
-        let is_from_node = |route: &Route| matches!(route, Route::Client(_, Listener::Tanist(from)) if *from == node);
+        let is_from_node = |route: &Route| -> bool {
+            matches!(route, Route::Client(_, Listener::Tanist(from)) if *from == node)
+        };
         self.links
             .iter()
             .filter(|(route, _)| is_from_node(route))

@@ -9,6 +9,7 @@ use tanist_model::login::SaslMechanism;
 /// The newest release that the benchmarks cover.
 pub const KAFKA_DEFAULT: &str = "4.4.0";
 
+/// The release, size and settings of a Kafka cluster to start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterOptions {
     /// The Kafka release, such as "4.4.0".
@@ -53,10 +54,12 @@ impl Default for ClusterOptions {
 }
 
 impl ClusterOptions {
+    /// Returns how this Tanist node logs in. The default is plain text.
     pub fn login(&self, node: NodeId) -> Login {
         self.logins.get(&node).copied().unwrap_or_default()
     }
 
+    /// Returns the default cluster with the shorter times of [`KafkaTimeouts::Tuned`].
     pub fn tuned() -> Self {
         Self {
             timeouts: KafkaTimeouts::Tuned,
@@ -104,6 +107,7 @@ impl ClusterOptions {
 /// More brokers would need more memory than a test machine has.
 const BROKERS_MAX: i32 = 12;
 
+/// Whether controllers share their processes with brokers (`process.roles`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KraftMode {
     /// Three controllers have their own processes, so that a broker's fault does not affect the
@@ -122,6 +126,7 @@ pub enum KafkaTimeouts {
     Tuned,
 }
 
+/// Whether Kafka checks the permissions of its clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Authorization {
     Disabled,

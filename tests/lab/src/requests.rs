@@ -36,6 +36,7 @@ use tanist::adapters::kafka::wire::{
 };
 use tanist_model::login::SaslMechanism;
 
+/// The fixed ID that Kafka gives to `__cluster_metadata`.
 pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 
 /// Iterations of SCRAM for new passwords, which is Kafka's default.
@@ -43,6 +44,7 @@ const SCRAM_ITERATIONS: u16 = 4_096;
 
 type Answered<T> = Result<Answer<T>, WireError>;
 
+/// The result of `Produce` for one partition.
 #[derive(Debug)]
 pub struct Appended {
     pub partition: TopicPartition,
@@ -68,6 +70,7 @@ pub struct FetchFrom {
     pub wait: Duration,
 }
 
+/// The result of `Fetch` for one partition.
 #[derive(Debug, Default)]
 pub struct Fetched {
     /// The error of the partition, such as `NotLeaderOrFollower`.
@@ -82,6 +85,7 @@ pub struct Fetched {
     pub batches: Vec<Batch>,
 }
 
+/// A decoded record batch from a partition's log.
 #[derive(Debug)]
 pub struct Batch {
     pub base_offset: i64,
@@ -93,6 +97,7 @@ pub struct Batch {
     pub records: Vec<Record>,
 }
 
+/// Adds the requests that only tests may send to a connection.
 #[expect(
     async_fn_in_trait,
     reason = "no caller is generic, so the compiler sees that the futures are Send"

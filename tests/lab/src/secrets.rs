@@ -16,8 +16,10 @@ use tanist_model::login::SaslMechanism;
 
 /// The user of Tanist's nodes in Kafka.
 pub const USER: &str = "tanist";
+/// Tanist's first password in a lab cluster. It contains characters that need escaping.
 pub const PASSWORD: &str = "lab, secret = \"1\"";
 
+/// A cluster's certificate authority, and the folder with its certificates and passwords.
 pub struct Secrets {
     folder: PathBuf,
     authority: Issuer<'static, KeyPair>,
@@ -58,6 +60,7 @@ impl Secrets {
         Ok(secrets)
     }
 
+    /// Returns the path of a file such as `ca.crt`, whether it exists or not.
     pub fn path(&self, name: &str) -> PathBuf {
         self.folder.join(name)
     }

@@ -27,6 +27,7 @@ use tanist_model::observation::Reachability;
 use tanist_model::operator::view::{BrokerView, IncidentState, StatusView};
 use tanist_model::snapshot::MissingData;
 
+/// The values of `node.id` in a new trio.
 pub const NODE_IDS: [u8; 3] = [1, 2, 3];
 
 /// Long, because a command can take seconds while the trio elects a leader.
@@ -40,6 +41,7 @@ const AUTO: [&str; 3] = [
     "detect.healthy_after = \"1s\"",
 ];
 
+/// The program and the settings that all three nodes share.
 #[derive(Debug, Clone)]
 pub struct TrioOptions {
     pub program: PathBuf,
@@ -68,6 +70,7 @@ impl TrioOptions {
     }
 }
 
+/// Three Tanist processes, and the proxies between them.
 #[derive(Debug)]
 pub struct Trio {
     options: TrioOptions,
@@ -88,6 +91,7 @@ struct TrioNode {
     http_port: ReservedPort,
 }
 
+/// What a `tanist` command has printed, and how it has ended.
 #[derive(Debug, Clone)]
 pub struct CommandOutput {
     pub exit_code: i32,
@@ -96,6 +100,7 @@ pub struct CommandOutput {
 }
 
 impl CommandOutput {
+    /// Parses the output of a command with `-o json`. The error contains all that it has printed.
     pub fn json(&self) -> Result<Value, LabError> {
         serde_json::from_str(&self.stdout).map_err(|error| LabError::Command {
             command: "tanist -o json".to_owned(),
@@ -105,6 +110,7 @@ impl CommandOutput {
 }
 
 impl Trio {
+    /// Prepares and starts all three nodes. Does not wait until they have a leader.
     pub async fn start(
         cluster: &Cluster,
         folder: &Path,
@@ -118,6 +124,7 @@ impl Trio {
         Ok(trio)
     }
 
+    /// Runs `tanist node init` for each node, and stops at the first failure.
     pub async fn init(&self) -> Result<(), LabError> {
         for id in NODE_IDS {
             let output = self.run_command(id, &["node", "init"]).await?;
@@ -179,14 +186,17 @@ impl Trio {
         })
     }
 
+    /// Returns the folder that was given to this trio for its files.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
+    /// Returns the path of a node's settings file. Fails if the ID is unknown.
     pub fn config(&self, id: u8) -> Result<&Path, LabError> {
         Ok(&self.node(id)?.config)
     }
 
+    /// Returns a node's `node.data_dir`. Fails if the ID is unknown.
     pub fn data_dir(&self, id: u8) -> Result<PathBuf, LabError> {
         Ok(self.node(id)?.folder.join("data"))
     }
@@ -201,6 +211,7 @@ impl Trio {
         Ok(self.node(id)?.port.address())
     }
 
+    /// Starts `tanist run` for a node. Does not wait until it answers.
     pub fn start_node(&self, id: u8) -> Result<(), LabError> {
         let node = self.node(id)?;
         let tanist = self.options.program.display().to_string();
@@ -223,6 +234,7 @@ impl Trio {
         Ok(())
     }
 
+    /// Sends a signal to a node. Does nothing if the node has no process.
     pub fn signal(&self, id: u8, signal: Signal) -> Result<(), LabError> {
         lock(&self.node(id)?.process)
             .as_ref()
@@ -247,12 +259,14 @@ impl Trio {
         }
     }
 
+    /// Returns `None` if the node is unknown or has no process.
     pub fn pid(&self, id: u8) -> Option<u32> {
         lock(&self.node(id).ok()?.process)
             .as_ref()
             .map(Process::pid)
     }
 
+    /// Returns the end of a node's log for an error message, or why there is none.
     pub fn log_tail(&self, id: u8) -> String {
         self.node(id).map_or_else(
             |error| error.to_string(),
@@ -264,6 +278,7 @@ impl Trio {
         )
     }
 
+    /// Returns the path of the `tanist` program that the nodes run.
     pub fn program(&self) -> &Path {
         &self.options.program
     }

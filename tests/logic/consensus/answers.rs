@@ -205,9 +205,10 @@ fn replaced_proposal_is_reported_as_superseded() {
         why: DropReason::Superseded,
     };
     assert!(single.outputs.contains(&lost), "{:?}", single.outputs);
-    assert!(
-        matches!(single.outputs.first(), Some(Output::LeadershipChanged(role)) if role.role == RaftRole::Follower)
-    );
+    assert!(matches!(
+        single.outputs.first(),
+        Some(Output::LeadershipChanged(role)) if role.role == RaftRole::Follower
+    ));
 }
 
 #[test]

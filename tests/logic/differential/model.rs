@@ -768,7 +768,9 @@ fn as_one_request(
             ProbeKey::Produce(_, broker, acks) => Some((*broker, *acks)),
         })
         .collect();
-    let held = |what: &ProbeKey| matches!(what, ProbeKey::Produce(_, broker, acks) if held_back.contains(&(*broker, *acks)));
+    let held = |what: &ProbeKey| -> bool {
+        matches!(what, ProbeKey::Produce(_, broker, acks) if held_back.contains(&(*broker, *acks)))
+    };
 
     answers
         .into_iter()

@@ -27,6 +27,7 @@ use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, WireError};
 use tanist_model::change::TopicToCreate;
 
+/// Kafka's result for one topic of a request. It is a success if `error` is `None`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicOutcome {
     /// `None` if the broker does not know the topic.
@@ -48,6 +49,7 @@ pub enum Configured {
     AllBrokers,
 }
 
+/// The present value of one setting of a topic or a broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setting {
     pub of: Configured,
@@ -59,12 +61,14 @@ pub struct Setting {
     pub is_own: bool,
 }
 
+/// The answer to `DescribeConfigs`. Kafka can refuse some topics or brokers and describe the rest.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Settings {
     pub found: Vec<Setting>,
     pub refused: Vec<(Configured, ResponseError)>,
 }
 
+/// The result of `IncrementalAlterConfigs` for one topic or broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Altered {
     pub of: Configured,
@@ -84,6 +88,7 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 impl Connection {
+    /// Sends `CreateTopics`. A topic that Kafka refuses has an error in its [`TopicOutcome`].
     pub async fn create_topics(
         &self,
         topics: &[TopicToCreate],
@@ -126,6 +131,7 @@ impl Connection {
         .await
     }
 
+    /// Reads the settings with these names from each topic or broker in `of` (`DescribeConfigs`).
     pub async fn settings(
         &self,
         of: &[Configured],

@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+/// A kind of request, with its name in Kafka's protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::Display, strum::EnumIter)]
 pub enum Api {
     /// Returns the supported versions. Also used as ping.
@@ -126,21 +127,25 @@ impl Api {
         }
     }
 
+    /// Returns the API key, which names the request in its header.
     pub fn key(self) -> i16 {
         self.row().0
     }
 
+    /// Returns the versions that Tanist can send. A broker may support others.
     pub fn versions(self) -> Versions {
         let (_, min, max, _) = self.row();
         Versions { min, max }
     }
 
+    /// Returns whether this request only reads, or can change Kafka.
     pub fn touch(self) -> Touch {
         self.row().3
     }
 }
 
 impl Rights {
+    /// Returns whether a connection with these rights may send the request.
     pub fn permit(self, api: Api) -> bool {
         self == Self::ReadWrite || api.touch() == Touch::Looks
     }

@@ -13,6 +13,7 @@ use super::reader::{Malformed, Reader};
 use super::topology::port;
 use super::{Answer, Api, Connection, Endpoint, ResponseError, WireError};
 
+/// One node's answer to `DescribeCluster`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterView {
     pub cluster_id: String,
@@ -23,6 +24,7 @@ pub struct ClusterView {
     pub includes_fenced: bool,
 }
 
+/// A broker that the controllers know. It need not be running.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegisteredBroker {
     pub id: i32,

@@ -27,6 +27,7 @@ use tanist_model::login::LoginFailure;
 /// are waiting, the node hangs.
 const WAITING_MAX: usize = 64;
 
+/// How a [`Connection`] logs in, what it may send, and which limits it keeps.
 #[derive(Debug, Clone)]
 pub struct Options {
     pub security: Security,
@@ -41,6 +42,7 @@ pub struct Options {
 }
 
 impl Options {
+    /// Returns options without TLS and SASL, with 1 s to connect and answers of up to 16 MiB.
     pub fn new(rights: Rights) -> Self {
         Self {
             security: Security::default(),
@@ -52,6 +54,7 @@ impl Options {
     }
 }
 
+/// A decoded answer from Kafka, with the times of its request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer<T> {
     pub body: T,
@@ -64,6 +67,7 @@ pub struct Answer<T> {
 }
 
 impl<T> Answer<T> {
+    /// Converts the body and keeps the times.
     pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Answer<U> {
         Answer {
             body: convert(self.body),
@@ -90,6 +94,7 @@ pub struct Decoded<T> {
 }
 
 impl<T> Decoded<T> {
+    /// Returns an answer that has no error for the request as a whole.
     pub fn of(throttle_ms: i32, body: T) -> Self {
         Self {
             throttle_ms,
@@ -103,6 +108,7 @@ impl<T> Decoded<T> {
 /// Decodes the body of an answer in the given version.
 pub type Decoder<T> = fn(&mut Reader, i16) -> Result<Decoded<T>, Malformed>;
 
+/// A connection to one listener, after the login and the negotiation of versions.
 #[derive(Debug)]
 pub struct Connection {
     peer: Endpoint,
@@ -209,10 +215,12 @@ impl Connection {
         Ok(connection)
     }
 
+    /// Returns the address with which this connection was opened.
     pub fn peer(&self) -> &Endpoint {
         &self.peer
     }
 
+    /// Returns whether this connection may change Kafka. This is Tanist's own limit, not an ACL.
     pub fn rights(&self) -> Rights {
         self.rights
     }
@@ -227,6 +235,7 @@ impl Connection {
         &self.greeting
     }
 
+    /// Waits until the connection closes, and returns when and why. The future can outlive `self`.
     pub fn closed(&self) -> impl Future<Output = Closed> + Send + use<> {
         let mut closed = self.closed.clone();
         async move {
@@ -244,6 +253,7 @@ impl Connection {
         }
     }
 
+    /// Returns when and why the connection has closed, or `None` while it is open.
     pub fn closed_already(&self) -> Option<Closed> {
         *self.closed.borrow()
     }
@@ -327,8 +337,14 @@ impl Connection {
 
         let asked_at = clock::now();
         let correlation = self.next_correlation.fetch_add(1, Ordering::Relaxed);
-        let frame = encode_frame(api, version, correlation, &self.client_id, request)
-            .map_err(|what| WireError::Unsendable { api, version, what })?;
+        let frame =
+            encode_frame(api, version, correlation, &self.client_id, request).map_err(|error| {
+                WireError::Unsendable {
+                    api,
+                    version,
+                    what: format!("{error:#}"),
+                }
+            })?;
         let answer = self.deliver(api, correlation, frame, within).await?;
         let round_trip = asked_at.elapsed();
         let decoded =
@@ -475,7 +491,7 @@ pub(super) fn encode_frame(
     correlation: i32,
     client_id: &StrBytes,
     request: &impl Encodable,
-) -> Result<Bytes, String> {
+) -> anyhow::Result<Bytes> {
     let header = RequestHeader::default()
         .with_request_api_key(api.key())
         .with_request_api_version(version)
@@ -483,12 +499,10 @@ pub(super) fn encode_frame(
         .with_client_id(Some(client_id.clone()));
     let mut frame = BytesMut::with_capacity(256);
     frame.put_i32(0);
-    encode_request_header_into_buffer(&mut frame, &header).map_err(|error| error.to_string())?;
-    request
-        .encode(&mut frame, version)
-        .map_err(|error| error.to_string())?;
+    encode_request_header_into_buffer(&mut frame, &header)?;
+    request.encode(&mut frame, version)?;
     let length = i32::try_from(frame.len().saturating_sub(4))
-        .map_err(|_wide| "it is longer than a frame")?;
+        .map_err(|_wide| anyhow::anyhow!("it is longer than a frame"))?;
     if let Some(head) = frame.first_chunk_mut::<4>() {
         *head = length.to_be_bytes();
     }

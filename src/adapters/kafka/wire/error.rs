@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use super::{Api, Endpoint, LoginError, Malformed, ResponseError, Versions, tls};
 use tanist_model::login::LoginFailure;
 
+/// Why a whole request has failed. [`Self::sent`] says whether it may still have taken effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// Nothing was sent. Retry, with this or another node.
@@ -89,6 +90,7 @@ pub enum WireError {
 }
 
 impl WireError {
+    /// Returns whether the request may have reached Kafka.
     pub fn sent(&self) -> Sent {
         match self {
             Self::Unreachable { .. }
@@ -114,6 +116,7 @@ impl WireError {
     }
 }
 
+/// Whether a failed request may have reached Kafka. After `Maybe`, a change may have taken effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display)]
 pub enum Sent {
     #[strum(to_string = "not sent")]
@@ -122,6 +125,7 @@ pub enum Sent {
     Maybe,
 }
 
+/// Why a node could not be reached, so that nothing was sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// No process listens on the port.
@@ -142,6 +146,7 @@ pub enum Obstacle {
     Crowded,
 }
 
+/// Why an open connection has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CloseReason {
     /// The node closed the connection normally: shutdown, idle limit, connection limit, or its

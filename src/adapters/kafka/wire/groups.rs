@@ -16,6 +16,7 @@ use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError};
 use tanist_model::operator::group::{GroupState, Member};
 
+/// A group in a coordinator's answer to `ListGroups`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedGroup {
     pub name: String,
@@ -23,6 +24,7 @@ pub struct ListedGroup {
     pub protocol: GroupProtocol,
 }
 
+/// How the consumers of a group get their partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupProtocol {
     /// Its consumers assign partitions themselves, so it has never had members.

@@ -220,7 +220,9 @@ impl Link {
                 Ok(_) => self.deliver(),
                 Err(error) => Err(CloseReason::of(&error)),
             },
-            written = write_or_flush(&mut self.stream_out, &mut self.writing), if has_output => match written {
+            written = write_or_flush(&mut self.stream_out, &mut self.writing),
+                if has_output =>
+            match written {
                 Ok(Written::Bytes(0)) => Err(CloseReason::Finished),
                 Ok(written) => {
                     self.unflushed = written != Written::All;

@@ -13,6 +13,7 @@ use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError};
 
+/// One directory of a broker's `log.dirs`, with the replicas in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDir {
     pub path: String,
@@ -27,6 +28,7 @@ pub struct LogDir {
     pub replicas: Vec<HostedReplica>,
 }
 
+/// The copy of a partition in one log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostedReplica {
     pub partition: TopicPartition,

@@ -200,7 +200,7 @@ impl Login {
         let version = api.versions().max;
         let invalid = |what: String| LoginError::new(LoginFailure::InvalidAnswer, what);
         let frame = encode_frame(api, version, CORRELATION, &self.client_id, request)
-            .map_err(|what| invalid(format!("cannot encode {api}: {what}")))?;
+            .map_err(|error| invalid(format!("cannot encode {api}: {error:#}")))?;
         let answer = link.exchange(CORRELATION, frame).await?;
         let decoded = read_answer(api, version, answer, decode);
         Ok(decoded.map_err(|what| {

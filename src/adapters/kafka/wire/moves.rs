@@ -27,6 +27,7 @@ use tanist_core::kafka::{ElectionKind, ReplicationFactorChange};
 /// (KIP-860).
 const FORBIDS_FACTOR_CHANGE_FROM: i16 = 1;
 
+/// The replica list that `AlterPartitionReassignments` requests for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
     pub partition: TopicPartition,
@@ -34,6 +35,7 @@ pub struct Order {
     pub replicas: Option<Vec<i32>>,
 }
 
+/// A partition whose reassignment has begun and not yet ended (KIP-455).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reassigning {
     pub partition: TopicPartition,
@@ -114,6 +116,7 @@ impl Connection {
         .await
     }
 
+    /// Lists the ongoing reassignments of all topics, including those of other tools.
     pub async fn reassignments(
         &self,
         within: Duration,
@@ -130,6 +133,7 @@ impl Connection {
         .await
     }
 
+    /// Sends `ElectLeaders` (KIP-460). Each partition succeeds or fails on its own.
     pub async fn elect(
         &self,
         kind: ElectionKind,
@@ -165,6 +169,7 @@ pub fn millis(within: Duration) -> i32 {
     i32::try_from(within.as_millis()).unwrap_or(i32::MAX)
 }
 
+/// Copies a name into the type that the requests of `kafka-protocol` need.
 pub fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }

@@ -17,6 +17,7 @@ use tanist_model::ids::Offset;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
+/// A place in a leader's log whose offset `ListOffsets` can look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogPoint {
     Start,
@@ -33,6 +34,7 @@ pub enum LogPoint {
 /// older than that time.
 pub type FoundRecord = (TopicPartition, Option<(Offset, u64)>);
 
+/// Which end of a partition a broker is asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaSide {
     /// The log end offset of this broker's replica.

@@ -14,6 +14,7 @@ use super::{Answer, Api, Connection, Endpoint, ResponseError, WireError, topic_n
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
+/// The state of the metadata log, as the active controller sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Quorum {
     pub leader: Option<i32>,
@@ -39,6 +40,7 @@ pub struct QuorumReplica {
     pub last_caught_up_ms: Option<i64>,
 }
 
+/// A controller with its addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumNode {
     pub id: i32,

@@ -24,20 +24,25 @@ pub struct Reader {
 macro_rules! fixed {
     ($($name:ident -> $type:ty, $get:ident;)*) => {
         $(pub fn $name(&mut self) -> Result<$type, Malformed> {
-            self.bytes.$get().map_err(|_short| self.malformed(concat!("ends inside a ", stringify!($name))))
+            self.bytes.$get().map_err(
+                |_short| self.malformed(concat!("ends inside a ", stringify!($name))),
+            )
         })*
     };
 }
 
 impl Reader {
+    /// Starts to read at the first byte.
     pub fn new(bytes: Bytes) -> Self {
         Self { bytes }
     }
 
+    /// Returns all unread bytes, and leaves the reader empty.
     pub fn take_rest(&mut self) -> Bytes {
         std::mem::take(&mut self.bytes)
     }
 
+    /// Returns an error that also says how many bytes were still unread.
     pub fn malformed(&self, what: &'static str) -> Malformed {
         Malformed {
             what,
@@ -55,14 +60,17 @@ impl Reader {
         u128 -> u128, try_get_u128;
     }
 
+    /// Reads one byte. Every value except 0 is true.
     pub fn bool(&mut self) -> Result<bool, Malformed> {
         Ok(self.u8()? != 0)
     }
 
+    /// Reads 16 bytes, such as the ID of a topic.
     pub fn uuid(&mut self) -> Result<Uuid, Malformed> {
         Ok(Uuid::from_u128(self.u128()?))
     }
 
+    /// Reads an unsigned varint of up to five bytes. Fails if it is wider than 32 bits.
     pub fn uvarint(&mut self) -> Result<u32, Malformed> {
         let mut value = 0_u64;
         for position in 0..5 {
@@ -76,6 +84,7 @@ impl Reader {
         Err(self.malformed("a varint does not end"))
     }
 
+    /// Returns the next `length` bytes without copying them. Fails if fewer are left.
     pub fn take(&mut self, length: usize) -> Result<Bytes, Malformed> {
         if self.bytes.len() < length {
             return Err(self.malformed("a length points beyond the end"));
@@ -94,6 +103,7 @@ impl Reader {
         }
     }
 
+    /// Reads `COMPACT_NULLABLE_BYTES`. Null becomes `None`.
     pub fn nullable_bytes(&mut self) -> Result<Option<Bytes>, Malformed> {
         match self.compact_length()? {
             None => Ok(None),
@@ -101,6 +111,7 @@ impl Reader {
         }
     }
 
+    /// Reads a `COMPACT_NULLABLE_STRING`. Null becomes `None`, and invalid UTF-8 is an error.
     pub fn nullable_string(&mut self) -> Result<Option<String>, Malformed> {
         let Some(raw) = self.nullable_bytes()? else {
             return Ok(None);
@@ -111,6 +122,7 @@ impl Reader {
         }
     }
 
+    /// Reads a `COMPACT_STRING`. Null and invalid UTF-8 are errors.
     pub fn string(&mut self) -> Result<String, Malformed> {
         self.nullable_string()?
             .ok_or_else(|| self.malformed("a required string is null"))
@@ -126,6 +138,8 @@ impl Reader {
             .ok_or_else(|| self.malformed("a required array is null"))
     }
 
+    /// Reads a `COMPACT_ARRAY`. Null becomes `None`. Fails if the remaining bytes are too few to
+    /// give each element `element_bytes_min`.
     pub fn nullable_array<T>(
         &mut self,
         element_bytes_min: usize,
@@ -154,6 +168,7 @@ impl Reader {
         Ok(elements)
     }
 
+    /// Reads an array of 32-bit IDs, such as a replica list or an ISR.
     pub fn node_ids(&mut self) -> Result<Vec<i32>, Malformed> {
         self.array(4, Self::i32)
     }
@@ -173,6 +188,7 @@ impl Reader {
         Ok(Some(self.i64()?).filter(|value| *value >= 0))
     }
 
+    /// Skips the tagged fields at the end of a structure (KIP-482).
     pub fn tags(&mut self) -> Result<(), Malformed> {
         self.tagged(|_tag, _value| Ok(()))
     }
@@ -194,6 +210,7 @@ impl Reader {
         Ok(())
     }
 
+    /// Fails if any bytes are still unread.
     pub fn end(&self) -> Result<(), Malformed> {
         if self.bytes.is_empty() {
             Ok(())

@@ -39,6 +39,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 /// cluster.
 const FAILURE_REPORTED_FOR: Duration = Duration::from_secs(60);
 
+/// The encryption and the login that a listener requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SecurityOptions {
     /// `None` for listeners without TLS.
@@ -47,6 +48,7 @@ pub struct SecurityOptions {
     pub sasl: Option<SaslOptions>,
 }
 
+/// How this node checks a listener's certificate, and which certificate it shows itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsOptions {
     /// The authorities that sign the listener's certificates. `None` means those that the operating
@@ -64,6 +66,7 @@ pub enum HostNameCheck {
     Off,
 }
 
+/// How this node logs in with SASL. It names the file with the password, not the password itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SaslOptions {
     pub mechanism: SaslMechanism,
@@ -158,7 +161,7 @@ impl fmt::Debug for Shared {
 }
 
 /// The contents of all files that the settings name, by path.
-pub(super) type FileContents = BTreeMap<PathBuf, Result<Vec<u8>, String>>;
+pub(super) type FileContents = BTreeMap<PathBuf, std::io::Result<Vec<u8>>>;
 
 impl SecurityOptions {
     fn uses_token(&self) -> bool {
@@ -197,8 +200,8 @@ pub(super) fn file_content<'a>(
 ) -> Result<&'a [u8], LoginError> {
     let problem = match files.get(path) {
         Some(Ok(content)) => return Ok(content),
-        Some(Err(error)) => error.as_str(),
-        None => "it was not read",
+        Some(Err(error)) => error.to_string(),
+        None => "it was not read".to_owned(),
     };
     let text = format!(
         "this node cannot read {} ({problem}): correct the file and its permissions, or \
@@ -211,21 +214,17 @@ pub(super) fn file_content<'a>(
 fn read_files(options: &SecurityOptions) -> FileContents {
     options
         .files()
-        .map(|path| {
-            (
-                path.clone(),
-                std::fs::read(path).map_err(|error| error.to_string()),
-            )
-        })
+        .map(|path| (path.clone(), std::fs::read(path)))
         .collect()
 }
 
 fn digest(files: &FileContents) -> [u8; 32] {
     let mut hasher = Sha256::new();
     for content in files.values() {
-        let bytes = content
-            .as_ref()
-            .map_or_else(String::as_bytes, Vec::as_slice);
+        let bytes = match content {
+            Ok(bytes) => bytes,
+            Err(error) => &error.to_string().into_bytes(),
+        };
         hasher.update(bytes.len().to_be_bytes());
         hasher.update(bytes);
     }

@@ -17,6 +17,7 @@ use super::{Allowed, Answer, Api, Connection, Endpoint, ResponseError, WireError
 /// 1 MB.
 const TOPICS_PER_REQUEST: usize = 1_000;
 
+/// Which topics a `Metadata` request asks for.
 #[derive(Debug, Clone, Copy)]
 pub enum TopicFilter<'a> {
     All,
@@ -43,6 +44,7 @@ pub struct BrokerNode {
     pub rack: Option<String>,
 }
 
+/// A topic in one broker's copy of the metadata, which may be outdated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicView {
     pub name: String,
@@ -54,6 +56,7 @@ pub struct TopicView {
     pub partitions: Vec<PartitionView>,
 }
 
+/// A partition in one broker's copy of the metadata, which may be outdated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionView {
     pub index: i32,
@@ -73,6 +76,7 @@ pub struct PartitionView {
 }
 
 impl Connection {
+    /// Sends `Metadata`. A long list of names takes several requests, which share the time limit.
     pub async fn topology(
         &self,
         topics: TopicFilter<'_>,

@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use super::{CloseReason, Obstacle, Security, WireError, tls};
 use crate::adapters::clock;
 
+/// The address of a listener. The host is a name or an IP address.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
     pub host: String,
@@ -19,6 +20,7 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
+    /// Neither checks nor resolves the host.
     pub fn new(host: impl Into<String>, port: u16) -> Self {
         Self {
             host: host.into(),

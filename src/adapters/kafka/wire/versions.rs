@@ -20,12 +20,14 @@ pub struct Features {
 }
 
 impl Features {
+    /// Returns the versions that the node supports, or `None` if it does not offer this request.
     pub fn offered(&self, api: Api) -> Option<Versions> {
         self.offered
             .get(&api.key())
             .map(|&(min, max)| Versions { min, max })
     }
 
+    /// Derives the node's Kafka release from the highest `metadata.version` that it supports.
     pub fn release(&self) -> KafkaRelease {
         KafkaRelease(self.metadata_version_max)
     }

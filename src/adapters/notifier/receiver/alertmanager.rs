@@ -21,8 +21,8 @@ const ENDS_AFTER: Duration = Duration::from_secs(300);
 /// often 30 s), and drops an alert that has ended by then.
 const OPEN_MIN: Duration = Duration::from_secs(120);
 
-const ADVICE: &str = "check alerts.alertmanager.urls, which must be addresses of Alertmanager 0.16 or later, and \
-                      alerts.alertmanager.authorization_file if it needs a login";
+const ADVICE: &str = "check alerts.alertmanager.urls, which must be addresses of Alertmanager 0.16 \
+                      or later, and alerts.alertmanager.authorization_file if it needs a login";
 
 pub(super) async fn send(
     message: Message<'_>,
@@ -90,7 +90,10 @@ fn one(message: Message<'_>, level: AlertLevel, ends_wall_ms: u64) -> Json {
             "incident": notification.key,
             "severity": severity(level),
         },
-        "annotations": { "summary": notification.title, "description": notification.details.join("\n") },
+        "annotations": {
+            "summary": notification.title,
+            "description": notification.details.join("\n"),
+        },
         "startsAt": rfc3339(notification.since_wall_ms),
         "endsAt": rfc3339(ends_wall_ms),
     });

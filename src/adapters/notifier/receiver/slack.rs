@@ -13,8 +13,8 @@ use crate::adapters::notifier::progress::AlertUpdate;
 /// Slack's limit for the text of a block.
 const BLOCK_CHARS_MAX: usize = 3000;
 
-const WEBHOOK_ADVICE: &str = "create a new incoming webhook for the channel, and write its URL into \
-                              alerts.slack.webhook_file";
+const WEBHOOK_ADVICE: &str = "create a new incoming webhook for the channel, and write its URL \
+                              into alerts.slack.webhook_file";
 
 pub(super) async fn send_by_webhook(
     message: Message<'_>,
@@ -68,7 +68,10 @@ pub(super) async fn send_by_bot(
                 if message.change == AlertUpdate::Closed || is_more_urgent {
                     let text = format!("{} {}", message.symbol(), escape(&message.title()));
                     let reply = json!({
-                        "channel": channel_id, "thread_ts": ts, "text": text, "reply_broadcast": is_more_urgent,
+                        "channel": channel_id,
+                        "thread_ts": ts,
+                        "text": text,
+                        "reply_broadcast": is_more_urgent,
                     });
                     bot.call("chat.postMessage", &reply).await?.check()?;
                 }
@@ -171,13 +174,21 @@ fn content<const N: usize>(message: &Message<'_>, fields: [(&str, &str); N]) -> 
         .iter()
         .map(|detail| format!("• {}", escape(detail)))
         .collect();
-    let section = |text: String| json!({ "type": "section", "text": { "type": "mrkdwn", "text": shorten(&text, BLOCK_CHARS_MAX) } });
+    let section = |text: String| {
+        json!({
+            "type": "section",
+            "text": { "type": "mrkdwn", "text": shorten(&text, BLOCK_CHARS_MAX) },
+        })
+    };
     let mut blocks = vec![section(format!("{symbol} *{}*", escape(&message.title())))];
     if !details.is_empty() && message.change != AlertUpdate::Closed {
         blocks.push(section(details.join("\n")));
     }
 
-    blocks.push(json!({ "type": "context", "elements": [{ "type": "mrkdwn", "text": message.context(local_time) }] }));
+    blocks.push(json!({
+        "type": "context",
+        "elements": [{ "type": "mrkdwn", "text": message.context(local_time) }],
+    }));
     let text = format!("{symbol} {}", escape(&message.short_text()));
     let fields = fields
         .into_iter()

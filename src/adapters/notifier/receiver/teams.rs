@@ -10,8 +10,8 @@ use crate::adapters::notifier::http::{self, DeliveryError, Request, read_secret}
 use crate::adapters::notifier::progress::AlertUpdate;
 use tanist_model::notification::AlertLevel;
 
-const ADVICE: &str = "create a workflow in Teams that posts to a channel when a webhook request is received, and \
-                      write its URL into alerts.teams.webhook_file";
+const ADVICE: &str = "create a workflow in Teams that posts to a channel when a webhook request is \
+                      received, and write its URL into alerts.teams.webhook_file";
 
 pub(super) async fn send(
     message: Message<'_>,
@@ -36,7 +36,12 @@ fn content(message: &Message<'_>) -> Json {
     };
     let title = format!("{} {}", message.symbol(), message.title());
     let mut body = vec![json!({
-        "type": "TextBlock", "text": title, "weight": "Bolder", "size": "Medium", "color": color, "wrap": true,
+        "type": "TextBlock",
+        "text": title,
+        "weight": "Bolder",
+        "size": "Medium",
+        "color": color,
+        "wrap": true,
     })];
 
     if message.change != AlertUpdate::Closed {
@@ -47,7 +52,13 @@ fn content(message: &Message<'_>) -> Json {
     }
 
     let context = message.context(utc);
-    body.push(json!({ "type": "TextBlock", "text": context, "size": "Small", "isSubtle": true, "wrap": true }));
+    body.push(json!({
+        "type": "TextBlock",
+        "text": context,
+        "size": "Small",
+        "isSubtle": true,
+        "wrap": true,
+    }));
     json!({
         "type": "message",
         // Teams shows this text in the notification.

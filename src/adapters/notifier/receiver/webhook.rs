@@ -65,7 +65,12 @@ fn event(message: &Message<'_>) -> String {
     json!({
         "specversion": "1.0",
         // A message that is sent again has the same ID.
-        "id": format!("{}/{}/{}/{change}", notification.key, notification.since_wall_ms, alert.version),
+        "id": format!(
+            "{}/{}/{}/{change}",
+            notification.key,
+            notification.since_wall_ms,
+            alert.version,
+        ),
         "source": format!("/tanist/{}", encode(message.cluster)),
         "type": format!("tanist.alert.{change}"),
         "subject": notification.key,

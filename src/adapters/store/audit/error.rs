@@ -8,6 +8,7 @@ use thiserror::Error;
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::RecordIndex;
 
+/// Why the audit store cannot be opened. Damage is no such reason: a damaged store is replaced.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum OpenError {
     #[error(
@@ -63,7 +64,10 @@ pub enum OpenError {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AuditError {
     /// Append the missing records first, from the Raft log or from another node.
-    #[error("record {got} does not follow record {}: append the records between them first", head.index)]
+    #[error(
+        "record {got} does not follow record {}: append the records between them first",
+        head.index
+    )]
     Gap { head: ChainHead, got: RecordIndex },
     /// The hash does not fit the previous record, so the sender has a different history.
     #[error("record {at} does not fit the record before it: it comes from a different history")]

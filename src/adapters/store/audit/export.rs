@@ -6,6 +6,7 @@ use tanist_model::chain::ChainHead;
 use tanist_model::chain::export::{ExportHeader, to_line};
 use tanist_model::ids::ClusterId;
 
+/// An export in progress. It reads block by block, so the log need not fit into memory.
 #[derive(Debug)]
 pub struct Export {
     store: AuditStore,

@@ -13,6 +13,8 @@ use tanist_model::plan::{Action, Move, Origin, Plan};
 use tanist_model::record::{Body, Decision, Record};
 
 impl IndexKeys {
+    /// Derives the keys from a record. If it opens an incident or a change, `index` becomes that
+    /// ID.
     pub fn from_record(index: RecordIndex, record: &Record) -> Self {
         let mut mentioned = MentionedIds::default();
         mentioned.add_body(&record.body);

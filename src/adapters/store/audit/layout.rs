@@ -31,6 +31,7 @@ use tanist_model::time::LogTime;
 /// under `blobs/` that it never syncs. 17 pieces of this length stay below that limit.
 pub(super) const PIECE_BYTES: usize = 4096;
 
+/// The values by which queries can find a record.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct IndexKeys {
     pub incident: Option<IncidentId>,
@@ -240,7 +241,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn decoding_random_values_never_panics(value in prop::collection::vec(any::<u8>(), 0..256)) {
+        fn decoding_random_values_never_panics(
+            value in prop::collection::vec(any::<u8>(), 0..256)
+        ) {
             let _ = read_value(RecordIndex(1), &value);
             let _ = (entry_index(&value), read_piece_key(&value));
         }

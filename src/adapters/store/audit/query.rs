@@ -4,6 +4,7 @@ use tanist_model::chain::ChainedRecord;
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId, RecordIndex};
 use tanist_model::time::LogTime;
 
+/// Which records a query selects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordFilter {
     All,
@@ -25,6 +26,7 @@ pub enum RecordFilter {
     },
 }
 
+/// At which end of its range a query begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SortOrder {
     OldestFirst,
@@ -41,6 +43,7 @@ pub struct PageLimit {
 }
 
 impl PageLimit {
+    /// The largest page. The store reduces higher limits to these.
     pub const MAX: Self = Self {
         records_max: 1000,
         bytes_max: 4 * 1024 * 1024,
@@ -56,6 +59,7 @@ impl PageLimit {
     }
 }
 
+/// Asks for one page of the records between two indexes that match a filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AuditQuery {
     pub filter: RecordFilter,
@@ -100,6 +104,7 @@ impl AuditQuery {
     }
 }
 
+/// The answer to an [`AuditQuery`], in the requested order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RecordsPage {
     pub links: Vec<ChainedRecord>,

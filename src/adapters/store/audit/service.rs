@@ -106,7 +106,11 @@ impl Service {
             Err(HistoryError::Refused(error)) => Err(error),
             Err(HistoryError::Engine(error)) => {
                 let why = error.to_string();
-                tracing::error!(path = %self.folder.store().display(), %why, "the audit log is out of use");
+                tracing::error!(
+                    path = %self.folder.store().display(),
+                    %why,
+                    "the audit log is out of use"
+                );
                 let distrusted = matches!(error, EngineError::SyncFailed(_));
                 self.state = State::Down {
                     why: why.clone(),
@@ -186,7 +190,11 @@ fn open(folder: &Folder, identity: &Identity, expected: ChainHead) -> Opened {
 
 fn quarantine(folder: &Folder, identity: &Identity, expected: ChainHead, why: String) -> Opened {
     let moved_to = folder.quarantine(&why)?;
-    tracing::error!(moved_to = %moved_to.display(), %why, "moved the damaged audit log away; it will be restored");
+    tracing::error!(
+        moved_to = %moved_to.display(),
+        %why,
+        "moved the damaged audit log away; it will be restored"
+    );
     create(
         folder,
         identity,

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use tanist_model::ids::{ClusterId, NodeId};
 
+/// Why the Raft store cannot be prepared, opened, read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     #[error(
@@ -12,7 +13,10 @@ pub enum StoreError {
          rejoin` if this node was a member before", .dir.display()
     )]
     NotInitialised { dir: PathBuf },
-    #[error("{} is not empty, so nothing was changed: choose another directory or move it away", .dir.display())]
+    #[error(
+        "{} is not empty, so nothing was changed: choose another directory or move it away",
+        .dir.display()
+    )]
     NotEmpty { dir: PathBuf },
     #[error(
         "{} belongs to node {found}, but the settings say {wanted}: correct `node.id` or \
@@ -32,7 +36,10 @@ pub enum StoreError {
         found: ClusterId,
         wanted: ClusterId,
     },
-    #[error("{} has format {found}, but this version reads {wanted}: run the version that wrote it", .dir.display())]
+    #[error(
+        "{} has format {found}, but this version reads {wanted}: run the version that wrote it",
+        .dir.display()
+    )]
     OtherVersion {
         dir: PathBuf,
         found: u32,

@@ -67,7 +67,7 @@ impl HistoryReader {
             let found = match until {
                 ScanUntil::FirstMatch => !result.entries.is_empty(),
                 ScanUntil::FirstRecord => false,
-                ScanUntil::WallMs(began) => oldest_ms < Some(began),
+                ScanUntil::WallMs(began) => oldest_ms.is_none_or(|oldest| oldest < began),
             };
 
             if !page.more || found {

@@ -378,11 +378,13 @@ fn node_replacement_is_reported_at_every_stage() {
         matches!(&problems(&[], &[])[..], [alone] if alone.contains("have not admitted this node"))
     );
     let before = problems(&[1, 2, 3], &[]);
-    assert!(
-        matches!(&before[..], [new, old] if new.contains("is not a member") && old.contains("still votes"))
-    );
+    assert!(matches!(
+        &before[..],
+        [new, old] if new.contains("is not a member") && old.contains("still votes")
+    ));
     let during = problems(&[1, 2, 3], &[4]);
-    assert!(
-        matches!(&during[..], [new, old] if new.contains("is a learner") && old.contains("still votes"))
-    );
+    assert!(matches!(
+        &during[..],
+        [new, old] if new.contains("is a learner") && old.contains("still votes")
+    ));
 }

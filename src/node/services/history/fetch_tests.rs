@@ -115,7 +115,9 @@ impl TestNetwork {
         let deliveries = futures::future::join_all(deliveries);
         tokio::select! {
             _ = deliveries => panic!("every node stopped"),
-            awaited = tokio::time::timeout(TIMEOUT, awaited) => awaited.expect("the condition was not met in time"),
+            awaited = tokio::time::timeout(TIMEOUT, awaited) => {
+                awaited.expect("the condition was not met in time")
+            }
         }
     }
 }

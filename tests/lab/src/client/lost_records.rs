@@ -13,6 +13,7 @@ use crate::requests::FetchFrom;
 use crate::{BrokerId, LabError, LabRequests, Listener};
 use tanist::adapters::kafka::wire::{Connection, PartitionView, TopicView};
 
+/// Where a record is stored, according to the broker's acknowledgement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordLocation {
     pub partition: i32,
@@ -20,6 +21,7 @@ pub struct RecordLocation {
     pub offset: Option<i64>,
 }
 
+/// The result of comparing a topic's records with those that Kafka has acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FinalRead {
     /// Number of different record IDs that were read.

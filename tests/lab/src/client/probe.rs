@@ -21,6 +21,7 @@ use crate::{Acks, LabRequests};
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{Connection, TopicPartition};
 
+/// Writes to each partition of a topic to find out when it accepts records again.
 #[derive(Debug, Clone)]
 pub struct Probe {
     /// All brokers, on the listener of ordinary clients.
@@ -29,6 +30,7 @@ pub struct Probe {
     partitions: Vec<i32>,
 }
 
+/// How long each partition has refused the records of a [`Probe`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovery {
     /// Time from the fault until each partition recovered. `None` if it did not recover within
@@ -59,6 +61,7 @@ impl Recovery {
 }
 
 impl Probe {
+    /// Returns a probe for the partitions `0..partitions`. It does not connect yet.
     pub fn new(brokers: Vec<SocketAddr>, topic: &str, partitions: i32) -> Self {
         Self {
             brokers,

@@ -12,6 +12,7 @@ use tanist::adapters::kafka::wire::TopicPartition;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 
+/// Loads one broker with records of a fixed size.
 #[derive(Debug, Clone, Copy)]
 pub struct RawProducer {
     record_bytes: usize,

@@ -28,6 +28,7 @@ use super::lost_records::RecordLocation;
 use crate::LabError;
 use tanist::adapters::clock;
 
+/// Where and how fast a [`SteadyLoad`] writes and reads.
 #[derive(Debug, Clone)]
 pub struct LoadOptions {
     /// All brokers, on the listener of ordinary clients.
@@ -41,6 +42,7 @@ pub struct LoadOptions {
     pub records_per_s: u32,
 }
 
+/// What the clients of a [`SteadyLoad`] have experienced until it was stopped.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LoadReport {
     /// Records that were passed to librdkafka.
@@ -56,10 +58,12 @@ pub struct LoadReport {
 }
 
 impl LoadReport {
+    /// Returns the longest time without an acknowledgement in any partition, or zero without data.
     pub fn worst_produce_gap(&self) -> Duration {
         self.produce_gap.values().copied().max().unwrap_or_default()
     }
 
+    /// Returns the longest time without a consumed record in any partition, or zero without data.
     pub fn worst_consume_gap(&self) -> Duration {
         self.consume_gap.values().copied().max().unwrap_or_default()
     }
@@ -116,6 +120,7 @@ impl ProducerContext for DeliveryRecorder {
 }
 
 impl SteadyLoad {
+    /// Starts a producer and a consumer, each on its own thread.
     pub fn start(options: &LoadOptions) -> Result<Self, LabError> {
         let stop = Arc::new(AtomicBool::new(false));
         let acknowledged = Arc::new(Mutex::new(Deliveries::default()));
@@ -162,6 +167,7 @@ impl SteadyLoad {
         })
     }
 
+    /// Returns how many records Kafka has acknowledged since the start.
     pub fn acknowledged_count(&self) -> usize {
         self.deliveries
             .lock()
@@ -170,6 +176,7 @@ impl SteadyLoad {
             .len()
     }
 
+    /// Forgets the producer's latencies and gaps, but keeps the list of acknowledged records.
     pub fn reset_stats(&self) {
         let mut deliveries = self
             .deliveries

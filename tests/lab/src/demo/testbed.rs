@@ -175,7 +175,9 @@ impl DemoTestbed {
         let fault_wall_ms = clock::wall_ms();
         self.killed_broker = Some(broker);
         let (recovery, _) = probe.measure_both_acks(fault, WATCH_TIME).await;
-        let ours = |origin: &Origin| matches!(origin, Origin::Finding { broker: found, .. } if *found == broker);
+        let ours = |origin: &Origin| -> bool {
+            matches!(origin, Origin::Finding { broker: found, .. } if *found == broker)
+        };
         let completed = self
             .await_completed_plan(since, &format!("Tanist to act on {broker}"), ours)
             .await?;
@@ -220,7 +222,9 @@ impl DemoTestbed {
 
         self.cluster.await_in_sync(topic, STEP_TIMEOUT).await?;
         println!("{}", timed(begun.elapsed(), "all its replicas are in sync"));
-        let ours = |origin: &Origin| matches!(origin, Origin::Failback { broker: back, .. } if *back == broker);
+        let ours = |origin: &Origin| -> bool {
+            matches!(origin, Origin::Failback { broker: back, .. } if *back == broker)
+        };
         self.await_completed_plan(since, &format!("{broker} to lead again"), ours)
             .await?;
         let view = self.cluster.topic(topic).await?;

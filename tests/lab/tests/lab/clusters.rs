@@ -196,7 +196,7 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
     check_recovery("client cut, acks=all after elect", &acks_all, 0.0..=3.0);
     testbed.recover(&cut, "stop").await;
 
-    let stop = Fault::stop(VICTIM);
+    let stop = Fault::hang(VICTIM);
     let epoch = testbed.cluster.broker_epoch(VICTIM).unwrap();
     let admin = testbed.cluster.admin_client().await.unwrap();
     let at = testbed.cluster.inject(&stop).unwrap();
@@ -218,6 +218,11 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
         .await
         .unwrap();
 
+    load_has_lost_no_records(&testbed.cluster, &loaded, steady).await;
+}
+
+/// Stops the load, and checks that it has noticed the kill but lost no acknowledged record.
+async fn load_has_lost_no_records(cluster: &Cluster, topic: &str, steady: SteadyLoad) {
     let report = tokio::task::spawn_blocking(|| steady.stop())
         .await
         .unwrap()
@@ -237,7 +242,7 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
         "clients must notice the kill for more than 6 s, not {gap:?}"
     );
     assert!(report.acknowledged.len() > 1_000, "the load was too small");
-    let read = final_read(&testbed.cluster, &loaded, &report.acknowledged)
+    let read = final_read(cluster, topic, &report.acknowledged)
         .await
         .unwrap();
     println!(
@@ -252,7 +257,7 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
         "{}",
         read.replica_report.join("\n")
     );
-    lost_records_are_detected(&testbed.cluster, &loaded, report).await;
+    lost_records_are_detected(cluster, topic, report).await;
 }
 
 /// Checks that `final_read` reports a record that was never written, and one that is not at its
