@@ -60,8 +60,12 @@ pub(super) fn removals<'a>(
             is_unreachable(*broker, snapshot, policy) || is_lagging(*broker, snapshot, policy)
         })
         .collect();
-    let unfit_followers: BTreeSet<BrokerId> = brokers
-        .filter(|broker| may_have_stopped_copying(*broker, snapshot, policy))
+    // A follower that only lags in the metadata log may still copy.
+    let dead: BTreeSet<BrokerId> = brokers
+        .filter(|broker| {
+            is_unreachable(*broker, snapshot, policy)
+                && !follows_metadata(*broker, snapshot, policy)
+        })
         .collect();
 
     let mut removals = Vec::new();
@@ -86,7 +90,7 @@ pub(super) fn removals<'a>(
             .filter(|leader| *leader != broker);
 
         // Under a new leader, a stalled follower may copy again. Under the same one, it would only
-        // stay in the ISR for longer.
+        // stay in the ISR for longer: a new leader epoch restarts `replica.lag.time.max.ms`.
         let waits_for_another = leader == partition.leader
             && partition
                 .isr
@@ -100,7 +104,7 @@ pub(super) fn removals<'a>(
             || partition
                 .isr
                 .iter()
-                .any(|member| *member != broker && unfit_followers.contains(member))
+                .any(|member| *member != broker && dead.contains(member))
             || leader.is_some_and(|leader| unfit_leaders.contains(&leader));
 
         let objection = if for_all.is_some() {
@@ -129,16 +133,6 @@ pub(super) fn removals<'a>(
         removals,
         left_in_isr: left_in_isr.collect(),
     }
-}
-
-/// Returns whether a follower is dead, or lags in the metadata log as it does when its disk hangs.
-///
-/// Writes wait for such a follower in any case. A new leader epoch would only restart the time
-/// after which its leader drops it (`replica.lag.time.max.ms`).
-fn may_have_stopped_copying(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let is_dead =
-        is_unreachable(broker, snapshot, policy) && !follows_metadata(broker, snapshot, policy);
-    is_dead || is_lagging(broker, snapshot, policy)
 }
 
 /// Returns why there is no plan for a broker that leads nothing, but is still in ISRs.
