@@ -334,8 +334,8 @@ async fn balance_has_a_measured_effect(nodes: &TestTrio, leader: u8, follower: u
         "{effect}"
     );
     let before = effect["before"]["leaders_percent"].as_u64().unwrap();
-    let after = effect["after"]["leaders_percent"].as_u64();
-    assert!(after.is_none_or(|after| after < before), "{effect}");
+    let after = effect["after"]["leaders_percent"].as_u64().unwrap();
+    assert!(after < before, "{effect}");
 }
 
 async fn change_survives_the_leader(nodes: &TestTrio, leader: u8, follower: u8, topic: &str) {

@@ -85,7 +85,14 @@ pub(super) async fn start(
 
     let SignIn { page, secrets } = match provider.begin(callback(&client, &headers)).await {
         Ok(begun) => begun,
-        Err(error) => return provider_problem(&format!("{error:#}")),
+        Err(error) => {
+            // Strangers see this page, so only the log gets the causes.
+            tracing::warn!(
+                error = format!("{error:#}"),
+                "cannot use the identity provider"
+            );
+            return provider_problem(&error.to_string());
+        }
     };
     let kept = encode(&[
         ("state", &secrets.state),

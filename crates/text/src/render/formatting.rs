@@ -102,7 +102,7 @@ pub fn duration_text(span: Duration) -> String {
 
     match ms {
         0..1000 => format!("{ms} ms"),
-        1000..60_000 if ms % 1000 == 0 => format!("{s} s"),
+        1000..60_000 if ms.is_multiple_of(1000) => format!("{s} s"),
         1000..10_000 => format!("{s}.{:02} s", ms % 1000 / 10),
         10_000..60_000 => format!("{s}.{} s", ms % 1000 / 100),
         60_000..3_600_000 => two_units(s / 60, "min", s % 60, "s"),
