@@ -1,4 +1,4 @@
-"""Uses the web pages of `tanist demo` in Chromium, as visitors do.
+"""Uses the web pages of `tanist demo --browser` in Chromium, as visitors do.
 
 usage: page.py DEMO_ADDRESS NODE_ADDRESS FOLDER    FOLDER gets a screenshot of each page
 """

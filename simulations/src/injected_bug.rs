@@ -171,8 +171,11 @@ impl InjectedBug {
     }
 
     /// Returns the description of the bug, which is the doc comment of its variant.
-    pub fn what(self) -> &'static str {
-        self.get_documentation().unwrap_or_default().trim()
+    pub fn what(self) -> String {
+        self.get_documentation()
+            .unwrap_or_default()
+            .trim()
+            .replace('\n', " ")
     }
 }
 

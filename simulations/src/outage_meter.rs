@@ -17,7 +17,7 @@ use super::kafka::truth::WriteOutage;
 /// The smallest step of simulated time.
 const CLOCK_STEP: Duration = Duration::from_micros(1);
 
-/// How long partitions refused writes in one run, and how many records were lost.
+/// How long partitions refused writes in one run, and how many `acks=all` records were lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutageSummary {
     /// Partitions without a leader that works. Not even acks=1 writes succeed.

@@ -1,5 +1,5 @@
-//! The page of `tanist demo`: two simulated clusters get the same faults, and only one of them has
-//! Tanist.
+//! The page of `tanist demo --browser`: two simulated clusters get the same faults, and only one of
+//! them has Tanist.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

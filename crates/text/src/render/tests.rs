@@ -406,7 +406,7 @@ fn page_of_a_minute_comes_first_with_its_end() {
         _ => None,
     });
 
-    index.0 = index.0 + 1;
+    index.0 += 1;
     end.body = Body::AlertEnded { key: key.unwrap() };
     records.push((index, end));
     assert!(
