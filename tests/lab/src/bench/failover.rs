@@ -31,7 +31,7 @@ pub struct FailoverArgs {
     #[arg(long, value_delimiter = ',', default_value = "stock,tuned,tanist")]
     arm: Vec<Arm>,
     /// Fault of the leader
-    #[arg(long, value_delimiter = ',', default_value = "kill,stop")]
+    #[arg(long, value_delimiter = ',', default_value = "kill,hang")]
     fault: Vec<LeaderFault>,
     /// Number of partitions that the failed broker leads
     #[arg(long, value_delimiter = ',', default_value = "6,500,2000")]
