@@ -108,6 +108,10 @@ async fn kill_during_cut(testbed: &Testbed, name: &str, cut_off: BrokerId, cut_f
 /// Freezes a broker after it has passed Tanist's checks, and before it reads the request. It passes
 /// the request on when Kafka has taken it out of the ISRs, so Kafka begins to remove the replicas
 /// of the victim.
+///
+/// The cancel then races with the broker's return to the ISRs, and sometimes loses
+/// (docs/failures.md). The controller's log shows this race as a reassignment that is completed
+/// between the request and the cancel. Any other loss is a new fault.
 async fn freeze_with_request(testbed: &Testbed, name: &str) {
     let loaded = testbed.load_topic(name).await;
     let hold = |holds| {
@@ -215,9 +219,10 @@ async fn watch_replicas(testbed: &Testbed, before: &Replicas) -> Infallible {
         let lost: Vec<_> = now.iter().filter(has_lost).collect();
         assert!(
             lost.is_empty(),
-            "{} partitions have lost a replica after {:?}: {lost:?}",
+            "{} partitions have lost a replica after {:?}: {lost:?}\n{:#?}",
             lost.len(),
-            began.elapsed()
+            began.elapsed(),
+            testbed.cluster.controller_log_lines("reassignment")
         );
 
         tokio::time::sleep(WATCH_INTERVAL).await;

@@ -188,6 +188,20 @@ impl Cluster {
             .map(|process| process.pid())
     }
 
+    /// Returns the lines with this text that the controllers have logged since their last start.
+    pub fn controller_log_lines(&self, text: &str) -> Result<Vec<String>, LabError> {
+        let mut lines = Vec::new();
+        for controller in self.controller_ids() {
+            let log = self.current_log(controller.0)?;
+            lines.extend(
+                log.lines()
+                    .filter(|line| line.contains(text))
+                    .map(str::to_owned),
+            );
+        }
+        Ok(lines)
+    }
+
     /// Returns the epoch with which the broker last registered, according to its own log.
     pub fn broker_epoch(&self, broker: BrokerId) -> Result<BrokerEpoch, LabError> {
         let log = self.current_log(broker.0)?;

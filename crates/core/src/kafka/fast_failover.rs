@@ -4,7 +4,7 @@
 //! The request names each partition three times, first without the failed broker, and has no
 //! condition (decision 4). If another replica has left the ISR by the time at which Kafka runs it,
 //! Kafka does not fail over. It begins to remove the replica on the failed broker instead, and
-//! deletes it as soon as all others are in sync again. That can be two seconds later.
+//! deletes it as soon as all others are in sync again. That can take less than a second.
 //!
 //! So the request goes only through a broker that has just answered from the controller, and a
 //! cancel is written right behind it. A broker reads the next request of a connection only after it
@@ -13,10 +13,11 @@
 //! requests when the connection closes, so the connection must stay open until the cancel is
 //! answered.
 //!
-//! A replica can still be lost, for example if the forwarding broker dies between the two requests.
-//! Tanist accepts this because no documented request shrinks an ISR, and `acks=all` writes would
-//! wait for Kafka (decision 4). No acknowledged record is lost, and the guard allows the request
-//! only where all replicas are in sync and `min.insync.replicas` of them remain (invariant 8).
+//! A replica can still be lost, if the forwarding broker dies or rejoins an ISR between the two
+//! requests. Tanist accepts this because no documented request shrinks an ISR, and `acks=all`
+//! writes would wait for Kafka (decision 4). No acknowledged record is lost, and the guard allows
+//! the request only where all replicas are in sync and `min.insync.replicas` of them remain
+//! (invariant 8).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -29,7 +29,7 @@ use tanist_model::topology::PartitionSet;
 /// one for 60 s. A new connection to the controller can add 30 s, and TCP some more.
 const HELD_FOR_MAX: Duration = Duration::from_mins(2);
 
-/// How often the reassignments are read. Kafka can end a removal two seconds after it has begun.
+/// How often the reassignments are read. Kafka can end a removal within a second.
 const LIST_INTERVAL: Duration = Duration::from_millis(500);
 
 /// By then, the brokers' metadata shows whether the request has removed a replica.
