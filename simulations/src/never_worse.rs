@@ -8,7 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::checks::{AFTEREFFECTS_MAX, BrokerFault};
+use crate::checks::{AFTEREFFECTS_MAX, BrokerFault, finding_deadlines};
+use crate::kafka::Kafka;
 use crate::kafka::fault::FaultKind;
 use crate::outage_meter::{PartitionHistory, PartitionService};
 use tanist_model::ids::{Actor, BrokerId, PartitionId};
@@ -17,7 +18,7 @@ use tanist_model::record::{Body, DecidedAction, Record};
 use tanist_model::ruling::GuardRuling;
 use tanist_model::time::Timestamp;
 
-/// The allowance for each new leader epoch of a partition. A follower that asks its leader too
+/// A partition may refuse writes for this long after each new leader epoch. A follower that asks its leader too
 /// early waits for this long (`replica.fetch.backoff.ms`). While brokers apply metadata late, their
 /// delay is added.
 const LEADER_CHANGE_PAUSE: Duration = Duration::from_secs(1);
@@ -52,17 +53,19 @@ pub(crate) struct Interventions {
     /// When each plan has begun, except for those that changed nothing. Before the first, the two
     /// runs differ only by chance.
     effective_plans: Vec<Timestamp>,
-    isolations: Vec<(BrokerId, Timestamp)>,
+    /// When a broker with a replica of each partition was isolated.
+    isolations: BTreeMap<PartitionId, Vec<(BrokerId, Timestamp)>>,
     /// When other tools have set replication throttles.
     pub(crate) throttled_at: Vec<Timestamp>,
     /// When a person first changed the cluster, or approved a step that cannot be undone. From then
     /// on, the two runs have different clusters.
     cluster_changed_at: Option<Timestamp>,
-    has_approved_failover: bool,
+    /// The acks=1 records that approved failovers have announced as lost.
+    approved_loss: u64,
 }
 
 impl Interventions {
-    pub(crate) fn note(&mut self, record: &Record, now: Timestamp) {
+    pub(crate) fn note(&mut self, record: &Record, kafka: &Kafka, now: Timestamp) {
         if matches!(&record.body, Body::Outcome(outcome) if outcome.changed_nothing()) {
             self.effective_plans.pop();
         }
@@ -74,8 +77,14 @@ impl Interventions {
         };
 
         self.effective_plans.push(now);
-        self.isolations
-            .extend(plan.isolated_broker().map(|broker| (broker, now)));
+        if let Some(broker) = plan.isolated_broker() {
+            let truth = kafka.truth();
+            for id in truth.partitions() {
+                if truth.replicas(id).unwrap_or_default().contains(&broker) {
+                    self.isolations.entry(id).or_default().push((broker, now));
+                }
+            }
+        }
         for id in plan.partitions_in_undo() {
             self.planned_at.entry(id).or_default().push(now);
         }
@@ -87,7 +96,13 @@ impl Interventions {
             self.cluster_changed_at.get_or_insert(now);
         }
 
-        self.has_approved_failover |= is_approved && matches!(plan.origin, Origin::Finding { .. });
+        if is_approved {
+            for at_risk in &plan.records_at_risk {
+                // Who approves a loss of unknown size approves any.
+                let records = at_risk.records.unwrap_or(u64::MAX);
+                self.approved_loss = self.approved_loss.saturating_add(records);
+            }
+        }
     }
 
     /// Returns whether the partition's last plan came before Tanist could know of a throttle.
@@ -141,8 +156,8 @@ pub struct OutageComparison {
     /// For how long all written partitions together have refused writes.
     pub refused_with_tanist: Duration,
     pub refused_with_kafka_alone: Duration,
-    /// The acks=1 records that only the run with Tanist has lost, by whether a person had approved
-    /// a failover or a change.
+    /// The acks=1 records that only the run with Tanist has lost. More than the guard's limit need
+    /// a person who has approved that loss or has changed the cluster.
     pub acks_one_lost_within_limit: u64,
     pub acks_one_lost_with_approval: u64,
 }
@@ -191,12 +206,14 @@ pub(crate) fn judge(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) ->
     let acks_one = with_tanist
         .lost_acks_one
         .saturating_sub(kafka_alone.lost_acks_one);
-    if with_tanist.interventions.has_approved_failover
-        || with_tanist.interventions.cluster_changed_at.is_some()
-    {
-        judgement.acks_one_lost_with_approval = acks_one;
-    } else if acks_one <= ACKS_ONE_LOSS_MAX {
+    let interventions = with_tanist.interventions;
+    if acks_one <= ACKS_ONE_LOSS_MAX {
         judgement.acks_one_lost_within_limit = acks_one;
+    } else if acks_one <= ACKS_ONE_LOSS_MAX.saturating_add(interventions.approved_loss) {
+        judgement.acks_one_lost_with_approval = acks_one;
+    } else if interventions.cluster_changed_at.is_some() {
+        judgement.acks_one_lost_with_approval = acks_one;
+        judgement.verdict = judgement.verdict.max(Verdict::WorseAfterPerson);
     } else {
         judgement.harm = Some(format!(
             "{acks_one} more acks=1 records are lost than with Kafka alone"
@@ -260,6 +277,7 @@ fn refused_times(
     let mut previous = own_states.first().map(|(_, service)| *service);
     let mut elected_at = Timestamp(0);
     let mut led_since = Timestamp(0);
+    let mut may_pause_until = Timestamp(0);
     let mut bad_luck = None;
     for (&at, &until) in moments.iter().zip(moments.iter().skip(1)) {
         let (Some(own), Some(other)) = (state_at(own_states, at), state_at(other_states, at))
@@ -278,7 +296,7 @@ fn refused_times(
         }
 
         if previous.is_some_and(|previous| previous.leader_epoch != own.leader_epoch) {
-            times.allowance += LEADER_CHANGE_PAUSE + metadata_delay(with_tanist.faults, at);
+            may_pause_until = at.plus(LEADER_CHANGE_PAUSE + metadata_delay(with_tanist.faults, at));
         }
 
         previous = Some(own);
@@ -294,6 +312,7 @@ fn refused_times(
         let span = until.since(at);
         if own.refuses_writes {
             times.with_tanist += span;
+            times.allowance += may_pause_until.since(at).min(span);
         }
         if other.refuses_writes {
             times.kafka_alone += span;
@@ -324,7 +343,7 @@ fn refused_times(
             bad_luck = Some(Verdict::WorseByLaterFault);
         } else if faults.any(|fault| was_hidden_at(fault, elected_at)) {
             bad_luck = bad_luck.or(Some(Verdict::WorseByHiddenFault));
-        } else if !other.refuses_writes && restarts_isolated_broker(with_tanist, at) {
+        } else if !other.refuses_writes && restarts_isolated_replica(id, with_tanist, at) {
             bad_luck = bad_luck.or(Some(Verdict::WorseByIsolation));
         }
 
@@ -374,27 +393,32 @@ fn hits_only_with_tanist(
     with_tanist.leader != kafka_alone.leader && leads_in.leader == Some(fault.broker)
 }
 
-/// Returns whether a broker had this fault when it was elected, and Tanist had not found it yet.
+/// Returns whether a broker had this fault when it was elected, and Tanist could not know it: only
+/// the traffic of a leader shows it, or the time in which Tanist must find it had not passed.
 fn was_hidden_at(fault: &BrokerFault, elected_at: Timestamp) -> bool {
-    fault.is_recent_at(elected_at, Duration::ZERO)
-        && fault
-            .reported_at
-            .is_none_or(|reported_at| reported_at > elected_at)
+    let was_reported = fault.reported_at.is_some_and(|at| at <= elected_at);
+    let was_overdue = finding_deadlines(fault.kind).iter().any(|deadline| {
+        deadline.kinds.iter().all(|kind| kind.needs_failover())
+            && elected_at.since(fault.began_at) > deadline.within
+    });
+
+    fault.is_recent_at(elected_at, Duration::ZERO) && !was_reported && !was_overdue
 }
 
-/// Returns whether the hang of an isolated broker has just ended.
-fn restarts_isolated_broker(run: Experience<'_>, at: Timestamp) -> bool {
+/// Returns whether the hang of an isolated broker with a replica of this partition has just ended.
+fn restarts_isolated_replica(id: &PartitionId, run: Experience<'_>, at: Timestamp) -> bool {
+    let Some(isolations) = run.interventions.isolations.get(id) else {
+        return false;
+    };
+
     let mut just_ended = run.faults.iter().filter(|fault| {
         fault.ended_at.is_some_and(|ended_at| ended_at <= at)
             && fault.is_recent_at(at, AFTEREFFECTS_MAX)
     });
     just_ended.any(|fault| {
-        run.interventions
-            .isolations
-            .iter()
-            .any(|(broker, isolated_at)| {
-                *broker == fault.broker && fault.is_recent_at(*isolated_at, Duration::ZERO)
-            })
+        isolations.iter().any(|(broker, isolated_at)| {
+            *broker == fault.broker && fault.is_recent_at(*isolated_at, Duration::ZERO)
+        })
     })
 }
 

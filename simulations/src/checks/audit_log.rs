@@ -62,7 +62,7 @@ impl Checks {
             }
             Body::Outcome(outcome) => self.on_outcome(scene, &kept.record, outcome),
             Body::Change(change) => {
-                self.note_change(kept, change);
+                self.note_change(kept, change, scene.now);
                 Ok(())
             }
             _ => Ok(()),

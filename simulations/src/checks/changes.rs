@@ -12,6 +12,7 @@ use tanist_model::change::{
 };
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, PartitionId, Person};
 use tanist_model::plan::{Action, Origin, Plan};
+use tanist_model::time::Timestamp;
 use tanist_model::topology::has_same_brokers;
 
 use super::kafka_requests::SentRequest;
@@ -29,10 +30,24 @@ pub(super) struct RequestedChange {
     /// The partitions that get other brokers. The same holds for them once the change is done,
     /// unless these are the brokers from before the failover.
     moved: Vec<ReplicaChange>,
+    pub(super) ended_at: Option<Timestamp>,
 }
 
 impl Checks {
-    pub(super) fn note_change(&mut self, kept: &CommittedRecord, change: &ChangeRecord) {
+    pub(super) fn note_change(
+        &mut self,
+        kept: &CommittedRecord,
+        change: &ChangeRecord,
+        now: Timestamp,
+    ) {
+        if let ChangeRecord::StatusChanged { status, .. } = change
+            && status.is_final()
+            && let Some(id) = kept.record.incident
+            && let Some(change) = self.changes.get_mut(&ChangeId(id))
+        {
+            change.ended_at = Some(now);
+        }
+
         match (change, kept.record.incident) {
             (
                 ChangeRecord::Requested {
@@ -59,6 +74,7 @@ impl Checks {
                     approvals: BTreeSet::new(),
                     reduced,
                     moved,
+                    ended_at: None,
                 };
                 self.changes
                     .insert(ChangeId(IncidentId(kept.head.index.0)), change);

@@ -138,11 +138,7 @@ impl Checks {
     pub(super) fn check_refused_writes(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         let truth = scene.kafka.truth();
         let before = std::mem::take(&mut self.lasting_faults.unattended_since);
-        let is_paged = scene
-            .inbox
-            .active()
-            .any(|alert| alert.level == AlertLevel::Page);
-        if is_paged || !self.quorum_healthy_for(scene, Duration::ZERO) {
+        if !self.quorum_healthy_for(scene, Duration::ZERO) {
             return Ok(());
         }
 
@@ -158,6 +154,7 @@ impl Checks {
             if !truth.is_written(id)
                 || is_planned_work
                 || self.has_running_plan(id)
+                || is_paged(scene, id)
                 || is_hidden(scene, id)
             {
                 continue;
@@ -200,10 +197,12 @@ impl Checks {
         }
     }
 
-    /// Returns whether leaders have changed since this time, or people have ever requested a
-    /// change. Both are harmless reasons for the signs of a gray failure.
+    /// Returns whether leaders have changed since this time, or a change has not ended before
+    /// it. Both are harmless reasons for the signs of a gray failure.
     pub(crate) fn is_disturbed_since(&self, since: Timestamp) -> bool {
-        !self.changes.is_empty()
+        self.changes
+            .values()
+            .any(|change| change.ended_at.is_none_or(|at| at >= since))
             || self
                 .lasting_faults
                 .leaders_changed_at
@@ -236,5 +235,21 @@ fn is_hidden(scene: Scene<'_>, id: PartitionId) -> bool {
         .recent(leader, scene.now, Duration::ZERO);
     faults.any(|fault| {
         is_named(fault.kind, FindingKind::ClientWritesStopped) && fault.reported_at.is_none()
+    })
+}
+
+/// Returns whether a page reports partitions in trouble, or names a broker of this partition.
+fn is_paged(scene: Scene<'_>, id: PartitionId) -> bool {
+    let truth = scene.kafka.truth();
+    let replicas = truth.replicas(id).unwrap_or_default();
+    let names: Vec<String> = replicas.iter().map(ToString::to_string).collect();
+
+    let mut pages = scene
+        .inbox
+        .active()
+        .filter(|alert| alert.level == AlertLevel::Page);
+    pages.any(|page| {
+        let mut words = page.title.split(|c: char| !c.is_alphanumeric());
+        page.is_about_partitions || words.any(|word| names.iter().any(|name| name == word))
     })
 }

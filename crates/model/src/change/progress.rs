@@ -107,6 +107,20 @@ pub enum ChangeStatus {
     },
 }
 
+impl ChangeStatus {
+    /// Returns whether a change with this status has ended. A paused one has not.
+    pub fn is_final(&self) -> bool {
+        match self {
+            Self::AwaitingApproval { .. } | Self::Running | Self::Paused { .. } => false,
+            Self::Done
+            | Self::Rejected { .. }
+            | Self::Expired
+            | Self::OutOfDate { .. }
+            | Self::Failed { .. } => true,
+        }
+    }
+}
+
 /// What a record says about a change. The record belongs to the change by its incident ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -460,17 +474,8 @@ impl Change {
         self.status == ChangeStatus::Running || self.needs_cleanup
     }
 
-    /// Returns whether the status is final. A paused change has not ended.
+    /// Returns whether the status is final.
     pub fn has_ended(&self) -> bool {
-        match self.status {
-            ChangeStatus::AwaitingApproval { .. }
-            | ChangeStatus::Running
-            | ChangeStatus::Paused { .. } => false,
-            ChangeStatus::Done
-            | ChangeStatus::Rejected { .. }
-            | ChangeStatus::Expired
-            | ChangeStatus::OutOfDate { .. }
-            | ChangeStatus::Failed { .. } => true,
-        }
+        self.status.is_final()
     }
 }
