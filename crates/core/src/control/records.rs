@@ -253,17 +253,7 @@ impl RecordWriter {
             return;
         }
 
-        let readable = context
-            .options
-            .voters
-            .iter()
-            .map(|node| context.observations.readable_version(*node));
-        let version = version_to_write(
-            context.state.record_version,
-            readable,
-            OLDEST_RECORD_VERSION..=RECORD_VERSION,
-        );
-
+        let version = batch_version(context);
         let mut entries = Vec::new();
         let mut count = 0_u64;
         let mut opened = None;
@@ -282,10 +272,7 @@ impl RecordWriter {
 
             let last_index = context.state.head.index.0;
             let index = last_index.saturating_add(count).saturating_add(1);
-            if matches!(
-                queued.body,
-                Body::IncidentOpened(_) | Body::Change(ChangeRecord::Requested { .. })
-            ) {
+            if opens_incident(&queued.body) {
                 opened = Some(IncidentId(index));
             }
 
@@ -304,23 +291,11 @@ impl RecordWriter {
                 body: queued.body,
             };
 
-            let bytes = to_canonical_bytes(&record).map_err(|error| error.to_string());
-            if is_intent && let Ok(bytes) = &bytes {
-                self.intent = Some(PredecodedIntent {
-                    bytes: bytes.clone(),
-                    record: None,
-                });
-            }
-
-            match bytes.and_then(|bytes| to_entries(bytes).map_err(|error| error.to_string())) {
+            match self.encode(&record) {
                 Ok(chunks) => {
                     entries.extend(chunks);
                     count = count.saturating_add(1);
-                    for operator in &mut self.waiting_operators {
-                        if Some(operator.sender) == queued.sender {
-                            operator.last_record = Some((RecordIndex(index), record.clone()));
-                        }
-                    }
+                    self.note_last_record(queued.sender, RecordIndex(index), &record);
                 }
                 Err(error) => context.effects.push(Effect::Warn(format!(
                     "a {} record cannot be written and is left out: {error}",
@@ -336,6 +311,33 @@ impl RecordWriter {
             });
             self.uncommitted_since.get_or_insert(context.now.at);
             context.effects.push(Effect::Propose(entries));
+        }
+    }
+
+    /// Encodes a record as Raft entries, and keeps its bytes if it is an intent.
+    fn encode(&mut self, record: &Record) -> Result<Vec<Vec<u8>>, String> {
+        let bytes = to_canonical_bytes(record).map_err(|error| error.to_string())?;
+        if is_intent(&record.body) {
+            self.intent = Some(PredecodedIntent {
+                bytes: bytes.clone(),
+                record: None,
+            });
+        }
+
+        to_entries(bytes).map_err(|error| error.to_string())
+    }
+
+    /// Notes which record must be committed before `sender` gets an answer.
+    fn note_last_record(
+        &mut self,
+        sender: Option<RequestSender>,
+        index: RecordIndex,
+        record: &Record,
+    ) {
+        for operator in &mut self.waiting_operators {
+            if sender == Some(operator.sender) {
+                operator.last_record = Some((index, record.clone()));
+            }
         }
     }
 
@@ -471,6 +473,28 @@ fn version_to_write(
 ) -> u16 {
     let common = readable.min().unwrap_or_default().max(committed);
     common.max(*supported.start()).min(*supported.end())
+}
+
+/// Returns the record version of the next batch.
+fn batch_version(context: &StepContext<'_>) -> u16 {
+    let readable = context
+        .options
+        .voters
+        .iter()
+        .map(|node| context.observations.readable_version(*node));
+    version_to_write(
+        context.state.record_version,
+        readable,
+        OLDEST_RECORD_VERSION..=RECORD_VERSION,
+    )
+}
+
+/// Returns whether the index of this record becomes the ID of an incident or a change.
+fn opens_incident(body: &Body) -> bool {
+    matches!(
+        body,
+        Body::IncidentOpened(_) | Body::Change(ChangeRecord::Requested { .. })
+    )
 }
 
 /// Returns whether a record lets a plan run.

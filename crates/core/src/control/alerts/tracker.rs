@@ -70,9 +70,34 @@ pub(crate) struct AlertTracker {
     /// Since when writes wait for followers, according to the log ends.
     writes_wait_since: Option<Timestamp>,
     /// When each level of each problem was first and last justified.
-    lasting: BTreeMap<(String, AlertLevel, Duration), (Timestamp, Timestamp)>,
+    lasting: BTreeMap<LevelKey, LevelTimes>,
     /// When each alert was last seen to be justified, and when it was changed.
     alerts: BTreeMap<String, AlertTimes>,
+}
+
+/// Identifies one level of a problem.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct LevelKey {
+    problem: String,
+    level: AlertLevel,
+    /// How long the problem must last to reach the level.
+    after: Duration,
+}
+
+impl LevelKey {
+    fn new(problem: &AlertProblem, level: AlertLevel, after: Duration) -> Self {
+        Self {
+            problem: problem.key.clone(),
+            level,
+            after,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LevelTimes {
+    first_seen_at: Timestamp,
+    last_seen_at: Timestamp,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -128,7 +153,7 @@ impl AlertTracker {
         known: &BTreeMap<String, Notification>,
     ) -> BTreeMap<String, Notification> {
         self.lasting
-            .retain(|_, (_, last)| now.at.since(*last) < GAP_MAX);
+            .retain(|_, times| now.at.since(times.last_seen_at) < GAP_MAX);
         self.alerts.retain(|key, _| known.contains_key(key));
 
         let mut active = BTreeMap::new();
@@ -217,18 +242,24 @@ impl AlertTracker {
     /// Returns the highest level that is justified for long enough.
     fn level(&mut self, now: Timestamp, problem: &AlertProblem) -> Option<AlertLevel> {
         let mut highest: Option<AlertLevel> = None;
-        for (level, after) in &problem.levels {
-            let (first, last) = self
-                .lasting
-                .entry((problem.key.clone(), *level, *after))
-                .or_insert((now, now));
-            *last = now;
+        for &(level, after) in &problem.levels {
+            let key = LevelKey::new(problem, level, after);
+            let times = self.lasting.entry(key).or_insert(LevelTimes {
+                first_seen_at: now,
+                last_seen_at: now,
+            });
+            times.last_seen_at = now;
 
-            if now.since(*first) >= *after && highest.is_none_or(|highest| *level > highest) {
-                highest = Some(*level);
+            let lasted = now.since(times.first_seen_at);
+            if lasted >= after && highest.is_none_or(|highest| level > highest) {
+                highest = Some(level);
             }
         }
         highest
+    }
+
+    fn first_seen_at(&self, key: &LevelKey) -> Option<Timestamp> {
+        self.lasting.get(key).map(|times| times.first_seen_at)
     }
 
     /// Returns when a problem began. People hear of it only after it has lasted for a while. A page
@@ -240,17 +271,16 @@ impl AlertTracker {
             .levels
             .iter()
             .filter(|(other, _)| !is_page || *other == AlertLevel::Page)
-            .filter_map(|(level, after)| self.lasting.get(&(problem.key.clone(), *level, *after)));
+            .filter_map(|&(level, after)| {
+                self.first_seen_at(&LevelKey::new(problem, level, after))
+            });
         let writes_wait_since = if is_page {
             self.writes_wait_since
         } else {
             None
         };
 
-        let first = times
-            .map(|(first, _)| *first)
-            .chain(writes_wait_since)
-            .min();
+        let first = times.chain(writes_wait_since).min();
         let lasted = now.at.since(first.unwrap_or(now.at));
         let noticed = now.wall_ms.saturating_sub(millis(lasted));
 
@@ -318,9 +348,9 @@ impl AlertTracker {
     /// Returns whether a level of the problem is about to be justified. The alert would begin again
     /// soon after its end.
     fn returns_soon(&self, now: Timestamp, problem: &AlertProblem) -> bool {
-        problem.levels.iter().any(|(level, after)| {
-            let times = self.lasting.get(&(problem.key.clone(), *level, *after));
-            times.is_some_and(|(first, _)| after.saturating_sub(now.since(*first)) <= END_AFTER)
+        problem.levels.iter().any(|&(level, after)| {
+            self.first_seen_at(&LevelKey::new(problem, level, after))
+                .is_some_and(|first| after.saturating_sub(now.since(first)) <= END_AFTER)
         })
     }
 
