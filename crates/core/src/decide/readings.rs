@@ -356,30 +356,46 @@ impl Readings {
         self.broker_probe_errors
             .remove(&(ProbeKind::Offsets, reading.broker));
 
-        let own = self.log_ends.entry(reading.broker).or_default();
-        if let Some(current) = &self.topology
-            && !reading.high_watermarks.is_empty()
-        {
-            self.lost_records
-                .extend(self.acknowledged.note(reading, own, &current.topology));
-            self.lost_records.retain(|id, loss| {
-                let is_recent = reading.sent_at.since(loss.noticed_at) < LOST_RECORDS_KEPT_FOR;
-                is_recent && current.topology.partitions.contains_key(id)
-            });
-        }
-
-        own.note(reading);
-        if let Some(topology) = &self.topology {
-            let held = topology
-                .loads
-                .get(&reading.broker)
-                .map_or(0, |load| load.replicas);
-            if own.len() > usize::try_from(held).unwrap_or(usize::MAX) {
-                own.retain_replicas(reading.broker, &topology.topology);
-            }
-        }
-
+        // Lost records show in the previous log ends, so look for them first.
+        self.note_lost_records(reading);
+        self.note_log_ends(reading);
         self.note_high_watermarks(reading, true);
+    }
+
+    /// Notes which acknowledged records a leader lacks, and forgets old losses.
+    fn note_lost_records(&mut self, reading: &OffsetsReading) {
+        let Some(current) = &self.topology else {
+            return;
+        };
+        if reading.high_watermarks.is_empty() {
+            return;
+        }
+
+        let log_ends = self.log_ends.entry(reading.broker).or_default();
+        let lost = self.acknowledged.note(reading, log_ends, &current.topology);
+        self.lost_records.extend(lost);
+
+        self.lost_records.retain(|id, loss| {
+            let is_recent = reading.sent_at.since(loss.noticed_at) < LOST_RECORDS_KEPT_FOR;
+            is_recent && current.topology.partitions.contains_key(id)
+        });
+    }
+
+    /// Stores the log ends of a broker, and forgets those of replicas that it no longer has.
+    fn note_log_ends(&mut self, reading: &OffsetsReading) {
+        let log_ends = self.log_ends.entry(reading.broker).or_default();
+        log_ends.note(reading);
+
+        let Some(current) = &self.topology else {
+            return;
+        };
+        let replicas = current
+            .loads
+            .get(&reading.broker)
+            .map_or(0, |load| load.replicas);
+        if log_ends.len() > usize::try_from(replicas).unwrap_or(usize::MAX) {
+            log_ends.retain_replicas(reading.broker, &current.topology);
+        }
     }
 
     fn note_sample(&mut self, reading: &OffsetsReading) {

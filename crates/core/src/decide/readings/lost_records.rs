@@ -23,6 +23,14 @@ struct HighWatermarks {
     offsets: Arc<BTreeMap<PartitionId, Offset>>,
 }
 
+/// The high watermark of one partition, as a leader returned it.
+#[derive(Debug)]
+struct HighWatermark {
+    read_at: Timestamp,
+    leader: BrokerId,
+    offset: Offset,
+}
+
 impl Acknowledged {
     /// Stores a reading of a leader, and returns what its partitions have lost.
     ///
@@ -55,40 +63,53 @@ impl Acknowledged {
             let mut last = known.reading_of(id, new_leader);
             if last.is_none() {
                 taken_over.insert(*id);
-                last = self
-                    .0
-                    .iter()
-                    .filter_map(|(leader, own)| own.reading_of(id, *leader))
-                    .max();
+                last = self.newest_reading_of(id);
             }
-            let Some((read_at, old_leader, acknowledged)) = last else {
-                continue;
-            };
 
-            let end = lowest_end_after(read_at, id, reading, log_ends);
-            let records = end.map_or(0, |end| acknowledged.0.saturating_sub(end.0));
-            if records > 0 {
-                lost.push((
-                    *id,
-                    LostRecords {
-                        records,
-                        old_leader,
-                        new_leader,
-                        noticed_at: reading.sent_at,
-                    },
-                ));
+            if let Some(last) = last
+                && let Some(loss) = lost_since(&last, id, reading, log_ends)
+            {
+                lost.push((*id, loss));
             }
         }
 
+        self.forget(&taken_over);
+        self.0.insert(new_leader, known.updated(reading, topology));
+        lost
+    }
+
+    /// Returns the newest high watermark that any leader has returned for a partition.
+    fn newest_reading_of(&self, id: &PartitionId) -> Option<HighWatermark> {
+        self.0
+            .iter()
+            .filter_map(|(leader, own)| own.reading_of(id, *leader))
+            .max_by_key(|watermark| (watermark.read_at, watermark.leader))
+    }
+
+    /// Forgets what earlier leaders have returned for these partitions.
+    fn forget(&mut self, partitions: &BTreeSet<PartitionId>) {
         for own in self.0.values_mut() {
-            if taken_over.iter().any(|id| own.offsets.contains_key(id)) {
-                Arc::make_mut(&mut own.offsets).retain(|id, _| !taken_over.contains(id));
+            if partitions.iter().any(|id| own.offsets.contains_key(id)) {
+                Arc::make_mut(&mut own.offsets).retain(|id, _| !partitions.contains(id));
             }
         }
+    }
+}
 
-        // A partition without a leader may get one that lacks records.
+impl HighWatermarks {
+    fn reading_of(&self, id: &PartitionId, leader: BrokerId) -> Option<HighWatermark> {
+        Some(HighWatermark {
+            read_at: self.read_at?,
+            leader,
+            offset: *self.offsets.get(id)?,
+        })
+    }
+
+    /// Returns the high watermarks after a new reading. A partition without a leader keeps its old
+    /// one, because it may get a leader that lacks records.
+    fn updated(&self, reading: &OffsetsReading, topology: &Topology) -> Self {
         let mut offsets = reading.high_watermarks.clone();
-        for (id, offset) in known.offsets.iter() {
+        for (id, offset) in self.offsets.iter() {
             if let Some(partition) = topology.partitions.get(id)
                 && partition.leader.is_none()
             {
@@ -96,27 +117,29 @@ impl Acknowledged {
             }
         }
 
-        self.0.insert(
-            new_leader,
-            HighWatermarks {
-                read_at: Some(reading.sent_at),
-                offsets: Arc::new(offsets),
-            },
-        );
-        lost
+        Self {
+            read_at: Some(reading.sent_at),
+            offsets: Arc::new(offsets),
+        }
     }
 }
 
-impl HighWatermarks {
-    /// Returns the high watermark of a partition. The time comes first, so the newest reading of
-    /// several leaders is the greatest.
-    fn reading_of(
-        &self,
-        id: &PartitionId,
-        leader: BrokerId,
-    ) -> Option<(Timestamp, BrokerId, Offset)> {
-        Some((self.read_at?, leader, *self.offsets.get(id)?))
-    }
+/// Returns the records below the `last` high watermark that the broker of `reading` lacks, if any.
+fn lost_since(
+    last: &HighWatermark,
+    id: &PartitionId,
+    reading: &OffsetsReading,
+    log_ends: &BrokerLogEnds,
+) -> Option<LostRecords> {
+    let end = lowest_end_after(last.read_at, id, reading, log_ends)?;
+    let records = last.offset.0.saturating_sub(end.0);
+
+    (records > 0).then_some(LostRecords {
+        records,
+        old_leader: last.leader,
+        new_leader: reading.broker,
+        noticed_at: reading.sent_at,
+    })
 }
 
 /// Returns the lowest log end that a replica had after `read_at`, in this reading or the one
