@@ -292,10 +292,12 @@ fn read_variable(variable: &OsStr, value: &OsStr) -> Option<Written> {
     let variable = variable.to_str()?;
     // Kubernetes also sets variables that begin with `TANIST_`, but none with two underscores in a
     // row.
+    if !variable.contains("__") {
+        return None;
+    }
+
     let name = variable
-        .strip_prefix("TANIST_")
-        .filter(|_| variable.contains("__"))?;
-    let name = name
+        .strip_prefix("TANIST_")?
         .trim_start_matches('_')
         .to_lowercase()
         .replace("__", ".");

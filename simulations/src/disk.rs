@@ -91,7 +91,9 @@ impl Disk {
             .volatile
             .iter()
             .position(|write| write.token == token && write.must_sync);
-        if let Some(at) = synced.filter(|_| self.sync_durability == SyncDurability::Durable) {
+        if let Some(at) = synced
+            && self.sync_durability == SyncDurability::Durable
+        {
             self.sync(at.saturating_add(1));
         }
     }

@@ -111,7 +111,9 @@ fn write_files(folder: &Path, files: &[NewFile], existing: ExistingFiles) -> any
     let found = files
         .iter()
         .find(|file| file.path.symlink_metadata().is_ok());
-    if let Some(found) = found.filter(|_| existing == ExistingFiles::Keep) {
+    if let Some(found) = found
+        && existing == ExistingFiles::Keep
+    {
         return Err(usage(format!(
             "{} exists; nothing was written: add --force to replace it, or choose another folder \
              with --secrets",

@@ -176,7 +176,11 @@ pub(super) fn security_rules(security: &ListenerSecurity) -> Vec<(String, &'stat
     let token_url = security.oauth_token_url.as_deref();
     let reads_token = uses_oauth && token_url.is_some_and(|url| url.starts_with("file:"));
     let needs_user = sasl_mechanism.is_some() && !reads_token;
-    let token_url_problem = token_url.filter(|_| !reads_token).and_then(url_problem);
+    let token_url_problem = if reads_token {
+        None
+    } else {
+        token_url.and_then(url_problem)
+    };
     let rules = [
         (
             has_tls_files && !protocol.uses_tls(),

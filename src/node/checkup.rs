@@ -316,9 +316,11 @@ async fn connect_as_advertised(
 /// Returns the error that helps more. A broker that is down says nothing about the login, but
 /// another one may.
 fn more_telling(previous: Option<WireError>, error: WireError) -> WireError {
-    previous
-        .filter(|_| matches!(error, WireError::Unreachable { .. }))
-        .unwrap_or(error)
+    if matches!(error, WireError::Unreachable { .. }) {
+        previous.unwrap_or(error)
+    } else {
+        error
+    }
 }
 
 struct TopicAccess {

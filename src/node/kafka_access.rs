@@ -161,9 +161,11 @@ fn security_options(settings: &ListenerSecurity) -> SecurityOptions {
         },
     });
 
-    let sasl = settings
-        .sasl_mechanism
-        .filter(|_| settings.protocol.uses_sasl());
+    let sasl = if settings.protocol.uses_sasl() {
+        settings.sasl_mechanism
+    } else {
+        None
+    };
     SecurityOptions {
         tls,
         sasl: sasl.map(|mechanism| sasl_options(mechanism, settings)),

@@ -102,7 +102,11 @@ impl Monitor {
                     .plan
                     .as_ref()
                     .is_some_and(|plan| matches!(plan.origin, Origin::Finding { .. }));
-                self.failover = decision.plan_digest.filter(|_| is_failover);
+                self.failover = if is_failover {
+                    decision.plan_digest
+                } else {
+                    None
+                };
             }
             Body::Outcome(outcome) if self.failover == Some(outcome.plan) => {
                 durations::add_phases(&mut self.failover_times, outcome);

@@ -254,13 +254,10 @@ impl SettingValue for Permille {
     fn from_file(written: Json) -> Result<Self, String> {
         let text = written.to_string();
         let (whole, decimals) = text.split_once('.').unwrap_or((text.as_str(), ""));
-        let permille = format!("{whole}{decimals:0<3}")
-            .parse()
-            .ok()
-            .filter(|_| decimals.len() <= 3);
-        permille
-            .map(Self)
-            .ok_or_else(|| "expected a number with at most three decimals".to_owned())
+        match format!("{whole}{decimals:0<3}").parse() {
+            Ok(permille) if decimals.len() <= 3 => Ok(Self(permille)),
+            _ => Err("expected a number with at most three decimals".to_owned()),
+        }
     }
 }
 

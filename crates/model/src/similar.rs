@@ -29,13 +29,17 @@ pub fn similar<'a>(
 pub fn meant_rack<'a>(name: &str, racks: impl IntoIterator<Item = &'a Rack>) -> Option<&'a Rack> {
     let racks: BTreeSet<&Rack> = racks.into_iter().collect();
     let name = name.to_lowercase();
-    let exact = racks.iter().find(|rack| rack.0.to_lowercase() == name);
+    if let Some(exact) = racks.iter().find(|rack| rack.0.to_lowercase() == name) {
+        return Some(*exact);
+    }
+
     let mut ending = racks
         .iter()
         .filter(|rack| rack.0.to_lowercase().ends_with(&name));
-    exact
-        .or_else(|| ending.next().filter(|_| ending.next().is_none()))
-        .copied()
+    match (ending.next(), ending.next()) {
+        (Some(only), None) => Some(*only),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -150,7 +150,10 @@ impl Checks {
             .active()
             .any(|alert| alert.level == AlertLevel::Page);
 
-        let Some((partition, since)) = late.filter(|_| can_page && !is_paged) else {
+        if !can_page || is_paged {
+            return Ok(());
+        }
+        let Some((partition, since)) = late else {
             return Ok(());
         };
 

@@ -110,10 +110,10 @@ impl Kafka {
                 continue;
             };
 
-            let source = partition
-                .fetch_source(follower)
-                .filter(|_| self.can_fetch(partition, follower));
-            let source = source.map(|source| source.broker);
+            let source = match partition.fetch_source(follower) {
+                Some(source) if self.can_fetch(partition, follower) => Some(source.broker),
+                _ => None,
+            };
             let Some(leader) = source else {
                 if let Some(replica) = self.replica_mut(index, id) {
                     replica.fetch_state = FetchState::Idle;

@@ -294,7 +294,11 @@ impl<'a> PartitionChange<'a> {
                 .iter()
                 .copied()
                 .filter(|broker| self.is_acceptable(*broker));
-            living.next().filter(|_| self.election == Election::Unclean)
+            if self.election == Election::Unclean {
+                living.next()
+            } else {
+                None
+            }
         })?;
 
         self.next.isr = vec![unclean];

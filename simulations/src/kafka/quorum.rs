@@ -142,10 +142,11 @@ impl Kafka {
         let oldest = unfenced
             .map(|(id, registration)| (registration.last_heartbeat, *id))
             .min();
-        let expired = oldest.filter(|(contact, _)| contact.plus(session) <= self.now);
         let controller_works = self.working_controller().is_some();
+        let expired =
+            oldest.filter(|(contact, _)| controller_works && self.now >= contact.plus(session));
 
-        let next = match (expired.filter(|_| controller_works), self.version, oldest) {
+        let next = match (expired, self.version, oldest) {
             (Some((_, id)), _, _) => {
                 self.fence(id);
                 timing::SESSION_RECHECK

@@ -268,7 +268,7 @@ impl Kafka {
             .as_ref()
             .filter(|leading| leading.epoch == partition.state.leader_epoch)?;
 
-        Some(leader).filter(|_| link == Connectivity::Open)
+        (link == Connectivity::Open).then_some(leader)
     }
 
     /// Returns whether the ISR that the leader knows is large enough.

@@ -184,9 +184,8 @@ impl Kafka {
         id: ControllerId,
         request: ClusterRequest,
     ) {
-        if let Some(broker) = self
-            .blocked_by_disk_of(id)
-            .filter(|_| request == ClusterRequest::DescribeQuorum)
+        if let Some(broker) = self.blocked_by_disk_of(id)
+            && request == ClusterRequest::DescribeQuorum
         {
             return self.wait_for_disk(socket, broker);
         }

@@ -41,7 +41,9 @@ impl Kafka {
         }
 
         let refusal = outcomes.values().next().copied().flatten();
-        if let Some(code) = refusal.filter(|_| outcomes.values().all(Option::is_some)) {
+        if let Some(code) = refusal
+            && outcomes.values().all(Option::is_some)
+        {
             return Err(code);
         }
 

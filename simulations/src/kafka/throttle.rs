@@ -98,7 +98,7 @@ impl Quota {
             let forgotten = counted
                 .peek()
                 .map(|(copied, _)| copied.plus(timing::QUOTA_WINDOW));
-            let in_time = Some(enough).filter(|_| needs <= timing::QUOTA_WINDOW);
+            let in_time = (needs <= timing::QUOTA_WINDOW).then_some(enough);
             at = in_time.into_iter().chain(forgotten).min().unwrap_or(at);
         }
 
@@ -197,16 +197,19 @@ impl Kafka {
         let throttled = self.throttled_replicas(partition.id)?;
         let quotas = |id: BrokerId| self.brokers.get(&id).map(|broker| &broker.quotas);
         let in_sync = partition.has_in_isr(leader.broker, follower);
-        let leader_quota = quotas(leader.broker).map(|quotas| &quotas.leader);
-        let leader_quota = leader_quota
-            .filter(|_| !in_sync && throttled.leader.contains(partition.id, leader.broker));
-        let follower_quota = quotas(follower).map(|quotas| &quotas.follower);
-        let follower_quota =
-            follower_quota.filter(|_| throttled.follower.contains(partition.id, follower));
-        let opens = |quota: &Quota| quota.next_copy_at(self.now);
-        leader_quota
-            .and_then(opens)
-            .max(follower_quota.and_then(opens))
+
+        let leader_opens = if !in_sync && throttled.leader.contains(partition.id, leader.broker) {
+            quotas(leader.broker).and_then(|quotas| quotas.leader.next_copy_at(self.now))
+        } else {
+            None
+        };
+        let follower_opens = if throttled.follower.contains(partition.id, follower) {
+            quotas(follower).and_then(|quotas| quotas.follower.next_copy_at(self.now))
+        } else {
+            None
+        };
+
+        leader_opens.into_iter().chain(follower_opens).max()
     }
 
     /// Returns whether a quota applies to this copy, even if it is not used up.
@@ -309,10 +312,11 @@ impl Kafka {
         };
 
         let missing = source.log.end().saturating_sub(follower.log.end());
-        let held = self
-            .throttled_until(partition, id, source)
-            .filter(|_| missing != 0);
-        let Some(opens) = held else {
+        if missing == 0 {
+            return CopyAllowance::All;
+        }
+
+        let Some(opens) = self.throttled_until(partition, id, source) else {
             return CopyAllowance::All;
         };
         if self.now < opens {
@@ -452,8 +456,8 @@ impl Kafka {
                 .map(|at| at.plus(lag_max))
                 .filter(|end| now <= *end);
             let newly_throttled = !matches!(before, FetchState::Throttled(_));
-            if let Some((leader, lag_deadline)) =
-                leader.zip(lag_deadline).filter(|_| newly_throttled)
+            if let Some((leader, lag_deadline)) = leader.zip(lag_deadline)
+                && newly_throttled
             {
                 self.schedule_broker_task(
                     lag_deadline,

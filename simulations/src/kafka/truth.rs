@@ -165,9 +165,11 @@ impl Truth<'_> {
 
     /// Returns the controller in the broker's process, if the fault affects it too.
     pub fn affected_controller(&self, kind: FaultKind, id: BrokerId) -> Option<ControllerId> {
-        self.kafka
-            .controller_of(id)
-            .filter(|_| ControllerEffect::from_broker_fault(kind).is_some())
+        if ControllerEffect::from_broker_fault(kind).is_some() {
+            self.kafka.controller_of(id)
+        } else {
+            None
+        }
     }
 
     /// Returns how long a broker has read the metadata log without interruption.

@@ -20,7 +20,10 @@ impl Kafka {
         let Some(replica) = partition.replica(id) else {
             return;
         };
-        let Some(leading) = replica.leader_state.as_ref().filter(|_| records != 0) else {
+        if records == 0 {
+            return;
+        }
+        let Some(leading) = replica.leader_state.as_ref() else {
             return;
         };
 

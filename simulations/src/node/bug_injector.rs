@@ -306,11 +306,10 @@ impl BugInjector {
         let again = self.bug == InjectedBug::RepeatsPlans
             && outcome.status == OutcomeStatus::Done
             && self.repeats < REPEATS_MAX;
-        let Some(last) = self
-            .last_intent
-            .as_ref()
-            .filter(|_| again && term == Some(record.term))
-        else {
+        if !again || term != Some(record.term) {
+            return;
+        }
+        let Some(last) = self.last_intent.as_ref() else {
             return;
         };
 

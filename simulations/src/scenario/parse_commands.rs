@@ -48,7 +48,11 @@ pub(super) fn first_mismatch<'a>(words: &[&'a str], forms: &[&str]) -> &'a str {
         let mut letters = word.chars();
         let letter = letters.next();
         let digits = letters.as_str();
-        letter.filter(|_| !digits.is_empty() && digits.chars().all(|digit| digit.is_ascii_digit()))
+        if !digits.is_empty() && digits.chars().all(|digit| digit.is_ascii_digit()) {
+            letter
+        } else {
+            None
+        }
     };
     let is_like = |form: &str, word: &str| {
         let any = form.chars().all(|letter| letter.is_ascii_uppercase());

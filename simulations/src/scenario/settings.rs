@@ -309,8 +309,10 @@ fn broker(value: &str) -> Result<BrokerId, String> {
 fn within<T: TryFrom<u64>>(value: &str, least: u64, most: u64) -> Result<T, String> {
     let wanted = || format!("a number from {least} to {most}");
     let number: u64 = value.parse().map_err(|_| wanted())?;
-    let fits = number >= least && number <= most;
-    T::try_from(number).ok().filter(|_| fits).ok_or_else(wanted)
+    if !(least..=most).contains(&number) {
+        return Err(wanted());
+    }
+    T::try_from(number).map_err(|_| wanted())
 }
 
 impl fmt::Display for WorldSettings {

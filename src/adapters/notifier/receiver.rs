@@ -176,12 +176,8 @@ impl Message<'_> {
     fn context(&self, time_text: fn(u64) -> String) -> String {
         let notification = &self.alert.notification;
         let since = notification.since_wall_ms;
-        let time = match self
-            .alert
-            .ended_wall_ms
-            .filter(|_| self.change == AlertUpdate::Closed)
-        {
-            Some(ended) => {
+        let time = match self.alert.ended_wall_ms {
+            Some(ended) if self.change == AlertUpdate::Closed => {
                 let seconds = ended.saturating_sub(since) / 1000;
                 let rounded = if seconds < 60 {
                     seconds
@@ -191,7 +187,7 @@ impl Message<'_> {
                 let lasted = humantime::format_duration(Duration::from_secs(rounded.max(1)));
                 format!("{} to {} ({lasted})", time_text(since), time_text(ended))
             }
-            None => format!("since {}", time_text(since)),
+            _ => format!("since {}", time_text(since)),
         };
 
         let command = || Some(format!("`tanist why {}`", notification.incident?));

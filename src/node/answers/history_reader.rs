@@ -202,11 +202,10 @@ impl HistoryReader {
             bytes_max: EXPORT_PAGE_BYTES_MAX,
         };
         let page = self.store.find(AuditQuery::range(first, limit)).await?;
-        let next = page
-            .links
-            .last()
-            .filter(|_| page.more)
-            .map(|link| RecordIndex(link.index.0.saturating_add(1)));
+        let next = match page.links.last() {
+            Some(last) if page.more => Some(RecordIndex(last.index.0.saturating_add(1))),
+            _ => None,
+        };
 
         lines.extend(
             page.links

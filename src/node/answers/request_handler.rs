@@ -560,12 +560,9 @@ impl RequestHandler {
     /// Selects from the last report. With thousands of groups this takes milliseconds, so it has a
     /// thread of its own.
     async fn answer_about_groups(&self, query: GroupQuery) -> OperatorResponse {
-        let unknown = |topic: &String| self.monitor.with(|monitor| monitor.unknown_topic(topic));
-        if let Some(unknown) = query
-            .topics
-            .first()
-            .filter(|_| query.topics.len() == 1)
-            .and_then(unknown)
+        if query.topics.len() == 1
+            && let Some(topic) = query.topics.first()
+            && let Some(unknown) = self.monitor.with(|monitor| monitor.unknown_topic(topic))
         {
             return OperatorResponse::NotFound(unknown);
         }

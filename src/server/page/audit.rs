@@ -87,7 +87,11 @@ pub(super) async fn page(
     search: &Search,
 ) -> Result<Page, PageError> {
     let mistake = search.mistake();
-    let subject = search.subject().filter(|_| mistake.is_none());
+    let subject = if mistake.is_none() {
+        search.subject()
+    } else {
+        None
+    };
     let entries = match subject {
         Some(subject) => find(site, subject, first_record(site, status, search).await?).await?,
         None => Vec::new(),

@@ -258,8 +258,10 @@ fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -
     }
 
     // If all brokers are in one rack, nothing is left without it.
-    let is_the_only_one = brokers.len() == data.status.brokers.len();
-    let Some((rack, risks)) = rack.zip(data.risks.as_ref()).filter(|_| !is_the_only_one) else {
+    if brokers.len() == data.status.brokers.len() {
+        return html! {};
+    }
+    let Some((rack, risks)) = rack.zip(data.risks.as_ref()) else {
         return html! {};
     };
 
@@ -400,10 +402,12 @@ fn broker_facts(broker: &BrokerView, replicas: Option<&BrokerReplicasView>) -> M
 fn views(broker: &BrokerView, nodes: &[NodeView]) -> Markup {
     // What a lost node saw last may be wrong by now.
     let seen = |node: &NodeView| {
+        if !node.is_heard() {
+            return None;
+        }
         broker
             .observations
             .get(&node.id)
-            .filter(|_| node.is_heard())
             .map(|seen| seen.reachability)
     };
     let label = join_commas(

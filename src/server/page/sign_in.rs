@@ -75,11 +75,10 @@ pub(super) async fn start(
     uri: Uri,
     headers: HeaderMap,
 ) -> Response {
-    let Some(provider) = access
-        .provider
-        .as_ref()
-        .filter(|_| access.accepts_tokens_from(&client))
-    else {
+    if !access.accepts_tokens_from(&client) {
+        return PageError::NotFound.into_response();
+    }
+    let Some(provider) = access.provider.as_ref() else {
         return PageError::NotFound.into_response();
     };
 

@@ -193,7 +193,9 @@ pub(crate) fn tanist_settings(secrets: &Secrets, login: Login, token_url: Option
             line("sasl.mechanism", mechanism.name());
             line("sasl.user", USER);
             line("sasl.password_file", &path("tanist.password"));
-            if let Some(url) = token_url.filter(|_| mechanism == SaslMechanism::OauthBearer) {
+            if let Some(url) = token_url
+                && mechanism == SaslMechanism::OauthBearer
+            {
                 line("oauth.token_url", url);
             }
         }

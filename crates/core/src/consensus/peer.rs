@@ -164,13 +164,15 @@ impl Peer {
     /// Returns the current role and log positions. Only a leader knows those of other members.
     pub fn status(&self) -> PeerStatus {
         let raft = &self.raw.raft;
-        let leads = raft.state == StateRole::Leader;
-        let matched = raft
-            .prs()
-            .iter()
-            .filter(|_| leads)
-            .map(|(id, p)| (NodeId(*id), RaftIndex(p.matched)))
-            .collect();
+        let matched = if raft.state == StateRole::Leader {
+            raft.prs()
+                .iter()
+                .map(|(id, progress)| (NodeId(*id), RaftIndex(progress.matched)))
+                .collect()
+        } else {
+            BTreeMap::new()
+        };
+
         PeerStatus {
             id: self.options.id,
             leadership: self.leadership,

@@ -33,12 +33,10 @@ impl Peer {
 
         // Ignore a state that is older than the newest snapshot, or newer than the last applied
         // entry.
-        let Some(term) = self
-            .raw
-            .store()
-            .term_at(index.0)
-            .filter(|_| newest.index < index && index <= self.applied)
-        else {
+        if index <= newest.index || index > self.applied {
+            return;
+        }
+        let Some(term) = self.raw.store().term_at(index.0) else {
             return;
         };
 

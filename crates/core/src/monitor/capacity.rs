@@ -62,9 +62,11 @@ impl Monitor {
             for (id, bytes) in dirs.replica_sizes().iter() {
                 let size = sizes.entry(id.topic).or_default();
                 size.0 = size.0.saturating_add(*bytes);
-                size.1 = size
-                    .1
-                    .saturating_add(dirs.rate(id).filter(|_| leads(id)).unwrap_or(0));
+                if let Some(rate) = dirs.rate(id)
+                    && leads(id)
+                {
+                    size.1 = size.1.saturating_add(rate);
+                }
             }
         }
 

@@ -61,7 +61,10 @@ impl ChangeCounts {
         let Some(now) = &self.last else { return };
         let has_gap = now.confirmed_at.since(before.confirmed_at) > READING_GAP_MAX;
         for (_, old, new) in partitions_in_both(&before.topology, &now.topology) {
-            let Some(leader) = new.leader.filter(|_| new.leader != old.leader) else {
+            if new.leader == old.leader {
+                continue;
+            }
+            let Some(leader) = new.leader else {
                 continue;
             };
             self.leader_changes += 1;

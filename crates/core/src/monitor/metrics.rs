@@ -78,7 +78,11 @@ impl Monitor {
             .map(|current| current.confirmed_at)
             .or(self.started_at);
         let metadata_age = confirmed_at.map_or(Duration::ZERO, |at| now.since(at));
-        let recent = current.filter(|_| metadata_age <= METADATA_AGE_MAX);
+        let recent = if metadata_age <= METADATA_AGE_MAX {
+            current
+        } else {
+            None
+        };
 
         // Prometheus does not see the first failover as an increase if there was no zero before.
         let mut failover_times: BTreeMap<_, _> = FailoverPhase::VARIANTS

@@ -122,10 +122,11 @@ impl PauseHistory {
     /// Advises longer timeouts. In mode `auto`, Tanist itself takes silent brokers out of the ISR,
     /// which says nothing about Kafka's timeout.
     pub fn advice(self, mode: Mode) -> Vec<Advice> {
-        let replica_lag = self
-            .out_of_sync
-            .advice(KafkaTimeout::ReplicaLag)
-            .filter(|_| mode != Mode::Auto);
+        let replica_lag = if mode == Mode::Auto {
+            None
+        } else {
+            self.out_of_sync.advice(KafkaTimeout::ReplicaLag)
+        };
         self.fenced
             .advice(KafkaTimeout::BrokerSession)
             .into_iter()

@@ -287,13 +287,15 @@ impl RestartEffect {
             .collect();
 
         // While a partition is reassigned, its new replicas are not in sync yet.
-        for other in lacking.iter().filter(|_| !partition.reassigning) {
-            let (partitions, largest) = self.not_in_sync.entry(*other).or_default();
-            partitions
-                .entry(name.clone())
-                .or_default()
-                .insert(id.number);
-            *largest = lags.of(id, partition, *other).max(*largest);
+        if !partition.reassigning {
+            for other in &lacking {
+                let (partitions, largest) = self.not_in_sync.entry(*other).or_default();
+                partitions
+                    .entry(name.clone())
+                    .or_default()
+                    .insert(id.number);
+                *largest = lags.of(id, partition, *other).max(*largest);
+            }
         }
 
         let needs_all =

@@ -290,12 +290,13 @@ impl IncidentReport {
                 .map(|record| record.wall_ms),
             partitions_led: opened.leaders_to_replace(),
             response,
-            in_mode_auto: plan
-                .filter(|_| has_only_planned && affects_clients)
-                .map(|plan| {
+            in_mode_auto: match plan {
+                Some(plan) if has_only_planned && affects_clients => Some(
                     silence_before(plan)
-                        .saturating_add(BrokerFailure::crash_with_tanist(partitions))
-                }),
+                        .saturating_add(BrokerFailure::crash_with_tanist(partitions)),
+                ),
+                _ => None,
+            },
             kafka_alone,
         })
     }

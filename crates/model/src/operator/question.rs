@@ -154,9 +154,10 @@ impl FromStr for WhyQuestion {
 impl WhyQuestion {
     /// Returns the broker if the question is about nothing else.
     pub fn only_broker(&self) -> Option<BrokerId> {
-        self.broker.filter(|_| {
-            self.partition.is_none() && self.moment.is_none() && self.incident.is_none()
-        })
+        if self.partition.is_some() || self.moment.is_some() || self.incident.is_some() {
+            return None;
+        }
+        self.broker
     }
 
     /// Reads and removes a time such as "5 min ago".

@@ -193,10 +193,11 @@ fn strimzi_acl(grant: &Grant<'_>) -> String {
 /// Kubernetes accepts only lower-case letters, digits, `-` and `.`, and each part between dots
 /// needs a letter or digit at both ends.
 fn strimzi_name(principal: &str) -> String {
-    let user = principal
-        .strip_prefix("User:")
-        .filter(|_| principal != ANONYMOUS)
-        .unwrap_or_default();
+    let user = if principal == ANONYMOUS {
+        ""
+    } else {
+        principal.strip_prefix("User:").unwrap_or_default()
+    };
     let name = user
         .split(',')
         .find_map(|part| part.trim().strip_prefix("CN="))

@@ -658,11 +658,11 @@ pub fn totals(view: &IncidentsView) -> String {
     let asked = view
         .now_wall_ms
         .saturating_sub(u64::try_from(view.since.as_millis()).unwrap_or(u64::MAX));
-    let oldest = view
-        .incidents
-        .last()
-        .map(|oldest| oldest.began_wall_ms)
-        .filter(|_| view.has_more);
+    let oldest = if view.has_more {
+        view.incidents.last().map(|oldest| oldest.began_wall_ms)
+    } else {
+        None
+    };
     let period = match (oldest, view.since.as_secs() / 86_400) {
         (None, days @ 2..) => format!("In the last {days} days"),
         _ => format!(

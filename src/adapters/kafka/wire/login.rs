@@ -381,7 +381,7 @@ impl UserCallback {
         iterations: u32,
     ) -> Result<Vec<u8>, SessionError> {
         let rounds = NonZeroU32::new(iterations)
-            .filter(|_| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(&iterations));
+            .filter(|rounds| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(&rounds.get()));
         let Some(rounds) = rounds else {
             let text =
                 format!("the broker asks for {iterations} iterations of SCRAM, which is not safe");

@@ -61,7 +61,9 @@ impl HistoryReader {
         let only_moment = question.incident.is_none()
             && question.broker.is_none()
             && question.partition.is_none();
-        if let Some(moment) = question.moment.filter(|_| only_moment) {
+        if let Some(moment) = question.moment
+            && only_moment
+        {
             read_from = self.read_around(moment, &mut found).await?;
         }
 

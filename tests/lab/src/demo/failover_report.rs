@@ -174,7 +174,9 @@ fn new_leaders(plan: &Plan, topic: TopicId) -> String {
             .iter()
             .filter(|partition| partition.topic == topic)
             .count();
-        if let Some(chosen) = choice.chosen.filter(|_| partitions > 0) {
+        if let Some(chosen) = choice.chosen
+            && partitions > 0
+        {
             *leads.entry(chosen).or_default() += partitions;
         }
     }
