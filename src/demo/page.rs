@@ -515,7 +515,7 @@ fn broker(one: &DemoBroker, cluster: &DemoCluster) -> Markup {
                 }
                 " "
             } }
-            @if TILES_MAX < one.leads.len() {
+            @if one.leads.len() > TILES_MAX {
                 p.soft { "and " (one.leads.len() - TILES_MAX) " more" }
             }
         }

@@ -380,7 +380,7 @@ async fn quorum_log_end_advances_twice_a_second(kafka: &KafkaConnections) {
     let started_at = clock::now();
     let (first, _) = metadata_log(kafka).await;
     eventually("the metadata log has four more records", || async {
-        (first + 4 <= metadata_log(kafka).await.0).then_some(())
+        (metadata_log(kafka).await.0 >= first + 4).then_some(())
     })
     .await;
     let took = started_at.elapsed();

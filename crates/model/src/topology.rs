@@ -287,7 +287,7 @@ impl PartitionSet {
             .take_while(|(topic, _)| *topic == partition.topic);
         of_topic
             .into_iter()
-            .any(|(_, range)| range.0 <= partition.number && partition.number <= range.1)
+            .any(|(_, range)| (range.0..=range.1).contains(&partition.number))
     }
 
     fn topics(&self) -> impl Iterator<Item = (&TopicId, TopicRanges<'_>)> {

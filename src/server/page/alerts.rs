@@ -291,7 +291,7 @@ fn losses(view: Option<&RisksView>) -> Markup {
                     td.wide { (topics(forecast)) }
                 } } }
             }
-            @if 0 < view.more_failures {
+            @if view.more_failures > 0 {
                 p.soft { (view.more_failures) " more failures would stop writes." }
             }
         }
@@ -308,6 +308,6 @@ fn topics(forecast: &FailureForecast) -> Markup {
         .collect();
     html! {
         @for name in names.iter().take(NAMED_MAX) { a href={ "/topics/" (name) } { (name) } " " }
-        @if NAMED_MAX < names.len() { "and " (names.len() - NAMED_MAX) " more" }
+        @if names.len() > NAMED_MAX { "and " (names.len() - NAMED_MAX) " more" }
     }
 }

@@ -160,7 +160,7 @@ fn neighbours(oldest: RecordIndex, newest: RecordIndex, last: RecordIndex) -> Ma
     let older = oldest.0.saturating_sub(u64::from(RECORDS_MAX)).max(1);
     html! {
         p.actions {
-            @if 1 < oldest.0 { a.button href={ "/audit?first=" (older) } { "Older" } " " }
+            @if oldest.0 > 1 { a.button href={ "/audit?first=" (older) } { "Older" } " " }
             @if newest < last {
                 a.button href={ "/audit?first=" (newest.0.saturating_add(1)) } { "Newer" }
             }

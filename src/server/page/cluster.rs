@@ -188,7 +188,7 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
             }
             div { dt { "What Tanist did" } " "
                 @for incident in &overview.incidents { dd {
-                    @if 1 < overview.incidents.len() { b { (incident.broker) ": " } }
+                    @if overview.incidents.len() > 1 { b { (incident.broker) ": " } }
                     (with_controls(&incident.done, visitor))
                 } }
                 @if overview.incidents.is_empty() { dd { (did) } }

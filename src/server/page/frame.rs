@@ -163,12 +163,12 @@ pub(super) fn header(current: Tab, status: &StatusView, site: &Site) -> Markup {
             nav aria-label="Pages" {
                 (entry(Tab::Cluster, "/", "Cluster", html! {}))
                 (entry(Tab::Groups, "/groups", "Groups", html! {}))
-                (entry(Tab::Alerts, "/alerts", "Alerts", html! { @if 0 < pages {
+                (entry(Tab::Alerts, "/alerts", "Alerts", html! { @if pages > 0 {
                     " " span.count.bad { (pages) span.visually-hidden { " need you now" } }
                 } }))
                 (entry(Tab::Incidents, "/incidents", "Incidents", html! {}))
                 (entry(Tab::Audit, "/audit", "Audit log", html! {}))
-                (entry(Tab::Changes, "/changes", "Changes", html! { @if 0 < waiting {
+                (entry(Tab::Changes, "/changes", "Changes", html! { @if waiting > 0 {
                     " " span.count { (waiting) span.visually-hidden { " wait for approval" } }
                 } }))
                 (entry(Tab::WhatIf, "/whatif", "What if", html! {}))

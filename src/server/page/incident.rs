@@ -458,7 +458,7 @@ fn choices(story: &IncidentStory) -> Markup {
                 } } }
             }
         } }
-        @if CHOICES_MAX < story.choices.len() {
+        @if story.choices.len() > CHOICES_MAX {
             p.soft {
                 "The "
                 a href="#records" { "record of the decision" }

@@ -330,7 +330,7 @@ pub(super) fn list(query: &PartitionQuery, view: &PartitionsView, status: &Statu
                 (search_form())
             }
             (problem_links(query, view.counts))
-            @if 0 < shown { (table(&view.partitions, status)) }
+            @if shown > 0 { (table(&view.partitions, status)) }
             @if shown < count { p.soft {
                 "These are " (shown) " of " (count) ". "
                 @if let Some(limit) = MORE_ROWS.into_iter().find(|limit| shown < *limit) {
@@ -348,7 +348,7 @@ pub(super) fn list(query: &PartitionQuery, view: &PartitionsView, status: &Statu
 fn problem_links(query: &PartitionQuery, counts: PartitionCounts) -> Markup {
     html! { ul.counts { @for (problem, _, label) in PROBLEMS {
         @let (problem, count) = (Some(problem), counts.matching(Some(problem)));
-        @if 0 < count && problem != query.problem {
+        @if count > 0 && problem != query.problem {
             li { (label) " " (count_link(count, &PartitionQuery { problem, ..query.clone() })) }
         }
     } } }

@@ -64,7 +64,7 @@ fn topics(view: &CapacityView) -> Markup {
             } }
             tbody { @for topic in &view.topics { (row(topic)) } }
         }
-        @if 0 < view.more_topics {
+        @if view.more_topics > 0 {
             p.soft {
                 "and " (render::count_text(view.more_topics, "smaller topic"))
                 ", which the search finds"

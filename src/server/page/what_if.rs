@@ -248,7 +248,7 @@ fn table<const COLUMNS: usize>(
         table.table {
             (head(names)) tbody { @for cells in rows.iter().take(ROWS_MAX) { (row(cells, &name)) } }
         }
-        @if ROWS_MAX < rows.len() { p.soft { "And " (rows.len() - ROWS_MAX) " more." } }
+        @if rows.len() > ROWS_MAX { p.soft { "And " (rows.len() - ROWS_MAX) " more." } }
     }
 }
 
@@ -257,7 +257,7 @@ const NARROW_COLUMNS: usize = 4;
 
 fn head(names: &[&str]) -> Markup {
     html! { thead { tr { @for (column, name) in names.iter().enumerate() {
-        th.num[0 < column].wide[NARROW_COLUMNS <= column] scope="col" {
+        th.num[column > 0].wide[column >= NARROW_COLUMNS] scope="col" {
             @if name.is_empty() { span.visually-hidden { "Measure" } } @else { (name) }
         }
     } } } }
@@ -268,7 +268,7 @@ fn row(cells: &[String], name: impl Fn(&str) -> Markup) -> Markup {
         @if column == 0 {
             td { (name(cell)) }
         } @else {
-            td.num.wide[NARROW_COLUMNS <= column] { (cell) }
+            td.num.wide[column >= NARROW_COLUMNS] { (cell) }
         }
     } } }
 }

@@ -460,7 +460,7 @@ fn reassignment_is_stalled_after_ten_minutes_without_progress() {
             },
         );
 
-        assert_eq!(is_stalled(&monitor, at), 15 <= minute, "minute {minute}");
+        assert_eq!(is_stalled(&monitor, at), minute >= 15, "minute {minute}");
     }
 
     let at = START.plus(MINUTE * 21);

@@ -160,7 +160,7 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
     let basis = format!(
         "{now}These are {} for {} on a broker and broker.session.timeout.ms = {}, from \
          measurements with 6 and 500 partitions.",
-        if 500 < checkup.partitions_per_broker {
+        if checkup.partitions_per_broker > 500 {
             "rough estimates"
         } else {
             "estimates"

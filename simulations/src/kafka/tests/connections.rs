@@ -313,7 +313,7 @@ fn writes_at_a_constant_rate_need_no_event_per_record() {
 
     lab.perform("fence");
     lab.run(secs(1.0));
-    assert!(at_death + 500 < end(&mut lab, 3));
+    assert!(end(&mut lab, 3) > at_death + 500);
     assert_eq!(lab.kafka.truth().lost_ranges(), []);
 }
 

@@ -173,7 +173,7 @@ fn sums_of_timings_match_measured_totals() {
         let most = Duration::from_micros(most_us);
         assert!((least..=most).contains(&middle(model)), "{name}: {model:?}");
         assert!(
-            least / 2 <= model.0 && model.1 <= most * 3 / 2,
+            model.0 >= least / 2 && model.1 <= most * 3 / 2,
             "{name}: {model:?}"
         );
     }

@@ -126,7 +126,7 @@ fn nodes(version: i16) -> DescribeClusterResponse {
         .with_endpoint_type(1)
         .with_cluster_id(text("c"))
         .with_controller_id(BrokerId(-1))
-        .with_brokers(vec![node.with_is_fenced(2 <= version)])
+        .with_brokers(vec![node.with_is_fenced(version >= 2)])
 }
 
 pub(super) fn nodes_allowing(bits: i32) -> Bytes {

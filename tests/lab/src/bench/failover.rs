@@ -322,7 +322,7 @@ mod tests {
             })
             .count();
         assert!(
-            order.len() / share * 9 / 10 <= shared && starts <= order.len() / share + 2,
+            shared >= order.len() / share * 9 / 10 && starts <= order.len() / share + 2,
             "{shared} {starts}"
         );
     }

@@ -285,7 +285,7 @@ impl Group {
 
         // A busy partition delays the others of its member too.
         let is_late_too =
-            |other: &Position| oldest.progress.lag.time / 2 <= other.progress.lag.time;
+            |other: &Position| other.progress.lag.time >= oldest.progress.lag.time / 2;
         let of_member = self
             .subscribed()
             .filter(|(_, other)| other.owner == oldest.owner && is_late_too(other));
@@ -436,7 +436,7 @@ impl Group {
         let before = worst.kept_up_with_per_min;
 
         // If the consumer is slower than it was, more traffic is not the reason.
-        if before.is_none_or(|before| before - before / 5 <= rates.read_per_min) {
+        if before.is_none_or(|before| rates.read_per_min >= before - before / 5) {
             if mean.is_some_and(|mean| mean.saturating_mul(HOT_FACTOR) <= rates.written_per_min) {
                 return LagCause::HotPartition;
             }

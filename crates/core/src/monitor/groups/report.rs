@@ -415,14 +415,14 @@ fn lost_records(id: &PartitionId, position: &Position, kafka: &KafkaHealth<'_>) 
     let lost = range.deleted_after(position.commit.offset);
     let is_too_old = retention
         .and_then(|known| known.time)
-        .is_some_and(|time| time - time / 4 <= lag.time);
+        .is_some_and(|time| lag.time >= time - time / 4);
 
     // Without the right DescribeConfigs, only the start of the log shows that Kafka deletes
     // records.
     let deletes_by_size =
         Offset(0) < range.start && retention.is_none_or(|known| known.partition_bytes.is_some());
     let kept = range.end.0.saturating_sub(range.start.0);
-    let is_too_many = deletes_by_size && kept - kept / 4 <= lag.records;
+    let is_too_many = deletes_by_size && lag.records >= kept - kept / 4;
     let falls_behind = is_behind && rates.is_some_and(|rates| rates.pace() != Pace::Faster);
     (lost > 0 || falls_behind && (is_too_old || is_too_many)).then_some(lost)
 }
