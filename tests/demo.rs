@@ -134,7 +134,7 @@ async fn first_command_plays_a_failover_and_ends() {
         "b1 is killed",
         "n1 refused",
         "confirm the failure",
-        "two brokers show the new leaders",
+        "two brokers show the result",
         "b3: score",
         "WHAT HAPPENED",
         "complete and unchanged",

@@ -60,6 +60,7 @@ pub(super) async fn play(
     out.write_line(&format!(
         "Writes stopped for {with_tanist} with Tanist, and for {kafka_alone} with Kafka alone."
     ))?;
+    out.write_line("Clients can use the new leaders before Tanist has confirmed them.")?;
     out.write_line(
         "These times are simulated. Real brokers and clients need longer: see BENCHMARKS.md.",
     )?;

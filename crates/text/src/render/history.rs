@@ -112,7 +112,9 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
         }
         Body::IncidentOpened(finding) => sentences::finding(finding).into(),
         Body::FailedAgain(finding) => text!("once more: {}", sentences::finding(finding)),
-        Body::IncidentReclassified { to, .. } => text!("new diagnosis: {}", sentences::finding(to)),
+        Body::IncidentReclassified { to, .. } => {
+            text!("new diagnosis: {}", sentences::new_diagnosis(to))
+        }
         Body::Decided(decision) => decision_text(decision, names),
         Body::FailedOverTogether(joint) => text!(
             "the plan of {} has replaced this broker too",

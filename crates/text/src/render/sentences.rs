@@ -544,23 +544,40 @@ pub(super) fn unreachable_votes(finding: &Finding) -> String {
     )
 }
 
-/// Says what is wrong, with the finding's name for searches in the documentation.
+/// Says what is wrong, and how many partitions the broker led.
 pub(super) fn finding(finding: &Finding) -> String {
+    format!("{}; it led {}", diagnosis(finding), partitions_led(finding))
+}
+
+/// Like [`finding`], but speaks of now: a failover may have moved the partitions already.
+pub(super) fn new_diagnosis(finding: &Finding) -> String {
+    format!(
+        "{}; it leads {} now",
+        diagnosis(finding),
+        partitions_led(finding)
+    )
+}
+
+/// Says what is wrong, with the finding's name for searches in the documentation.
+fn diagnosis(finding: &Finding) -> String {
     let listener = finding
         .listener
         .as_ref()
         .map(|listener| format!(" on listener {}", escape(&listener.0)))
         .unwrap_or_default();
-    let led = match finding.partitions_led {
-        0 => "it led no partitions".to_owned(),
-        led => format!("it led {}", count_text(led, "partition")),
-    };
 
     format!(
-        "{}{listener} ({}); {led}",
+        "{}{listener} ({})",
         problem(finding.kind, finding.broker),
         finding.kind
     )
+}
+
+fn partitions_led(finding: &Finding) -> String {
+    match finding.partitions_led {
+        0 => "no partitions".to_owned(),
+        led => count_text(led, "partition"),
+    }
 }
 
 /// Returns the evidence for a finding: the votes, the position in the metadata log and client

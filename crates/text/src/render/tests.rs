@@ -178,7 +178,7 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
                   follows the metadata log
               2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions and elect
                 new leaders (record 5)
-              2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it led 4 partitions (record 6)
+              2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it leads 4 partitions now (record 6)
                 n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it no longer follows the
                   metadata log
               2026-11-22 03:12:07.460 plan 5e5e5e5e5e5e: done and verified (record 7)
@@ -187,7 +187,7 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
                    +34 ms two nodes have stored the plan
                    +35 ms step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)
                    +61 ms step 1 answered by Kafka
-                  +210 ms two brokers show the new leaders
+                  +210 ms two brokers show the result
                 step 1: done for orders-0..1, orders-7; not done for orders-2: the cluster had changed
               2026-11-22 03:20:00.000 incident closed: the broker is healthy and leads its partitions again (record 8)
               New leaders (lower scores are better)
@@ -227,7 +227,7 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
                   follows the metadata log
               2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions and elect
                 new leaders (record 5)
-              2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it led 4 partitions (record 6)
+              2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it leads 4 partitions now (record 6)
                 n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it no longer follows the
                   metadata log
               2026-11-22 03:12:07.460 plan 5e5e5e5e5e5e: done and verified (record 7)
@@ -236,7 +236,7 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
                    +34 ms two nodes have stored the plan
                    +35 ms step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)
                    +61 ms step 1 answered by Kafka
-                  +210 ms two brokers show the new leaders
+                  +210 ms two brokers show the result
                 step 1: done for orders-0..1, orders-7; not done for orders-2: the cluster had changed
               2026-11-22 03:20:00.000 incident closed: the broker is healthy and leads its partitions again (record 8)
               New leaders (lower scores are better)

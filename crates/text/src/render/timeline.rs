@@ -230,9 +230,9 @@ fn stage_text(stage: FailoverStage, decision: Option<&Decision>) -> String {
         FailoverStage::Sent(number) => format!("step {number} sent{}", action(number)),
         FailoverStage::Answered(_) if isolates => "the command has ended".to_owned(),
         FailoverStage::Answered(number) => format!("step {number} answered by Kafka"),
-        FailoverStage::Verified => "two brokers show the new leaders".to_owned(),
+        FailoverStage::Verified => "two brokers show the result".to_owned(),
         FailoverStage::VerifiedByOne => {
-            "one broker shows the new leaders; no second broker answered in time".to_owned()
+            "one broker shows the result; no second broker answered in time".to_owned()
         }
     }
 }
