@@ -267,9 +267,21 @@ enum CommandArguments {
     /// Move the leadership away from brokers, and keep it away (copies no data)
     ///
     /// To see only the plan: tanist change demote BROKER --dry-run
-    Demote(DemoteArguments),
+    Demote {
+        #[command(flatten)]
+        arguments: DemoteArguments,
+        /// Tell your colleagues why. With house rules, the language model compares the plan with it
+        #[arg(long)]
+        reason: Option<Reason>,
+    },
     /// Move the leadership back to demoted brokers
-    Promote(PromoteArguments),
+    Promote {
+        #[command(flatten)]
+        arguments: PromoteArguments,
+        /// Tell your colleagues why. With house rules, the language model compares the plan with it
+        #[arg(long)]
+        reason: Option<Reason>,
+    },
     /// Restore the leaders and the replica order from before an incident
     Undo {
         /// ID of the incident, such as inc-17
@@ -915,8 +927,8 @@ impl CommandArguments {
             })),
             Self::Advise => Query::Single(RequestBody::Change(ChangeCommand::Advise)),
             Self::Change(arguments) => arguments.into_query(),
-            Self::Demote(arguments) => propose(arguments.into()),
-            Self::Promote(arguments) => propose(arguments.into()),
+            Self::Demote { arguments, reason } => propose(arguments.into(), reason),
+            Self::Promote { arguments, reason } => propose(arguments.into(), reason),
             Self::Undo { incident } => Query::Single(RequestBody::Undo { incident }),
             Self::Isolate { broker } => Query::Single(RequestBody::Isolate { broker }),
             Self::Pause { reason } => Query::Single(RequestBody::Pause { reason }),
@@ -1002,8 +1014,11 @@ fn kafka_source(
     }
 }
 
-fn propose(request: ChangeRequest) -> Query {
-    Query::Single(RequestBody::Change(ChangeCommand::propose(request)))
+fn propose(request: ChangeRequest, reason: Option<Reason>) -> Query {
+    Query::Single(RequestBody::Change(ChangeCommand::Propose {
+        request,
+        reason,
+    }))
 }
 
 /// Reads a command of the chat, such as `tanist restart-check b2`.

@@ -79,6 +79,16 @@ fn until_time_of_day(text: &str, now: Time) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command_language::arguments::read_request;
+
+    #[test]
+    fn short_commands_take_a_reason() {
+        for verb in ["demote", "promote"] {
+            let short = read_request(&format!("tanist {verb} b4 --reason disk")).unwrap();
+            let long = read_request(&format!("tanist change {verb} b4 --reason disk")).unwrap();
+            assert_eq!(short, long);
+        }
+    }
 
     #[test]
     fn end_is_a_span_or_the_next_such_time_of_day() {
