@@ -103,12 +103,18 @@ mod tests {
         /// The requests of the tools, and the last conversation that the model got.
         asked: Vec<RequestBody>,
         heard: Vec<ChatMessage>,
+        /// For each turn, whether the model was offered tools.
+        had_tools: Vec<bool>,
     }
 
     impl Respondent for ScriptedNode {
         async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
             Ok(match body {
-                RequestBody::Converse { messages } => {
+                RequestBody::Converse {
+                    messages,
+                    without_tools,
+                } => {
+                    self.had_tools.push(!*without_tools);
                     self.heard.clone_from(messages);
                     let turn = self.turns.pop_front().unwrap_or(ModelTurn::Off);
                     // The model thinks.
@@ -169,6 +175,7 @@ mod tests {
             turns,
             asked: Vec::new(),
             heard: Vec::new(),
+            had_tools: Vec::new(),
         };
         let style = OutputStyle {
             format: OutputFormat::Table,
@@ -296,6 +303,21 @@ mod tests {
             !matches!(body, RequestBody::Change(ChangeCommand::Propose { .. }))
         };
         assert!(node.asked.iter().all(may_wait_only), "{:?}", node.asked);
+    }
+
+    #[tokio::test]
+    async fn model_with_too_many_calls_answers_without_tools() {
+        let script = "> status & groups & events\n".repeat(3) + "Now I know.";
+        let (text, node) = converse(&script, &["what now?"]).await;
+
+        assert!(text.contains("Now I know."), "{text}");
+        assert_eq!(node.asked.len(), CALLS_MAX);
+        assert_eq!(node.had_tools, [true, true, true, false]);
+        let results = node
+            .heard
+            .iter()
+            .filter(|message| matches!(message, ChatMessage::Result { .. }));
+        assert_eq!(results.count(), 9);
     }
 
     #[tokio::test]

@@ -46,15 +46,17 @@ pub(super) async fn use_tool(
     };
 
     match session.ask_or_preview(&request).await {
-        Ok(answer) => answer_text(&answer, CHAT_OUTPUT_BYTES_MAX),
+        // The commands stay as people type them, because the model passes them on.
+        Ok(answer) => {
+            let text = render::answer_text(&answer, Style::plain(WIDTH_COLUMNS));
+            shorten(text.plain(), CHAT_OUTPUT_BYTES_MAX)
+        }
         Err(error) => format!("{:#}", anyhow::Error::new(error)),
     }
 }
 
-/// Returns the tools of the chat's language model, as OpenAI's protocol writes them. Small models
-/// fail with more than ten.
+/// Returns the tools of the chat's language model, as OpenAI's protocol writes them.
 pub fn chat_tools() -> Value {
-    let is_offered = |tool: &Tool| !matches!(tool.name.as_ref(), "brokers" | "events" | "groups");
     let tool = |tool: Tool| {
         let function = json!({
             "name": tool.name,
@@ -63,11 +65,7 @@ pub fn chat_tools() -> Value {
         });
         json!({ "type": "function", "function": function })
     };
-    tools::list()
-        .into_iter()
-        .filter(is_offered)
-        .map(tool)
-        .collect()
+    tools::list().into_iter().map(tool).collect()
 }
 
 pub(crate) fn is_refusal(answer: &OperatorResponse) -> bool {

@@ -192,17 +192,23 @@ impl Conversation {
         ]
         .concat();
         loop {
-            let calls = match next_turn(session, &messages, out).await? {
-                ModelTurn::Message(ChatMessage::Calls(calls))
-                    if self.sources.len() + calls.len() <= CALLS_MAX =>
-                {
-                    calls
-                }
+            let without_tools = self.sources.len() >= CALLS_MAX;
+            let calls = match next_turn(session, &messages, without_tools, out).await? {
+                ModelTurn::Message(ChatMessage::Calls(calls)) if !without_tools => calls,
                 last => return Ok(last),
             };
             messages.push(ChatMessage::Calls(calls.clone()));
 
             for call in calls {
+                // Servers refuse a conversation in which a call has no result.
+                if self.sources.len() >= CALLS_MAX {
+                    messages.push(ChatMessage::Result {
+                        call: call.id,
+                        text: "Not carried out: you have no calls left.".to_owned(),
+                    });
+                    continue;
+                }
+
                 let name = escape(&format!(
                     "{}{}",
                     call.tool,
@@ -231,10 +237,12 @@ impl Conversation {
 async fn next_turn(
     session: &mut impl Respondent,
     messages: &[ChatMessage],
+    without_tools: bool,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ModelTurn> {
     let request = RequestBody::Converse {
         messages: messages.to_vec(),
+        without_tools,
     };
     let mut shown_bytes = 0;
     let mut slow = std::pin::pin!(tokio::time::sleep(MODEL_IS_SLOW_AFTER).fuse());

@@ -181,11 +181,7 @@ async fn chat_sends_tools_and_reads_calls() {
     ]);
     assert_eq!(next_turn(&model, &messages).await.0.text(), "b2 is down.");
     let (_, request) = &mock.requests()[1];
-    assert_eq!(
-        request["tools"].as_array().map(Vec::len),
-        Some(10),
-        "small models fail with more"
-    );
+    assert_eq!(request["tools"].as_array().map(Vec::len), Some(13));
 
     let with_name = request["messages"]
         .as_array()

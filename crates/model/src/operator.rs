@@ -186,6 +186,9 @@ pub enum RequestBody {
     /// repeats the request.
     Converse {
         messages: Vec<ChatMessage>,
+        /// Whether the model has used up its calls, and must answer now.
+        #[serde(default)]
+        without_tools: bool,
     },
     Change(ChangeCommand),
 }

@@ -150,7 +150,13 @@ impl RequestHandler {
             RequestBody::Interpret { sentence, focus } => {
                 self.interpret(&request, sentence, focus).await
             }
-            RequestBody::Converse { messages } => OperatorResponse::Said(match &self.chat_model {
+            RequestBody::Converse {
+                messages,
+                without_tools,
+            } => OperatorResponse::Said(match &self.chat_model {
+                Some(model) if *without_tools => {
+                    model.converse(messages, serde_json::json!([])).await
+                }
                 Some(model) => model.converse(messages, chat_tools()).await,
                 None => ModelTurn::Off,
             }),
