@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use crate::command_language::conversation::{Conversation, SHOW_SOURCES, show};
+use crate::command_language::conversation::{ChangeStart, Conversation, SHOW_SOURCES, show};
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputStyle;
 use crate::command_language::respondent::Respondent;
@@ -29,7 +29,7 @@ pub(crate) async fn ask(
             focus: Focus::default(),
         })
         .await?;
-    show(session, answer, reason, style, out)
+    show(session, answer, reason, ChangeStart::AsUsual, style, out)
         .await
         .map(|last| ExitStatus::of_answer(&last))
 }
@@ -122,6 +122,13 @@ mod tests {
                         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
                     }
                     OperatorResponse::Said(turn)
+                }
+                RequestBody::Interpret { sentence, focus } if sentence.text() == "demote b4" => {
+                    let meaning = Meaning::Command("tanist change demote b4".to_owned());
+                    OperatorResponse::Interpreted(Box::new(Interpretation::of(
+                        meaning,
+                        focus.clone(),
+                    )))
                 }
                 RequestBody::Interpret { focus, .. } => {
                     OperatorResponse::Interpreted(Box::new(Interpretation {
@@ -331,6 +338,19 @@ mod tests {
                 "{text}"
             );
             assert!(text.contains("All is well."), "{text}");
+        }
+    }
+
+    #[tokio::test]
+    async fn changes_are_only_suggested_after_the_model_has_failed() {
+        for typed in [&["demote b4"][..], &["b4 is on fire", "1"][..]] {
+            for (script, waits) in [("", false), ("!", true)] {
+                let (_, node) = converse(script, typed).await;
+                let Some(RequestBody::Change(command)) = node.asked.last() else {
+                    panic!("{:?}", node.asked)
+                };
+                assert_eq!(matches!(command, ChangeCommand::Suggest { .. }), waits);
+            }
         }
     }
 

@@ -11,6 +11,7 @@ use super::arguments::read_request;
 use super::assistant::use_tool;
 use super::output::{OutputFormat, OutputStyle};
 use super::respondent::Respondent;
+use tanist_model::change::ChangeCommand;
 use tanist_model::change::advice::Remedy;
 use tanist_model::operator::chat::{ChatMessage, Focus, Interpretation, Meaning, ModelTurn};
 use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
@@ -33,6 +34,16 @@ const MODEL_IS_SLOW_AFTER: Duration = Duration::from_secs(15);
 /// This many messages of a conversation are sent again.
 const REMEMBERED_MAX: usize = 12;
 
+/// When a change starts that the chat requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(crate) enum ChangeStart {
+    /// As with `tanist change`: at once, unless it needs an approval.
+    #[default]
+    AsUsual,
+    /// People who talk to a language model rely on this, also when the model fails.
+    AfterApproval,
+}
+
 /// What the chat remembers.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Conversation {
@@ -43,6 +54,7 @@ pub(crate) struct Conversation {
     reason: Option<Reason>,
     /// What people and the language model have said.
     said: Vec<ChatMessage>,
+    starts: ChangeStart,
     /// The tools that the last answer rests on, with their outputs. They are too long for a form.
     #[serde(skip)]
     pub(crate) sources: Vec<(String, String)>,
@@ -103,7 +115,16 @@ impl Conversation {
             self.choices = found.choices().to_vec();
         }
 
-        match show(session, answer, self.reason.clone(), style, out).await? {
+        match show(
+            session,
+            answer,
+            self.reason.clone(),
+            self.starts,
+            style,
+            out,
+        )
+        .await?
+        {
             OperatorResponse::Advice(view) => {
                 self.choices = view
                     .advice
@@ -137,7 +158,12 @@ impl Conversation {
             self.let_model_use_tools(session, typed, out),
         )
         .await;
-        match turn.unwrap_or(Ok(ModelTurn::Failed(NoReview::Deadline)))? {
+        let turn = turn.unwrap_or(Ok(ModelTurn::Failed(NoReview::Deadline)))?;
+        if turn != ModelTurn::Off || !self.sources.is_empty() {
+            self.starts = ChangeStart::AfterApproval;
+        }
+
+        match turn {
             ModelTurn::Off => return Ok(false),
             ModelTurn::Message(text @ ChatMessage::Model(_)) => {
                 if self.sources.is_empty() {
@@ -290,6 +316,7 @@ pub(crate) async fn show(
     session: &mut impl Respondent,
     answer: OperatorResponse,
     reason: Option<Reason>,
+    starts: ChangeStart,
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<OperatorResponse> {
@@ -305,8 +332,15 @@ pub(crate) async fn show(
     if request.is_none() || style.format == OutputFormat::Table {
         out.write_all(style.render(&answer)?.as_bytes())?;
     }
-    let Some(request) = request else {
-        return Ok(answer);
+
+    let request = match request {
+        None => return Ok(answer),
+        Some(RequestBody::Change(ChangeCommand::Propose { request, reason }))
+            if starts == ChangeStart::AfterApproval =>
+        {
+            RequestBody::Change(ChangeCommand::Suggest { request, reason })
+        }
+        Some(request) => request,
     };
 
     let last = session.ask_or_preview(&request).await?;
