@@ -30,6 +30,12 @@ pub struct Change {
     /// Who has approved it, and how many different people have to.
     pub approvals: BTreeSet<Person>,
     pub approvals_needed: u8,
+    /// When it last got all its approvals.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approved_at: Option<LogTime>,
+    /// The texts of the house rules against which people have approved it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub waived_rules: BTreeSet<String>,
     /// How many steps Kafka has accepted.
     pub steps_done: u16,
     /// Whether something remains to be removed at the end, such as a throttle.
@@ -391,6 +397,8 @@ impl Change {
             },
             approvals: BTreeSet::new(),
             approvals_needed,
+            approved_at: None,
+            waived_rules: BTreeSet::new(),
             steps_done: 0,
             needs_cleanup: false,
             rates_left_on: BTreeSet::new(),

@@ -304,6 +304,7 @@ fn awaited_approval(change: &ChangeSummary, doubt: Option<HoldReason>) -> Text {
 pub(super) fn why_stopped(status: &ChangeStatus) -> Text {
     match status {
         ChangeStatus::OutOfDate { why } => refusal_text(why),
+        ChangeStatus::Expired => "it needed a new approval under the house rules".into(),
         ChangeStatus::Failed {
             step,
             kafka_message: Some(message),

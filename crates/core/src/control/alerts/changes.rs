@@ -79,9 +79,10 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
     state.changes.iter().filter_map(move |(id, change)| {
         let has_stopped = matches!(
             change.status,
-            ChangeStatus::Failed { .. } | ChangeStatus::OutOfDate { .. }
+            ChangeStatus::Failed { .. } | ChangeStatus::OutOfDate { .. } | ChangeStatus::Expired
         );
-        let was_approved = change.approvals.len() >= usize::from(change.approvals_needed);
+        // An approved change expires if a house rule holds it later, and no person decides again.
+        let was_approved = change.approvals_needed == 0 || change.approved_at.is_some();
         let is_recent = snapshot.taken_at.since(change.ended_at?) < HARMFUL_CHANGE_ALERT_TIME;
         let is_repeated = state
             .changes

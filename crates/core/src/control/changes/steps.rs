@@ -21,13 +21,14 @@ use crate::decide::change::{NextStep, ThrottleWatch, next_step, out_of_date, set
 use crate::decide::detect::is_unreachable;
 use crate::decide::plan::{plan_digest, plan_leader_moves};
 use crate::decide::policy::Mode;
+use crate::decide::review::change_checked_as;
 use tanist_model::change::{
     Change, ChangeId, ChangeRefusal, ChangeStage, ChangeStatus, ChangeStep, ReplicaChange,
 };
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Origin, OriginalAssignment, Plan};
 use tanist_model::record::{Body, Inaction, NoPlan, StepRefusal};
-use tanist_model::review::{ProceedReason, ReviewOutcome};
+use tanist_model::review::{HoldReason, ProceedReason, ReviewOutcome};
 use tanist_model::ruling::{GuardRuling, Objection};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{PartitionSet, Topology, has_same_brokers};
@@ -37,6 +38,10 @@ const WAIT_AFTER_FAILURE: Duration = Duration::from_secs(30);
 
 /// How long a change waits for a broker that should get replicas. Most restarts take less.
 const WAIT_FOR_BROKER: Duration = Duration::from_mins(10);
+
+/// How long a check against the house rules counts, and an approval that follows it. Rules can
+/// depend on the time of day, and people can change them.
+const RULE_CHECK_LASTS: Duration = Duration::from_mins(10);
 
 /// Continues the changes that run, and ends those that too few people approved in time.
 pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
@@ -498,9 +503,7 @@ fn send(
         return NextRequest::Waits;
     }
 
-    // Nobody has approved the plan of a change that began by itself.
     if !change.has_begun()
-        && change.approvals.is_empty()
         && let Some((plan, digest)) = proposal.plan()
     {
         let subject = PlanContext {
@@ -511,7 +514,7 @@ fn send(
             snapshot,
             change: Some(change),
         };
-        match awaited_outcome(round.step, round.incidents, subject) {
+        match review_before_start(round, id, change, subject) {
             None => return NextRequest::Waits,
             Some(ReviewOutcome::Hold(doubt)) => {
                 let expires_at = snapshot.taken_at.plus(policy.act.approval_expires);
@@ -539,6 +542,58 @@ fn send(
         .records
         .write(IncidentRef::Open(id.0), Body::Decided(Box::new(decision)));
     NextRequest::Sent
+}
+
+/// Returns whether the language model lets a change start, or `None` while its answer is awaited.
+///
+/// A change that people have approved is reviewed only if it starts much later. Then only house
+/// rules can hold it, and none that these people have waived.
+fn review_before_start(
+    round: &mut DecisionContext<'_, '_>,
+    id: ChangeId,
+    change: &Change,
+    subject: PlanContext<'_>,
+) -> Option<ReviewOutcome> {
+    let rules_apply =
+        change.began.is_none() && change_checked_as(change, &round.step.options.policy).is_some();
+    if rules_apply && let Some(memory) = round.incidents.get_mut(&id.0) {
+        let now = round.step.now.at;
+        memory
+            .reviews
+            .retain(|_, request| now.since(request.requested_at) < RULE_CHECK_LASTS);
+    }
+
+    let Some(approved_at) = change.approved_at else {
+        return awaited_outcome(round.step, round.incidents, subject);
+    };
+    let proceed = ReviewOutcome::Proceed(ProceedReason::RequestedByPerson);
+    if !rules_apply || round.snapshot.taken_at.since(approved_at) < RULE_CHECK_LASTS {
+        return Some(proceed);
+    }
+
+    // The approval has answered the doubts of the earlier review.
+    let unreviewed = Change {
+        review: None,
+        ..change.clone()
+    };
+    let subject = PlanContext {
+        change: Some(&unreviewed),
+        ..subject
+    };
+    let outcome = awaited_outcome(round.step, round.incidents, subject)?;
+
+    let holds = match outcome {
+        ReviewOutcome::Hold(HoldReason::BreaksRule) => {
+            let request = round.incidents.get(&id.0)?.reviews.get(&subject.digest)?;
+            let review = request.review.as_ref()?;
+            review
+                .broken()
+                .any(|(_, rule)| !change.waived_rules.contains(rule))
+        }
+        ReviewOutcome::Hold(HoldReason::RulesUnchecked(_)) => true,
+        ReviewOutcome::Hold(_) | ReviewOutcome::Proceed(_) => false,
+    };
+    Some(if holds { outcome } else { proceed })
 }
 
 /// Records that the guard holds a part of a change. The change fails if waiting cannot help.

@@ -63,7 +63,7 @@ pub(crate) struct IncidentMemory {
 /// A review that the language model was asked for.
 #[derive(Debug, Clone)]
 pub(crate) struct ReviewRequest {
-    pub(super) requested_at: Timestamp,
+    pub(crate) requested_at: Timestamp,
     /// The answer, once it has arrived.
     pub(crate) review: Option<Review>,
 }

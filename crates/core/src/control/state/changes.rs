@@ -199,10 +199,16 @@ impl State {
                 let mut has_started = false;
                 self.update_change(record, |change| {
                     change.approvals.insert(by.clone());
+                    if let Some(review) = &change.review {
+                        let broken = review.broken().map(|(_, rule)| rule.to_owned());
+                        change.waived_rules.extend(broken);
+                    }
+
                     let is_waiting = matches!(change.status, ChangeStatus::AwaitingApproval { .. });
                     if is_waiting && change.approvals.len() >= usize::from(change.approvals_needed)
                     {
                         change.start();
+                        change.approved_at = Some(record.at);
                         change.ended_at = change.has_ended().then_some(record.at);
                         has_started = true;
                     }
@@ -232,9 +238,10 @@ impl State {
 
                     // There is nothing left to remove.
                     change.needs_cleanup &= *status != ChangeStatus::Done;
-                    // The language model has doubts about a change that needed no approval.
+                    // The language model has doubts that no person has seen.
                     if matches!(status, ChangeStatus::AwaitingApproval { .. }) {
                         change.approvals_needed = change.approvals_needed.max(1);
+                        change.approvals.clear();
                     }
 
                     change.status = status.clone();

@@ -12,6 +12,7 @@ use crate::decide::policy::{Mode, Policy};
 use crate::decide::review::{change_checked_as, user_message};
 use tanist_model::change::{Change, ChangeCommand, ChangeStatus};
 use tanist_model::ids::Actor;
+use tanist_model::operator::RequestBody;
 use tanist_model::record::DecidedAction;
 use tanist_model::review::{
     HoldReason, ModelReply, NoReview, ProceedReason, ReviewAnswer, ReviewOutcome, ReviewVerdict,
@@ -224,6 +225,70 @@ fn with_rules_a_change_runs_only_if_the_model_agrees() {
             world.kinds()
         );
     }
+}
+
+/// Returns a world in which a change was reviewed and approved, and could not start for a while.
+fn delayed_change(answer: ReviewAnswer, delay: Duration) -> World {
+    let mut world = World::leading_of(PLAIN, with_rules(policy(Mode::Approve)), ON);
+    let request = topic_setting("compression.type", "zstd");
+    world.ask_about_change(1, ChangeCommand::propose(request));
+    world.live(Duration::from_secs(2));
+    world.review(answer);
+    world.live(Duration::from_secs(2));
+
+    let change = world.change().0;
+    let reason = "network work".parse().unwrap();
+    world.request_and_commit(2, RequestBody::Pause { reason });
+    world.ask_about_change(3, ChangeCommand::Approve { change });
+    world.live(delay);
+    assert_eq!(world.change().1, ChangeStatus::Running);
+
+    world.request_and_commit(4, RequestBody::Resume);
+    world.live(Duration::from_secs(2));
+    world
+}
+
+#[test]
+fn change_that_starts_soon_is_checked_once() {
+    let world = delayed_change(says(ReviewVerdict::Approve), Duration::from_mins(1));
+    assert_eq!(world.briefs.len(), 1);
+    assert!(!world.decisions().is_empty(), "{:?}", world.kinds());
+}
+
+#[test]
+fn change_that_starts_late_waits_if_it_breaks_a_new_rule() {
+    let approves = || says(ReviewVerdict::Approve);
+    for (first, second, waits) in [
+        (approves(), approves(), false),
+        (approves(), breaks_rule(), true),
+        (approves(), ReviewAnswer::NoReview(NoReview::Empty), true),
+        (breaks_rule(), breaks_rule(), false),
+    ] {
+        let mut world = delayed_change(first, Duration::from_mins(11));
+        assert_eq!((world.briefs.len(), world.decisions().len()), (2, 0));
+
+        world.review(second);
+        world.live(Duration::from_secs(2));
+        assert_eq!(world.decisions().is_empty(), waits, "{:?}", world.kinds());
+
+        // The same person can approve it again.
+        let change = world.change().0;
+        world.ask_about_change(5, ChangeCommand::Approve { change });
+        world.live(Duration::from_secs(2));
+        assert!(!world.decisions().is_empty(), "{:?}", world.kinds());
+    }
+}
+
+#[test]
+fn approved_change_that_expires_leads_to_a_ticket() {
+    let mut world = delayed_change(says(ReviewVerdict::Approve), Duration::from_mins(11));
+    world.review(breaks_rule());
+    world.live(Duration::from_mins(11));
+
+    let (change, status) = world.change();
+    assert_eq!(status, ChangeStatus::Expired);
+    let alerts = &world.controller.state().alerts;
+    assert!(alerts.contains_key(&change.to_string()), "{alerts:?}");
 }
 
 #[test]
