@@ -133,6 +133,7 @@ mod tests {
                 RequestBody::Interpret { focus, .. } => {
                     OperatorResponse::Interpreted(Box::new(Interpretation {
                         meaning: Meaning::Command("tanist maintenance list".to_owned()),
+                        is_guess: false,
                         others: vec!["tanist change drain b4".to_owned()],
                         focus: focus.clone(),
                     }))

@@ -7,6 +7,7 @@
 
 mod memory;
 mod names;
+mod setting;
 mod things;
 
 #[cfg(test)]
@@ -28,6 +29,9 @@ const CHOICES_MAX: usize = 3;
 /// An order that changes nothing is carried out at once if it is this similar to a known one, in
 /// thousandths.
 const CLEAR_SIMILARITY: u32 = 200;
+
+/// Below this similarity, the answer says that it is a guess.
+const SURE_SIMILARITY: u32 = 600;
 
 /// A sentence that begins with one of these words asks for facts.
 const QUESTION_WORDS: [&str; 19] = [
@@ -105,6 +109,18 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     }
 
     readings.push(read(Reading::Corrected));
+    if mood != Mood::Question
+        && let Some((preview, items)) = readings
+            .iter()
+            .find_map(|items| Some((setting::preview(items, memory)?, items)))
+    {
+        let meaning = Meaning::Command(command(&preview));
+        return Interpretation {
+            is_guess: true,
+            ..Interpretation::of(meaning, focus(items, context.focus))
+        };
+    }
+
     let guesses = readings.iter().map(|items| (memory.similar(items), items));
     // Of equally good ones, the first counts.
     let best = guesses.reduce(|best, other| {
@@ -149,7 +165,16 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
             .for_each(|guess| guess.meaning.preview_only());
     }
 
-    guessed(&best_first(guesses), mood, focus(whole, context.focus))
+    let mut guesses = best_first(guesses);
+    // Similar sentences would lead to another setting, or to another value.
+    if let Some(name) = readings.iter().find_map(|items| setting::named(items)) {
+        if guesses.first().is_none_or(|best| best.is_change) {
+            return Interpretation::of(setting::ask_back(name), focus(whole, context.focus));
+        }
+        guesses.retain(|guess| !guess.is_change);
+    }
+
+    guessed(&guesses, mood, focus(whole, context.focus))
 }
 
 /// Returns the parts between punctuation, if there are several.
@@ -254,6 +279,7 @@ fn guessed(guesses: &[Guess], mood: Mood, focus: Focus) -> Interpretation {
         });
         return Interpretation {
             meaning: Meaning::Command(command(best)),
+            is_guess: first.similarity < SURE_SIMILARITY,
             others: others.collect(),
             focus,
         };

@@ -31,6 +31,9 @@ pub struct Focus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Interpretation {
     pub meaning: Meaning,
+    /// Whether the command comes from a weak match, so that it may answer another question.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_guess: bool,
     /// Other commands that may fit, if the meaning is a guess.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<String>,
@@ -42,6 +45,7 @@ impl Interpretation {
     pub fn of(meaning: Meaning, focus: Focus) -> Self {
         Self {
             meaning,
+            is_guess: false,
             others: Vec::new(),
             focus,
         }

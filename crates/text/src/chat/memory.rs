@@ -376,7 +376,7 @@ pub(super) fn best_first(mut guesses: Vec<Guess>) -> Vec<Guess> {
     guesses
 }
 
-fn things(items: &[Item]) -> impl Iterator<Item = &Thing> {
+pub(super) fn things(items: &[Item]) -> impl Iterator<Item = &Thing> {
     items.iter().filter_map(|item| {
         if let Item::Thing(thing) = item {
             Some(thing)

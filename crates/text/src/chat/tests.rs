@@ -1,7 +1,9 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::render::{Style, answer_text};
 use tanist_model::ids::Rack;
+use tanist_model::operator::OperatorResponse;
 
 const TOPICS: [&str; 13] = [
     "orders",
@@ -279,6 +281,67 @@ fn guesses_cannot_lose_records() {
     }
 
     assert!(!shown("run a preferred leader election").contains("=true"));
+}
+
+#[test]
+fn setting_leads_only_to_itself_and_the_written_value() {
+    for (sentence, expected) in [
+        (
+            "lower segment.ms of orders to 1 hour",
+            "orders segment.ms=1h",
+        ),
+        (
+            "orders needs cleanup.policy=delete",
+            "orders cleanup.policy=delete",
+        ),
+        (
+            "raise min.insync.replicas from 1 to 2 on orders",
+            "orders min.insync.replicas=2",
+        ),
+        (
+            "unclean.leader.election.enable=true for orders",
+            "orders unclean.leader.election.enable=true",
+        ),
+        (
+            "give orders message.timestamp.type=LogAppendTime",
+            "orders message.timestamp.type=LogAppendTime",
+        ),
+        (
+            "set min.cleanable.dirty.ratio of orders to 0.3",
+            "orders min.cleanable.dirty.ratio=0.3",
+        ),
+        ("bump flush.ms of orders to 3", "orders flush.ms=3"),
+        (
+            "b2 needs num.io.threads=16",
+            "--broker b2 num.io.threads=16",
+        ),
+    ] {
+        let preview = format!("tanist change config {expected} --dry-run");
+        assert_eq!(offered(sentence), [preview], "{sentence}");
+    }
+
+    for sentence in [
+        "raise min.insync.replicas of orders by 1",
+        "set retention.ms of orders to 1.5 days",
+        "set segment.bytes of orders to 5 million",
+        "set segment.ms=1h and retention.ms=2d on orders",
+    ] {
+        assert_eq!(offered(sentence), Vec::<String>::new(), "{sentence}");
+    }
+}
+
+#[test]
+fn weak_match_says_that_it_is_a_guess() {
+    for (sentence, is_guess) in [
+        ("which ACLs does orders have?", true),
+        ("what version do the brokers run?", true),
+        ("how far behind is billing?", false),
+        ("how far behind is billing today?", false),
+    ] {
+        let answer = OperatorResponse::Interpreted(Box::new(interpretation(&[sentence])));
+        let text = answer_text(&answer, Style::plain(100)).plain();
+        assert_eq!(text.contains("is a guess"), is_guess, "{sentence}: {text}");
+    }
 }
 
 /// Returns the lines of a file, `sentence => command | other command`, for which none of the

@@ -183,7 +183,7 @@ impl Reader<'_> {
         self.broker_or_rack(small.trim_end_matches("'s"), &next)
             .or_else(|| self.group(at, token))
             .or_else(|| self.topic(at, token))
-            .or_else(|| self.setting(&small))
+            .or_else(|| self.setting(token, &small, &next))
             .or_else(|| time(&small, &next, self.context.now.date()))
             // "3M" could be minutes or months.
             .or_else(|| {
@@ -344,13 +344,17 @@ impl Reader<'_> {
         is_new.then(|| (1, Kind::New, bare.to_owned()))
     }
 
-    fn setting(&self, small: &str) -> Option<(usize, Kind, String)> {
+    fn setting(&self, token: &str, small: &str, next: &str) -> Option<(usize, Kind, String)> {
         let of_topics = TOPIC_SETTINGS.iter().map(|setting| setting.name);
         let of_brokers = BROKER_SETTINGS.iter().map(|known| known.setting.name);
         let mut names = of_topics
             .chain(of_brokers)
             .chain(TANIST_SETTINGS.iter().map(|setting| setting.name));
-        if names.any(|name| name == small) {
+        // Kafka has more settings than Tanist can change. The node explains that.
+        let looks_like_one = small
+            .rsplit_once('.')
+            .is_some_and(|(_, end)| next == "=" || matches!(end, "ms" | "bytes" | "enable"));
+        if looks_like_one || names.any(|name| name == small) {
             return Some((1, Kind::Setting, small.to_owned()));
         }
 
@@ -369,7 +373,12 @@ impl Reader<'_> {
             && self.follows(&["to", "="])
             && !is_number
             && !self.memory.is_filler(small);
-        (is_value || VALUES.contains(&small)).then(|| (1, Kind::Value, small.to_owned()))
+        if VALUES.contains(&small) {
+            return Some((1, Kind::Value, small.to_owned()));
+        }
+
+        // Capitals matter in values such as `LogAppendTime`.
+        is_value.then(|| (1, Kind::Value, token.to_owned()))
     }
 
     /// Reads a number, also with a unit: `7`, `seven`, `7d`, `7 days`, `an hour`, `50 GB`.

@@ -1,7 +1,7 @@
 //! Every answer of a node as text for people.
 
 use tanist_model::change::{ChangeId, ChangeRefusal};
-use tanist_model::operator::chat::{Meaning, ModelTurn};
+use tanist_model::operator::chat::{Interpretation, Meaning, ModelTurn};
 use tanist_model::operator::view::PlanDifference;
 use tanist_model::operator::{
     Explanation, NotFound, OperatorResponse, RequestRefusal, SampleResult,
@@ -93,7 +93,7 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
             .collect(),
         OperatorResponse::Events(view) => events(view, style),
         OperatorResponse::PastPartition(view) => line(past_partition(view).into()),
-        OperatorResponse::Interpreted(view) => meaning(&view.meaning, style),
+        OperatorResponse::Interpreted(view) => meaning(view, style),
         OperatorResponse::Said(turn) => model_turn(turn).to_text() + "\n",
         OperatorResponse::Change(view) => change(view, style),
         OperatorResponse::Changes(views) => changes(views, style),
@@ -435,9 +435,12 @@ const EXAMPLES: [&str; 5] = [
 ];
 
 /// Says what `tanist ask` and `tanist chat` have understood.
-fn meaning(meaning: &Meaning, style: Style) -> Text {
+fn meaning(found: &Interpretation, style: Style) -> Text {
     let line = |text: &str| wrap(&escape(text), style);
-    match meaning {
+    match &found.meaning {
+        Meaning::Command(command) if found.is_guess => {
+            line(&format!("> {command}")) + &line("This is a guess: I may have misunderstood you.")
+        }
         Meaning::Command(command) => line(&format!("> {command}")),
         Meaning::Unclear(clarification) => {
             clarification.text.lines().map(line).collect::<Text>()
