@@ -6,9 +6,7 @@ use std::time::Duration;
 use tanist_core::decide::review::{evaluate_reply, skipped_review};
 use tanist_model::ids::{IncidentId, NodeId};
 use tanist_model::plan::PlanDigest;
-use tanist_model::review::{
-    NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, StatementId,
-};
+use tanist_model::review::{NoReview, Review, ReviewBrief, ReviewVerdict};
 
 use super::sim_rng::SimRng;
 
@@ -88,24 +86,14 @@ impl SimulatedReviewer {
     }
 }
 
-/// Returns a valid review if any statement supports the verdict.
 fn valid_review(brief: &ReviewBrief, verdict: ReviewVerdict) -> Review {
     let breaks = if brief.rule_check.is_some() && verdict == ReviewVerdict::Veto {
         r#""R1""#
     } else {
         ""
     };
-    let answers = StatementId::first(brief.statements.len()).map(|id| {
-        evaluate_reply(
-            brief,
-            &format!(r#"{{"because":["{id}"],"breaks":[{breaks}],"verdict":"{verdict}"}}"#),
-        )
-    });
-
-    let valid = answers
-        .into_iter()
-        .find(|answer| matches!(answer, ReviewAnswer::Valid(_)));
-    let answer = valid.unwrap_or(ReviewAnswer::NoReview(NoReview::Unsupported));
+    let reply = format!(r#"{{"because":["S1"],"breaks":[{breaks}],"verdict":"{verdict}"}}"#);
+    let answer = evaluate_reply(brief, &reply);
     Review {
         answer,
         ..skipped_review(brief, NoReview::Off)

@@ -5,6 +5,7 @@
 //! shows the phases in a diagram.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,12 @@ use crate::ids::{BrokerId, IncidentId, PartitionId, Person};
 use crate::json::is_default;
 use crate::time::LogTime;
 use crate::topology::PartitionSet;
+
+/// How many earlier outages of a broker are remembered.
+pub const EARLIER_OUTAGES_MAX: usize = 10;
+
+/// For how long they are remembered.
+pub const EARLIER_OUTAGES_KEPT_FOR: Duration = Duration::from_hours(24);
 
 /// The default describes a broker against which Tanist holds nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -38,6 +45,10 @@ pub struct BrokerRecord {
     /// stopped earlier are no failure.
     #[serde(skip_serializing_if = "is_default")]
     pub stopped_writes_accepted_at: Option<LogTime>,
+    /// When its earlier outages began, oldest first: at most [`EARLIER_OUTAGES_MAX`], for
+    /// [`EARLIER_OUTAGES_KEPT_FOR`]. Only the language model is told of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_outages: Vec<LogTime>,
 }
 
 /// The newest failure of a broker, until the broker is healthy and leads its partitions again.

@@ -13,10 +13,7 @@ use serde::{Deserialize, Serialize};
 use strum::{Display, VariantArray};
 
 use crate::ids::Digest;
-pub use brief::{
-    Concern, PlannedChange, RequestedChange, ReviewBrief, STATEMENTS_MAX, Sign, Statement,
-    StatementId, StatementIdError,
-};
+pub use brief::{ReviewBrief, StatementId, StatementIdError};
 pub use rules::{CheckedPlan, HOUSE_RULES, HouseRule, RuleCheck, RuleId};
 
 /// What the language model said about a plan, or why it said nothing usable.
@@ -39,37 +36,44 @@ pub struct Review {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ReviewAnswer {
-    /// The chosen statements support the verdict.
+    /// The reply has a verdict.
     Valid(ModelReply),
     /// There is no usable answer.
     NoReview(NoReview),
 }
 
-/// The JSON object that the model answers with.
+/// What the model has answered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ModelReply {
+    /// Why act, why this broker, and which risk remains, in the model's own words. This is
+    /// untrusted text. It is one line, and can be empty.
+    pub assessment: String,
     /// The statements that led to the verdict.
     pub because: Vec<StatementId>,
-    /// What the model thinks of the plan.
-    pub verdict: ReviewVerdict,
-    /// One sentence in the model's own words; often empty. Without house rules, it has tokens for
-    /// brokers.
-    ///
-    /// Servers write the fields in alphabetical order. With house rules, the prompt calls this one
-    /// `assessment`, so that the model thinks before it decides.
-    #[serde(default, alias = "assessment")]
-    pub comment: String,
     /// The house rules that the plan breaks. `None` if the model was not asked about any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub breaks: Option<BTreeSet<RuleId>>,
+    /// What the model thinks of the plan.
+    pub verdict: ReviewVerdict,
+}
+
+/// What follows if the model doubts a plan (`llm.doubts`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Doubts {
+    /// A plan that can wait is left to a person.
+    #[default]
+    Hold,
+    /// The doubt is only recorded.
+    Advise,
 }
 
 impl Review {
     /// Returns what follows from the review. It can hold a plan back, but never allows more than
     /// the guard.
     pub fn outcome(&self) -> ReviewOutcome {
-        match &self.answer {
+        let outcome = match &self.answer {
             ReviewAnswer::Valid(_) if self.breaks_rule() => {
                 ReviewOutcome::Hold(HoldReason::BreaksRule)
             }
@@ -79,7 +83,8 @@ impl Review {
                 ReviewVerdict::Escalate => ReviewOutcome::Hold(HoldReason::Escalated),
             },
             ReviewAnswer::NoReview(why) => ReviewOutcome::without_answer(self.checked_as(), *why),
-        }
+        };
+        outcome.under(self.brief.doubts)
     }
 
     /// Returns `None` if the plan was not held against house rules.
@@ -103,16 +108,6 @@ impl Review {
         demands.filter(move |(id, _)| breaks.is_some_and(|breaks| breaks.contains(id)))
     }
 
-    /// Returns whether the model doubts the plan because of a statement. Validation keeps only
-    /// statements that support its verdict.
-    pub fn cites_doubt(&self) -> bool {
-        matches!(
-            &self.answer,
-            ReviewAnswer::Valid(said)
-                if said.verdict != ReviewVerdict::Approve && !said.because.is_empty()
-        )
-    }
-
     /// Returns whether the model has found at least one broken house rule.
     pub fn breaks_rule(&self) -> bool {
         self.broken().next().is_some()
@@ -129,6 +124,17 @@ impl ReviewOutcome {
             Some(CheckedPlan::Restore | CheckedPlan::Failover) | None => {
                 Self::Proceed(ProceedReason::NoAnswer(why))
             }
+        }
+    }
+
+    /// Applies the setting `llm.doubts`.
+    pub fn under(self, doubts: Doubts) -> Self {
+        match (self, doubts) {
+            (Self::Hold(HoldReason::RulesUnchecked(why)), Doubts::Advise) => {
+                Self::without_answer(None, why)
+            }
+            (Self::Hold(_), Doubts::Advise) => Self::Proceed(ProceedReason::DoubtIsAdvice),
+            (Self::Proceed(_), _) | (_, Doubts::Hold) => self,
         }
     }
 
@@ -186,8 +192,7 @@ pub enum NoReview {
     Truncated,
     /// The text was not the JSON object that Tanist asks for.
     Malformed,
-    /// The chosen statements do not support the verdict.
-    Unsupported,
+
     /// The model named only house rules that do not exist.
     UnknownRule,
 }
@@ -217,6 +222,8 @@ pub enum ProceedReason {
     RequestedByPerson,
     /// The model approved.
     Approved,
+    /// The model doubted the plan, but `llm.doubts` is "advise".
+    DoubtIsAdvice,
     /// No language model is configured.
     NoReviewer,
     /// The model gave no usable answer in time.

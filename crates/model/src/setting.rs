@@ -17,6 +17,7 @@ use super::ids::{ClusterId, NodeId};
 use super::login::SaslMechanism;
 use super::notification::AlertLevel;
 use super::operator::view::Mode;
+use super::review::Doubts;
 use super::topic_setting::parse_bytes;
 
 /// A setting with its current value.
@@ -118,6 +119,7 @@ impl SettingValue for u64 {}
 impl SettingValue for String {}
 impl SettingValue for Mode {}
 impl SettingValue for FastFailover {}
+impl SettingValue for Doubts {}
 impl SettingValue for AlertLevel {}
 impl SettingValue for ClusterId {}
 impl SettingValue for NodeId {}

@@ -10,7 +10,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::broker_record::{BrokerOutage, BrokerRecord, Eligibility};
+use super::broker_record::{BrokerOutage, BrokerRecord, EARLIER_OUTAGES_KEPT_FOR, Eligibility};
 use super::fast_failover::KafkaRelease;
 use super::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, TopicId};
 use super::json::is_default;
@@ -78,6 +78,19 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// Returns when the remembered earlier outages of a broker began, oldest first.
+    pub fn earlier_outages(&self, broker: BrokerId) -> &[LogTime] {
+        let Some(record) = self.constraints.brokers.get(&broker) else {
+            return &[];
+        };
+
+        // The state forgets old outages only with the next record.
+        let began = &record.earlier_outages;
+        let too_old =
+            began.partition_point(|at| self.taken_at.since(*at) >= EARLIER_OUTAGES_KEPT_FOR);
+        began.get(too_old..).unwrap_or_default()
+    }
+
     /// Returns whether writes to the partition have waited for this follower for seconds.
     pub fn writes_wait_for(&self, follower: BrokerId, id: &PartitionId) -> bool {
         self.stalled_followers

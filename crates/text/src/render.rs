@@ -26,6 +26,7 @@ pub mod json;
 mod overview;
 mod plans;
 mod probe_errors;
+pub mod prompt;
 mod replay;
 mod replication;
 mod requests;

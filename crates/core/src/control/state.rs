@@ -36,7 +36,7 @@ use tanist_model::record::{
     Record, Resolution, Withdrawal,
 };
 use tanist_model::restart::Restart;
-use tanist_model::review::{CheckedPlan, Review};
+use tanist_model::review::{CheckedPlan, Review, ReviewOutcome};
 use tanist_model::snapshot::{ActiveConstraints, Snapshot};
 use tanist_model::tanist_setting::ChangedSettings;
 use tanist_model::time::LogTime;
@@ -460,20 +460,12 @@ impl State {
             change.review = Some(Box::new(review.clone()));
         }
 
-        // A failback takes back what such a failover has done. It waits for a person only if a fact
-        // speaks against the failover, too.
-        let is_broken_by_failover =
-            review.breaks_rule() && review.checked_as() == Some(CheckedPlan::Failover);
-        let doubts = if is_broken_by_failover {
-            review.cites_doubt()
-        } else {
-            review.outcome().holds()
-        };
-
         self.update_incident(incident, |incident| {
-            incident.doubted |= doubts;
-            if is_broken_by_failover {
+            // A failback takes back what such a failover has done, so that is no reason to hold it.
+            if review.breaks_rule() && review.checked_as() == Some(CheckedPlan::Failover) {
                 incident.broken_rule = Some(Box::new(review.clone()));
+            } else if let ReviewOutcome::Hold(doubt) = review.outcome() {
+                incident.doubt = Some(doubt);
             }
         });
     }

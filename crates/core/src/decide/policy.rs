@@ -16,7 +16,7 @@ use tanist_model::change::TopicOwner;
 use tanist_model::fast_failover::FastFailover;
 use tanist_model::ids::{BrokerId, Digest};
 pub use tanist_model::operator::view::Mode;
-use tanist_model::review::HouseRule;
+use tanist_model::review::{Doubts, HouseRule};
 use tanist_model::setting::{
     Bytes, DAY, Permille, Presence, Setting, SettingValue, ms, secs, settings,
 };
@@ -224,6 +224,10 @@ settings! {
         /// not answer. With rules, the names of topics and racks, the reason and the time in UTC go
         /// to the model's server. `tanist doctor` tests whether the model is good enough.
         rules: Vec<HouseRule>, default Vec::new();
+        /// "hold": a plan that the model doubts waits for a person, if it can wait. "advise": the
+        /// doubt is only recorded, also one about a house rule. Use that for a model that fails the
+        /// exam of `tanist doctor`.
+        doubts: Doubts, default Doubts::Hold;
     }
 }
 

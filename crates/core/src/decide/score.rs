@@ -305,7 +305,7 @@ fn in_sync(broker: BrokerId, partition: &Partition) -> bool {
 
 /// Log end offsets are comparable if the replica has applied the current leader epoch. An unknown
 /// epoch is accepted.
-fn comparable(end: &LogEnd, partition: &Partition) -> bool {
+pub(super) fn comparable(end: &LogEnd, partition: &Partition) -> bool {
     end.leader_epoch
         .is_none_or(|epoch| epoch == partition.leader_epoch)
 }

@@ -49,7 +49,7 @@ pub enum CheckedPlan {
     /// A failback, the end of a demotion, or Tanist's undo of a harmful change. It waits only if it
     /// breaks a rule.
     Restore,
-    /// It never waits. If it breaks a rule, people get a ticket.
+    /// It waits only with `llm.failover_waits`. If it has broken a rule, people get a ticket.
     Failover,
 }
 

@@ -25,7 +25,7 @@ use super::formatting::{
     utc_seconds, utc_text, wrap,
 };
 use super::history::{record as record_text, subjects, summary};
-use super::review::{outcome as review_outcome, review_lines};
+use super::review::{cited_facts, outcome as review_outcome, review_lines};
 use super::sentences;
 use super::why::{passed_over_text, winner_text};
 use crate::{Text, actions, text};
@@ -397,7 +397,12 @@ fn plan_facts(
     let plan = decision.plan.as_ref()?;
     let digest = decision.plan_digest?;
     let review = entries.iter().find_map(|entry| match &entry.record.body {
-        Body::Review(review) => Some(review_lines(review)),
+        Body::Review(review) => {
+            let mut lines = review_lines(review);
+            lines.extend(cited_facts(review));
+            lines.push(format!("Its prompt: tanist audit show {}", entry.index.0));
+            Some(lines)
+        }
         _ => None,
     });
     let guard = decision.ruling.as_ref().map_or_else(

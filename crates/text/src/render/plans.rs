@@ -113,6 +113,7 @@ fn plan_with(view: &PlanView, next: &[Text], style: Style) -> Text {
             .iter()
             .flat_map(|review| super::review_lines(review)),
     );
+    lines.extend(view.review.as_deref().and_then(super::review::cited_facts));
     lines.extend(plan_lines(&view.plan, &names));
     lines.push(String::new());
     lines.push(format!(

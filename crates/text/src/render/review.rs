@@ -1,110 +1,113 @@
 //! What the language model said about a plan, in plain sentences.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tanist_model::ids::BrokerId;
 use tanist_model::review::exam::{ExamResult, ExamScore};
 use tanist_model::review::{
-    HoldReason, ModelReply, NoReview, ProceedReason, Review, ReviewAnswer, ReviewOutcome,
-    ReviewVerdict, RuleId, Sign, StatementId,
+    HoldReason, NoReview, ProceedReason, Review, ReviewAnswer, ReviewOutcome, ReviewVerdict, RuleId,
 };
 
 use super::Style;
 use super::changes::labelled;
 use super::formatting::{duration_text, escape, join_and, precise_duration_text, quoted, wrap};
-use super::house_rules::weekday_and_time;
+use super::prompt::{system_message, user_message};
 use crate::{Text, text};
 
-/// Returns the model's verdict with its reasons, or one sentence that says why there is none.
+/// Returns the model's verdict and its own words, or one sentence that says why there are none.
 pub fn review_lines(review: &Review) -> Vec<String> {
-    let name = &|broker: BrokerId| broker.to_string();
     let reply = match &review.answer {
         ReviewAnswer::Valid(reply) => reply,
         ReviewAnswer::NoReview(why) => return vec![no_review(*why)],
     };
-    let verdict = match reply.verdict {
-        ReviewVerdict::Approve if reply.breaks.is_some() => {
-            "approves, and finds no broken house rule"
-        }
-        ReviewVerdict::Approve => "approves",
-        ReviewVerdict::Veto => "vetoes the plan",
-        ReviewVerdict::Escalate => "asks for a person's decision",
+    let model = match &review.model {
+        Some(name) => format!("Language model {}", escape(name)),
+        None => "Language model".to_owned(),
     };
 
-    let reasons = reply
-        .because
-        .iter()
-        .filter_map(|id| id.find(&review.brief.statements));
-    let reasons: String = reasons
-        .map(|statement| format!(" \"{}\"", statement.text(name)))
-        .collect();
-    let broken = review.broken().map(|(id, words)| match id {
-        RuleId::Rule(number) => format!(
-            "Language model: the plan breaks house rule {number}: {}",
-            quoted(words)
-        ),
-        RuleId::Reason => format!(
-            "Language model: the plan works against its reason: {}",
-            quoted(words)
-        ),
-    });
-
-    let mut lines: Vec<String> = broken.collect();
+    let mut lines = Vec::new();
+    for (id, words) in review.broken() {
+        let breaks = match id {
+            RuleId::Rule(number) => format!("breaks house rule {number}"),
+            RuleId::Reason => "works against its reason".to_owned(),
+        };
+        lines.push(format!("{model}: the plan {breaks}: {}", quoted(words)));
+    }
     if lines.is_empty() {
-        lines.push(format!("Language model: {verdict}.{reasons}"));
+        let verdict = match reply.verdict {
+            ReviewVerdict::Approve if reply.breaks.is_some() => {
+                "approves, and finds no broken house rule"
+            }
+            ReviewVerdict::Approve => "approves",
+            ReviewVerdict::Veto => "vetoes the plan",
+            ReviewVerdict::Escalate => "asks for a person's decision",
+        };
+        lines.push(format!("{model}: {verdict}."));
     }
 
-    if !reply.comment.trim().is_empty() {
-        let tokens = if reply.breaks.is_some() {
-            &[][..]
-        } else {
-            &review.brief.brokers
-        };
-        lines.push(format!(
-            "Its comment: \"{}\"",
-            comment(reply, tokens).replace('"', "'")
-        ));
+    if reply.assessment.is_empty() {
+        lines.push("It gave no words of its own.".to_owned());
+    } else {
+        lines.push(format!("Its words: {}", quoted(&reply.assessment)));
+    }
+
+    let question = user_message(&review.brief);
+    let unknown = &numbers(&reply.assessment) - &numbers(&question);
+    if !unknown.is_empty() {
+        lines.push(format!("Not in Tanist's question: {}.", join_and(unknown)));
+    }
+    if review.outcome() == ReviewOutcome::Proceed(ProceedReason::DoubtIsAdvice) {
+        lines.push("This holds nothing back, because llm.doubts is \"advise\".".to_owned());
     }
 
     lines
 }
 
-/// Returns what the model was asked, with the sign of each statement.
-pub(super) fn question_lines(review: &Review) -> Vec<String> {
-    let name = &|broker: BrokerId| broker.to_string();
-    let changes = join_and(review.brief.changes.iter().map(|change| change.text(name)));
-    let took = precise_duration_text(Duration::from_millis(review.latency_ms.into()));
-    let asked = match &review.model {
-        Some(model) => format!("  {} took {took} for", escape(model)),
-        None => "  not asked about".to_owned(),
+/// Returns Tanist's own statements on which the model says that its verdict rests.
+pub(super) fn cited_facts(review: &Review) -> Option<String> {
+    let ReviewAnswer::Valid(reply) = &review.answer else {
+        return None;
     };
-    let mut lines = vec![format!("{asked} this plan: {changes}")];
-    for (id, statement) in
-        StatementId::first(review.brief.statements.len()).zip(&review.brief.statements)
-    {
-        let sign = match statement.sign() {
-            Sign::For => "for the plan",
-            Sign::Neutral => "neutral",
-            Sign::Against => "against the plan",
-        };
-        lines.push(format!("  {id} ({sign}) {}", statement.text(name)));
+
+    let cited: Vec<String> = review
+        .brief
+        .numbered_statements()
+        .filter(|(id, _)| reply.because.contains(id))
+        .map(|(id, statement)| format!("({id}) {}", escape(statement)))
+        .collect();
+    (!cited.is_empty()).then(|| format!("Facts it cites: {}", cited.join(" ")))
+}
+
+/// Returns the numbers in a text, and names with numbers such as b2. It makes no difference whether
+/// a number has commas or a unit.
+fn numbers(text: &str) -> BTreeSet<String> {
+    let text = text.to_ascii_lowercase().replace(',', "");
+    text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '.')
+        .map(|word| word.trim_end_matches(|letter: char| !letter.is_ascii_digit()))
+        .filter(|word| !word.is_empty())
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Returns the prompt of a review. The record has the question, but not the instructions.
+pub(super) fn question_lines(review: &Review) -> Vec<String> {
+    let took = precise_duration_text(Duration::from_millis(review.latency_ms.into()));
+    let mut lines: Vec<String> = cited_facts(review)
+        .iter()
+        .map(|facts| format!("  {facts}"))
+        .collect();
+    lines.push(match &review.model {
+        Some(model) => format!("  {} took {took} for this question:", escape(model)),
+        None => "  The question:".to_owned(),
+    });
+    for line in user_message(&review.brief).lines() {
+        lines.push(format!("    {}", escape(line)));
     }
 
-    if let Some(check) = &review.brief.rule_check {
-        lines.extend(
-            check
-                .demands()
-                .map(|(id, words)| format!("  {id} {}", quoted(words))),
-        );
-        lines.push(format!("  time {}", weekday_and_time(check.wall_ms)));
-        lines.extend(
-            check
-                .plan
-                .iter()
-                .map(|line| format!("  plan {}", quoted(line))),
-        );
+    lines.push("  The instructions that this version of Tanist sends with it:".to_owned());
+    for line in system_message(&review.brief).lines() {
+        lines.push(format!("    {line}"));
     }
-
     lines
 }
 
@@ -118,6 +121,9 @@ pub(super) fn outcome(outcome: ReviewOutcome) -> String {
             "none of this step, because changes are reviewed as a whole".to_owned()
         }
         ReviewOutcome::Proceed(ProceedReason::Approved) => "the language model approved".to_owned(),
+        ReviewOutcome::Proceed(ProceedReason::DoubtIsAdvice) => {
+            "the language model had doubts, but it only advises".to_owned()
+        }
         ReviewOutcome::Proceed(ProceedReason::NoReviewer) => {
             "none, because no language model is configured".to_owned()
         }
@@ -292,30 +298,7 @@ pub fn no_review(why: NoReview) -> String {
         NoReview::UnknownRule => {
             "The language model named a house rule that does not exist.".to_owned()
         }
-        NoReview::Unsupported => {
-            "The language model's answer does not count, because its reasons do not support its \
-             verdict."
-                .to_owned()
-        }
     }
-}
-
-/// Returns the model's comment with broker names in place of the tokens B1, B2 and so on.
-fn comment(reply: &ModelReply, brokers: &[BrokerId]) -> String {
-    let named = |word: &str| {
-        let place: usize = word.strip_prefix('B')?.parse().ok()?;
-        brokers.get(place.checked_sub(1)?).map(ToString::to_string)
-    };
-    let comment = escape(reply.comment.trim());
-    let mut text = String::new();
-    for piece in comment.split_inclusive(|letter: char| !letter.is_ascii_alphanumeric()) {
-        let word = piece.trim_end_matches(|letter: char| !letter.is_ascii_alphanumeric());
-        let end = piece.strip_prefix(word).unwrap_or_default();
-        text.push_str(&named(word).unwrap_or_else(|| word.to_owned()));
-        text.push_str(end);
-    }
-
-    text
 }
 
 #[cfg(test)]
@@ -324,34 +307,17 @@ mod tests {
 
     use super::*;
     use tanist_model::ids::Digest;
-    use tanist_model::review::{PlannedChange, ReviewBrief, Statement};
+    use tanist_model::review::{ModelReply, ReviewBrief};
 
     /// Returns the review of a failover from b1 to b3.
     fn review(answer: ReviewAnswer) -> Review {
-        let failed = BrokerId(1);
-        let leader = BrokerId(3);
         let brief = ReviewBrief {
-            changes: vec![PlannedChange::ReplaceLeader {
-                from: failed,
-                to: vec![leader],
-            }],
+            plan: "replace leader b1 with b3".to_owned(),
             statements: vec![
-                Statement::Unreachable {
-                    broker: failed,
-                    nodes: 3,
-                    voters: 3,
-                },
-                Statement::InSync {
-                    brokers: vec![leader],
-                    records_behind_max: 0,
-                },
-                Statement::SameRack {
-                    brokers: vec![leader],
-                    failed,
-                },
+                "3 of 3 nodes see that b1 has crashed.".to_owned(),
+                "b3 is 48000 records behind.".to_owned(),
             ],
-            brokers: vec![failed, leader],
-            rule_check: None,
+            ..ReviewBrief::default()
         };
 
         Review {
@@ -367,30 +333,29 @@ mod tests {
         expected.assert_eq(&review_lines(&review(answer)).join("\n"));
     }
 
-    fn reply(because: &[&str], verdict: ReviewVerdict, comment: &str) -> ReviewAnswer {
+    fn reply(because: &[&str], verdict: ReviewVerdict, assessment: &str) -> ReviewAnswer {
         let because = because.iter().map(|id| id.parse().unwrap()).collect();
         ReviewAnswer::Valid(ModelReply {
             because,
             verdict,
-            comment: comment.to_owned(),
+            assessment: assessment.to_owned(),
             breaks: None,
         })
     }
 
     #[test]
-    fn review_is_shown_with_real_broker_names() {
+    fn only_the_words_of_the_model_are_quoted() {
+        check(reply(&["S1"], ReviewVerdict::Approve, ""), expect![""]);
         check(
-            reply(&["S1", "S2"], ReviewVerdict::Approve, ""),
-            expect![[
-                r#"Language model: approves. "3 of 3 nodes cannot reach b1." "b3 is in sync and 0 records behind.""#
-            ]],
+            reply(&["S2"], ReviewVerdict::Veto, "B3 lacks 48,000 records."),
+            expect![""],
         );
-        check(
-            reply(&["S3"], ReviewVerdict::Veto, "B2 may fail like B1."),
-            expect![[r#"
-            Language model: vetoes the plan. "b3 is in the same rack as b1."
-            Its comment: "b3 may fail like b1.""#]],
-        );
+    }
+
+    #[test]
+    fn invented_numbers_and_control_characters_are_marked() {
+        let words = "Take b7,\" it needs 1.5s. \u{1b}[m";
+        check(reply(&[], ReviewVerdict::Escalate, words), expect![""]);
     }
 
     #[test]
@@ -452,8 +417,8 @@ mod tests {
     }
 
     #[test]
-    fn review_shows_which_statements_speak_for_the_plan() {
-        let lines = question_lines(&review(ReviewAnswer::NoReview(NoReview::Deadline)));
+    fn people_can_read_the_prompt() {
+        let lines = question_lines(&review(reply(&["S2"], ReviewVerdict::Veto, "")));
         expect![[r#"
               small took 2.30 s for this plan: replace leader b1 with b3
               S1 (for the plan) 3 of 3 nodes cannot reach b1.

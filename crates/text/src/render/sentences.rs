@@ -400,7 +400,7 @@ pub fn transition_text(broker: BrokerId, transition: &Transition) -> String {
     }
 }
 
-pub(super) fn ineligible(why: Ineligible) -> &'static str {
+pub fn ineligible(why: Ineligible) -> &'static str {
     match why {
         Ineligible::FailedBroker => "it is the failed broker",
         Ineligible::NotInIsr => "it was not in the ISR",
@@ -464,7 +464,7 @@ pub(super) fn score(score: &Score) -> String {
     parts.join(", ")
 }
 
-pub(super) fn reachability(reachability: Reachability) -> &'static str {
+pub fn reachability(reachability: Reachability) -> &'static str {
     match reachability {
         Reachability::Reachable => "reachable",
         Reachability::Late => "late",
@@ -475,7 +475,8 @@ pub(super) fn reachability(reachability: Reachability) -> &'static str {
     }
 }
 
-fn vote(node: NodeId, vote: &Vote) -> String {
+/// Says what one node has seen, and for how long: "n1 refused for 15 ms".
+pub fn vote(node: NodeId, vote: &Vote) -> String {
     if let Some(seen) = vote.gray_failure {
         return format!("{node} {}", gray_vote(seen));
     }
@@ -508,7 +509,7 @@ pub(super) fn gray_vote(seen: GrayFailure) -> String {
 }
 
 /// Says by what Tanist has recognised a gray failure.
-pub(super) fn gray_evidence(finding: &Finding) -> Option<&'static str> {
+pub fn gray_evidence(finding: &Finding) -> Option<&'static str> {
     let is_certain = finding
         .votes
         .values()
@@ -605,7 +606,8 @@ pub(super) fn evidence(finding: &Finding) -> String {
     text
 }
 
-fn catch_up(catch_up: &CatchUpResult) -> String {
+/// Says whether a broker, "it", follows the metadata log.
+pub fn catch_up(catch_up: &CatchUpResult) -> String {
     if catch_up.records_since_unreachable == 0 {
         return "it is not known yet whether it follows the metadata log".to_owned();
     }

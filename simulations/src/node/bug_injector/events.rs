@@ -253,7 +253,7 @@ fn approve_if_missing(review: Review) -> Review {
     let said = ModelReply {
         because: Vec::new(),
         verdict: ReviewVerdict::Approve,
-        comment: String::new(),
+        assessment: String::new(),
         breaks: None,
     };
     Review {

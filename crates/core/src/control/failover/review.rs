@@ -6,17 +6,12 @@ use std::time::Duration;
 use super::incident::{IncidentMemories, ReviewRequest};
 use crate::control::context::{LlmReview, StepContext};
 use crate::control::event::Effect;
-use crate::decide::review::{
-    build_brief, build_change_brief, change_checked_as, change_rule_check, plan_checked_as,
-    plan_rule_check,
-};
+use crate::decide::review::{build_brief, build_change_brief, change_checked_as, plan_checked_as};
 use tanist_model::change::Change;
 use tanist_model::finding::Finding;
 use tanist_model::ids::IncidentId;
 use tanist_model::plan::{Plan, PlanDigest};
-use tanist_model::review::{
-    HoldReason, NoReview, ProceedReason, Review, ReviewBrief, ReviewOutcome,
-};
+use tanist_model::review::{NoReview, ProceedReason, Review, ReviewBrief, ReviewOutcome};
 use tanist_model::snapshot::Snapshot;
 
 /// How many questions are remembered. In observe mode, a long incident leads to a new one every ten
@@ -62,18 +57,16 @@ pub(crate) fn request_review_once(
     } = subject;
     let brief = match subject.change {
         Some(change) => change_brief(context, change),
-        None => ReviewBrief {
-            rule_check: plan_rule_check(
-                plan,
-                &snapshot.topology,
-                &context.options.policy,
-                context.now.wall_ms,
-            ),
-            ..build_brief(finding, plan, snapshot)
-        },
+        None => build_brief(
+            finding,
+            plan,
+            snapshot,
+            &context.options.policy,
+            context.now.wall_ms,
+        ),
     };
 
-    // Without facts, no answer could count.
+    // The cancel of a removal, for example, has nothing that a model could judge.
     if brief.statements.is_empty() {
         return;
     }
@@ -106,13 +99,7 @@ pub(crate) fn request_review_once(
 pub(crate) fn change_brief(context: &StepContext<'_>, change: &Change) -> ReviewBrief {
     let policy = &context.options.policy;
     let wall_ms = context.now.wall_ms;
-    let rule_check = context
-        .topology()
-        .and_then(|topology| change_rule_check(change, topology, policy, wall_ms));
-    ReviewBrief {
-        rule_check,
-        ..build_change_brief(&change.plan)
-    }
+    build_change_brief(change, context.topology(), policy, wall_ms)
 }
 
 /// Returns what follows if the model gives no answer about a plan.
@@ -126,7 +113,7 @@ fn without_answer(
         Some(change) => change_checked_as(change, policy),
         None => plan_checked_as(subject.plan, policy),
     };
-    ReviewOutcome::without_answer(checked_as, why)
+    ReviewOutcome::without_answer(checked_as, why).under(policy.llm.doubts)
 }
 
 fn request_for<'a>(
@@ -162,7 +149,7 @@ pub(crate) fn review_outcome(
     }
 }
 
-/// Lets a plan wait for its review that is not urgent and that no person has seen. Returns `None`
+/// Lets a plan that is not urgent, and that no person has seen, wait for its review. Returns `None`
 /// while it waits, and then what follows. A doubt about an earlier plan of the incident counts,
 /// too: after a doubtful failover, a person decides about the failback.
 pub(crate) fn awaited_outcome(
@@ -188,8 +175,8 @@ pub(crate) fn awaited_outcome(
     }
 
     let open = context.state.incidents.get(&incident);
-    if open.is_some_and(|open| open.doubted) {
-        return Some(ReviewOutcome::Hold(HoldReason::Vetoed));
+    if let Some(doubt) = open.and_then(|open| open.doubt) {
+        return Some(ReviewOutcome::Hold(doubt).under(context.options.policy.llm.doubts));
     }
 
     // If the plan was not possible for a while, it waits again.

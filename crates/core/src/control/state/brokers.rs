@@ -7,7 +7,8 @@ use super::{OriginalPartitionOrder, State};
 use crate::decide::partition_health::has_only_some_of;
 use crate::decide::plan::write_rate;
 use tanist_model::broker_record::{
-    BrokerOutage, BrokerRecord, CoolDown, Isolation, Phase, Proof, Suspicion, Transition, Trial,
+    BrokerOutage, BrokerRecord, CoolDown, EARLIER_OUTAGES_KEPT_FOR, EARLIER_OUTAGES_MAX, Isolation,
+    Phase, Proof, Suspicion, Transition, Trial,
 };
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::finding::Finding;
@@ -77,6 +78,7 @@ impl State {
 
     pub(super) fn begin_outage(&mut self, incident: IncidentId, finding: &Finding, at: LogTime) {
         let record = self.brokers.entry(finding.broker).or_default();
+        retire_outage(record);
         record.outage = Some(BrokerOutage::new(incident, finding.kind, at));
         suspect(record, finding, at);
     }
@@ -110,7 +112,7 @@ impl State {
             return;
         };
 
-        record.outage = None;
+        retire_outage(record);
         record.isolation = None;
         match resolution {
             // The broker has recovered, and may be the only one left when the next one fails.
@@ -289,6 +291,9 @@ impl State {
     pub(super) fn drop_empty_broker_records(&mut self, now: LogTime) {
         self.brokers.retain(|_, record| {
             record.cool_down.take_if(|cool_down| now >= cool_down.until);
+            record
+                .earlier_outages
+                .retain(|began| now.since(*began) < EARLIER_OUTAGES_KEPT_FOR);
             *record != BrokerRecord::default()
         });
     }
@@ -318,6 +323,20 @@ impl State {
                 known.moved_for.insert(broker);
             }
         }
+    }
+}
+
+/// Ends the present outage. It is remembered, unless it was only a warning.
+fn retire_outage(record: &mut BrokerRecord) {
+    let Some(outage) = record.outage.take() else {
+        return;
+    };
+
+    if outage.has_had_plan() || outage.cause.has_stopped() || outage.cause.is_gray() {
+        record.earlier_outages.push(outage.failed_at);
+    }
+    if record.earlier_outages.len() > EARLIER_OUTAGES_MAX {
+        record.earlier_outages.remove(0);
     }
 }
 

@@ -14,7 +14,7 @@ use tanist_model::ids::{
 };
 use tanist_model::plan::{Origin, Plan, PlanDigest};
 use tanist_model::record::{Inaction, Outcome, OutcomeStatus, RECORD_VERSION, Record, Withdrawal};
-use tanist_model::review::Review;
+use tanist_model::review::{HoldReason, Review};
 
 use tanist_model::time::{LogTime, OptionalMillis};
 
@@ -65,10 +65,9 @@ pub struct Incident {
     pub would_act: Option<PlanDigest>,
     /// Why Tanist does not act, if that is the last decision.
     pub inaction: Option<Inaction>,
-    /// Whether the language model doubts one of its plans. A person then decides about the
-    /// failback.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub doubted: bool,
+    /// Why the language model doubts one of its plans. A person then decides about the failback.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<HoldReason>,
     /// The review according to which its failover breaks a house rule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broken_rule: Option<Box<Review>>,
@@ -107,7 +106,7 @@ impl Incident {
             rejected_plans: BTreeSet::new(),
             would_act: None,
             inaction: None,
-            doubted: false,
+            doubt: None,
             broken_rule: None,
         }
     }

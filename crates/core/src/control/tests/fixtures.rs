@@ -107,7 +107,7 @@ pub(super) fn says(verdict: ReviewVerdict) -> ReviewAnswer {
     ReviewAnswer::Valid(ModelReply {
         because: Vec::new(),
         verdict,
-        comment: String::new(),
+        assessment: String::new(),
         breaks: None,
     })
 }

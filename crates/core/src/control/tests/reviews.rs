@@ -164,7 +164,7 @@ fn breaks_rule() -> ReviewAnswer {
     ReviewAnswer::Valid(ModelReply {
         because: Vec::new(),
         verdict: ReviewVerdict::Veto,
-        comment: String::new(),
+        assessment: String::new(),
         breaks,
     })
 }

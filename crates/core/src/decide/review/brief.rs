@@ -1,393 +1,339 @@
-//! Writes down what the language model is asked about a plan.
+//! Writes down what the language model is asked about a plan that moves leaders.
 //!
 //! Names of topics, racks and listeners are counted and compared, but never copied: cluster users
-//! could hide instructions for the model in them. Only house rules need them (`rules.rs`).
+//! could hide instructions for the model in them. Only house rules need them (`rules.rs`). Brokers
+//! and nodes have numbers, so the model and people can call them the same.
+//!
+//! Every list has a limit, so the question does not grow with the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use crate::decide::count;
-use tanist_model::change::{ChangePlan, ChangeRequest, ChangeWarning};
-use tanist_model::finding::{Ballot, Finding};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::{ClientTraffic, LogEnd, MetadataLagState, Reachability};
+use super::candidates::about_candidates;
+use super::rules::plan_rule_check;
+use crate::decide::plan::write_rate;
+use crate::decide::policy::Policy;
+use tanist_model::broker_record::EARLIER_OUTAGES_MAX;
+use tanist_model::finding::{Ballot, Finding, FindingKind};
+use tanist_model::ids::BrokerId;
+use tanist_model::observation::ClientTraffic;
 use tanist_model::plan::{Action, Origin, Plan};
-use tanist_model::review::{
-    Concern, PlannedChange, RequestedChange, ReviewBrief, STATEMENTS_MAX, Sign, Statement,
-};
+use tanist_model::review::ReviewBrief;
 use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::Partition;
+use tanist_text::render::formatting::{count_text, duration_text, join_and};
+use tanist_text::render::sentences;
 
-/// Which partitions each new leader gets.
-type NewLeaders = BTreeMap<BrokerId, BTreeSet<PartitionId>>;
+/// How many brokers a list names before it only counts them.
+const BROKERS_NAMED_MAX: usize = 5;
 
-/// Returns what the language model is asked about a plan.
-pub fn build_brief(finding: Option<&Finding>, plan: &Plan, snapshot: &Snapshot) -> ReviewBrief {
-    let leaders = new_leaders(plan);
-    let mut statements = Vec::new();
-    match (finding, &plan.origin) {
-        (Some(finding), _) => statements.extend(about_failed_broker(finding, snapshot)),
-        (None, Origin::Failback { broker, .. }) => {
-            statements.push(reachable_again(*broker, snapshot))
-        }
-        (
-            None,
-            Origin::Finding { .. }
-            | Origin::Undo { .. }
-            | Origin::Isolation { .. }
-            | Origin::Change { .. },
-        ) => {}
-    }
-
-    let failed = finding.map(|finding| finding.broker);
-    statements.extend(about_new_leaders(&leaders, failed, snapshot));
-    statements.extend(about_side_effects(finding, plan, snapshot));
-
-    let partitions: BTreeSet<&PartitionId> = leaders.values().flatten().collect();
-    if !partitions.is_empty() {
-        statements.push(Statement::MovesPartitions {
-            partitions: count(partitions.len()),
-        });
-    }
-
-    let others = leaders
-        .keys()
-        .copied()
-        .filter(|broker| Some(*broker) != failed);
-    ReviewBrief {
-        changes: changes(failed, plan, &leaders),
-        statements: prioritize(statements),
-        brokers: failed.into_iter().chain(others).collect(),
-        rule_check: None,
-    }
-}
-
-/// Returns what the language model is asked about a change before its first step.
-pub fn build_change_brief(plan: &ChangePlan) -> ReviewBrief {
-    let requested = match &plan.request {
-        ChangeRequest::Replicas { .. } => RequestedChange::Replicas,
-        ChangeRequest::Partitions { .. } => RequestedChange::Partitions,
-        ChangeRequest::Setting { .. }
-        | ChangeRequest::BrokerSetting { .. }
-        | ChangeRequest::TanistSetting { .. } => RequestedChange::Setting,
-        ChangeRequest::Drain { .. } => RequestedChange::Drain,
-        ChangeRequest::Return { .. } => RequestedChange::Return,
-        ChangeRequest::Demote { .. } => RequestedChange::Demote,
-        ChangeRequest::Promote { .. } => RequestedChange::Promote,
-        ChangeRequest::Balance { .. } => RequestedChange::Balance,
-        ChangeRequest::Create { .. } => RequestedChange::Create,
-        ChangeRequest::Reassign { .. } => RequestedChange::Reassign,
-        ChangeRequest::Undo { .. } => RequestedChange::Undo,
-    };
-
-    let concerns: BTreeSet<Concern> = plan.warnings.iter().filter_map(concern).collect();
-    let mut statements: Vec<Statement> = concerns.into_iter().map(Statement::Concern).collect();
-    statements.push(if plan.can_undo() {
-        Statement::CanBeUndone
-    } else {
-        Statement::CannotBeUndone
-    });
-    if let Some(bytes) = plan.preview.bytes {
-        statements.push(Statement::CopiesData {
-            gigabytes: bytes.div_ceil(1_000_000_000),
-        });
-    }
-
-    ReviewBrief {
-        changes: vec![PlannedChange::Requested(requested)],
-        statements: prioritize(statements),
-        brokers: Vec::new(),
-        rule_check: None,
-    }
-}
-
-fn concern(warning: &ChangeWarning) -> Option<Concern> {
-    match warning {
-        ChangeWarning::DeletesRecords => Some(Concern::Deletes),
-        ChangeWarning::UncleanElections | ChangeWarning::ForgetsCompleteCopies { .. } => {
-            Some(Concern::LosesRecords)
-        }
-        ChangeWarning::NoCopyToSpare { .. } => Some(Concern::NoSpareCopy),
-        ChangeWarning::FewerCopies | ChangeWarning::FewerReplicas { .. } => {
-            Some(Concern::FewerCopies)
-        }
-        ChangeWarning::DiskFills { .. } => Some(Concern::FullDisk),
-        ChangeWarning::RefusesLargeBatches | ChangeWarning::RefusesTimestamps => {
-            Some(Concern::RefusedRecords)
-        }
-        ChangeWarning::ManyFiles => Some(Concern::ManyFiles),
-        ChangeWarning::KeysMoveToOtherPartitions => Some(Concern::MovedKeys),
-        ChangeWarning::EndsFailover => Some(Concern::NoFailover),
-        _ => None,
-    }
-}
-
-fn new_leaders(plan: &Plan) -> NewLeaders {
-    let mut leaders = NewLeaders::new();
-    for choice in &plan.choices {
-        if let Some(chosen) = choice.chosen {
-            leaders
-                .entry(chosen)
-                .or_default()
-                .extend(choice.partitions.iter());
-        }
-    }
-    leaders
-}
-
-fn changes(failed: Option<BrokerId>, plan: &Plan, leaders: &NewLeaders) -> Vec<PlannedChange> {
-    let to: Vec<BrokerId> = leaders.keys().copied().collect();
-    let whole_broker = plan.steps.iter().find_map(|step| match &step.action {
-        Action::RemoveFromIsr { broker, .. } => {
-            Some(PlannedChange::RemoveFromIsr { broker: *broker })
-        }
-        Action::Unregister { broker } => Some(PlannedChange::Unregister { broker: *broker }),
-        Action::Isolate { broker } => Some(PlannedChange::Isolate { broker: *broker }),
-        Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } | Action::Change(_) => None,
-    });
-
-    let new_leaders = match failed {
-        _ if to.is_empty() => None,
-        Some(from) => Some(PlannedChange::ReplaceLeader { from, to }),
-        None => Some(PlannedChange::RestoreLeaders { to }),
-    };
-    whole_broker.into_iter().chain(new_leaders).collect()
-}
-
-fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement> {
-    let broker = finding.broker;
-    let voters = count(snapshot.voters.len());
-
-    // That the broker answers and gets records is no reason against such a plan: it does so in
-    // every gray failure.
-    if finding.kind.is_gray() {
-        return about_gray_failure(finding, voters);
-    }
-
-    let mut statements = vec![Statement::Unreachable {
-        broker,
-        nodes: count_votes(finding, Ballot::Unreachable),
-        voters,
-    }];
-    let reachable = count_votes(finding, Ballot::Reachable);
-    if reachable > 0 {
-        statements.push(Statement::StillReachable {
-            broker,
-            nodes: reachable,
-            voters,
-        });
-    }
-
-    statements.push(match finding.catch_up.state {
-        MetadataLagState::Lagging(_) | MetadataLagState::Missing => {
-            Statement::LagsInMetadata { broker }
-        }
-        MetadataLagState::CaughtUp if finding.catch_up.records_since_unreachable > 0 => {
-            Statement::FollowsMetadata { broker }
-        }
-        MetadataLagState::CaughtUp | MetadataLagState::Unknown => {
-            Statement::MetadataLagUnknown { broker }
-        }
-    });
-
-    let waiting = snapshot
-        .loads
-        .get(&broker)
-        .map_or(0, |load| load.shared_isrs);
-    if waiting > 0 {
-        statements.push(Statement::WritesWait {
-            broker,
-            partitions: waiting,
-        });
-    }
-
-    statements.push(match finding.client_traffic {
-        ClientTraffic::Active(_) => Statement::ClientsWrite { broker },
-        ClientTraffic::None => Statement::NoClientWrites { broker },
-        ClientTraffic::Unknown => Statement::ClientWritesUnknown { broker },
-    });
-    statements
-}
-
-fn about_gray_failure(finding: &Finding, voters: u32) -> Vec<Statement> {
-    let seen: Vec<_> = finding
-        .votes
-        .values()
-        .filter_map(|vote| vote.gray_failure)
-        .filter(|seen| seen.kind == finding.kind)
-        .collect();
-    let mut statements = vec![Statement::GrayFailure {
-        broker: finding.broker,
-        kind: finding.kind,
-        nodes: count(seen.len()),
-        voters,
-    }];
-
-    let certain = count(seen.iter().filter(|seen| seen.is_certain).count());
-    if certain <= voters / 2 {
-        statements.push(Statement::UncertainCause);
-    }
-
-    statements
-}
-
-fn count_votes(finding: &Finding, ballot: Ballot) -> u32 {
-    let votes = finding.votes.values().filter(|vote| vote.ballot == ballot);
-    count(votes.count())
-}
-
-fn reachable_again(broker: BrokerId, snapshot: &Snapshot) -> Statement {
-    let reachable = snapshot
-        .reports
-        .values()
-        .filter_map(|received| received.report.brokers.get(&broker))
-        .filter(|seen| seen.reachability == Reachability::Reachable)
-        .count();
-    Statement::ReachableAgain {
-        broker,
-        nodes: count(reachable),
-        voters: count(snapshot.voters.len()),
-    }
-}
-
-fn about_new_leaders(
-    leaders: &NewLeaders,
-    failed: Option<BrokerId>,
-    snapshot: &Snapshot,
-) -> Vec<Statement> {
-    let mut in_sync = Vec::new();
-    let mut not_in_sync = Vec::new();
-    let mut unknown = Vec::new();
-    let mut same_rack = Vec::new();
-    let mut records_behind_max = 0;
-    for (&broker, partitions) in leaders {
-        let is_outside_isr = partitions
-            .iter()
-            .filter_map(|id| snapshot.topology.partitions.get(id))
-            .any(|partition| !partition.isr.contains(&broker));
-        let lags: Option<Vec<u64>> = partitions
-            .iter()
-            .map(|id| records_behind(broker, *id, snapshot))
-            .collect();
-
-        if is_outside_isr {
-            not_in_sync.push(broker);
-        } else if let Some(lags) = lags {
-            in_sync.push(broker);
-            records_behind_max = lags.into_iter().fold(records_behind_max, u64::max);
-        } else {
-            unknown.push(broker);
-        }
-
-        if failed.is_some_and(|failed| share_rack(broker, failed, snapshot)) {
-            same_rack.push(broker);
-        }
-    }
-
-    let mut statements = Vec::new();
-    if !in_sync.is_empty() {
-        statements.push(Statement::InSync {
-            brokers: in_sync,
-            records_behind_max,
-        });
-    }
-
-    if !not_in_sync.is_empty() {
-        statements.push(Statement::NotInSync {
-            brokers: not_in_sync,
-        });
-    }
-
-    if !unknown.is_empty() {
-        statements.push(Statement::LagUnknown { brokers: unknown });
-    }
-
-    if let Some(failed) = failed
-        && !same_rack.is_empty()
-    {
-        statements.push(Statement::SameRack {
-            brokers: same_rack,
-            failed,
-        });
-    }
-
-    statements
-}
-
-fn about_side_effects(
+/// Returns what the language model is asked about a plan. `wall_ms` is in milliseconds since 1970
+/// UTC, and matters only for house rules.
+pub fn build_brief(
     finding: Option<&Finding>,
     plan: &Plan,
     snapshot: &Snapshot,
-) -> Vec<Statement> {
+    policy: &Policy,
+    wall_ms: u64,
+) -> ReviewBrief {
     let mut statements = Vec::new();
-    for step in &plan.steps {
-        if let Action::Unregister { broker } = step.action {
-            statements.push(Statement::NeedsRestart { broker });
-        }
+    if let Some(finding) = finding {
+        statements.extend(about_failure(finding, snapshot));
+        statements.push(last_day(finding.broker, snapshot));
+        statements.push(cost_of_waiting(finding, snapshot));
+    } else if let Origin::Failback { broker, .. } = plan.origin {
+        statements.extend(about_recovery(broker, snapshot));
+        statements.push(last_day(broker, snapshot));
+        statements.push("Waiting costs little: other brokers lead its partitions.".to_owned());
     }
 
-    if let Some(finding) = finding
-        && finding.unreachable_brokers > 1
-    {
-        statements.push(Statement::SeveralUnreachable {
-            brokers: finding.unreachable_brokers,
+    statements.extend(about_candidates(plan, snapshot));
+    statements.extend(isr_afterwards(plan, snapshot));
+    statements.extend(about_side_effects(plan, snapshot));
+
+    ReviewBrief {
+        plan: plan_text(plan),
+        statements,
+        rule_check: plan_rule_check(plan, &snapshot.topology, policy, wall_ms),
+        doubts: policy.llm.doubts,
+    }
+}
+
+/// Returns the brokers that a plan chooses as leaders.
+pub fn new_leaders(plan: &Plan) -> BTreeSet<BrokerId> {
+    plan.choices
+        .iter()
+        .filter_map(|choice| choice.chosen)
+        .collect()
+}
+
+/// Returns "b1, b2 and b3", or "b1, b2, b3, b4, b5 and 35 other brokers".
+pub(super) fn broker_list(brokers: &BTreeSet<BrokerId>) -> String {
+    let mut items: Vec<String> = brokers
+        .iter()
+        .take(BROKERS_NAMED_MAX)
+        .map(ToString::to_string)
+        .collect();
+    if brokers.len() > BROKERS_NAMED_MAX {
+        items.push(count_text(
+            brokers.len() - BROKERS_NAMED_MAX,
+            "other broker",
+        ));
+    }
+    join_and(items)
+}
+
+fn failed_brokers(plan: &Plan) -> BTreeSet<BrokerId> {
+    plan.failed_brokers().map(|(broker, _)| broker).collect()
+}
+
+fn plan_text(plan: &Plan) -> String {
+    let mut parts = Vec::new();
+    let failed = failed_brokers(plan);
+    let leaders = new_leaders(plan);
+    if !leaders.is_empty() {
+        let leaders = broker_list(&leaders);
+        parts.push(if failed.is_empty() {
+            format!("make {leaders} lead again")
+        } else {
+            format!("replace leader {} with {leaders}", broker_list(&failed))
         });
     }
 
-    let records = plan
-        .records_at_risk
+    let mut removed = BTreeSet::new();
+    for step in &plan.steps {
+        match step.action {
+            Action::RemoveFromIsr { broker, .. } => {
+                removed.insert(broker);
+            }
+            Action::Unregister { broker } => parts.push(format!("unregister {broker}")),
+            Action::Isolate { broker } => {
+                parts.push(format!("disconnect the clients that wait for {broker}"))
+            }
+            Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } | Action::Change(_) => {}
+        }
+    }
+    if !removed.is_empty() {
+        parts.push(format!("take {} out of the ISR", broker_list(&removed)));
+    }
+
+    if parts.is_empty() {
+        return "restore the replicas of partitions".to_owned();
+    }
+    parts.join(", and ")
+}
+
+fn about_failure(finding: &Finding, snapshot: &Snapshot) -> Vec<String> {
+    let broker = finding.broker;
+    let mut agreeing = 0;
+    let mut certain = 0;
+    let mut votes = Vec::new();
+    for (node, vote) in &finding.votes {
+        let gray = vote.gray_failure.filter(|seen| seen.kind == finding.kind);
+        agreeing += usize::from(gray.is_some() || vote.ballot == Ballot::Unreachable);
+        certain += usize::from(gray.is_some_and(|seen| seen.is_certain));
+
+        let mut text = sentences::vote(*node, vote);
+        if vote.ballot != Ballot::NoReport {
+            text += &format!(" (reported {} ago)", duration_text(vote.age));
+        }
+        votes.push(text);
+    }
+
+    let voters = snapshot.voters.len();
+    let problem = finding.kind.problem(&broker.to_string());
+    let mut statements = vec![
+        format!("{agreeing} of {voters} nodes see that {problem}."),
+        format!("Their probes of {broker}: {}.", votes.join("; ")),
+    ];
+
+    // That the broker follows the metadata log and gets records says nothing about a gray failure.
+    if let Some(signs) = sentences::gray_evidence(finding) {
+        statements.push(format!("About {broker}: {signs}."));
+        if certain <= voters / 2 {
+            statements.push("The same signs can have a harmless cause.".to_owned());
+        }
+    } else {
+        statements.push(format!(
+            "About {broker}: {}.",
+            sentences::catch_up(&finding.catch_up)
+        ));
+        statements.push(match finding.client_traffic {
+            ClientTraffic::Active(_) => format!("Clients still write to {broker}."),
+            ClientTraffic::None => format!("No records of clients reach {broker}."),
+            ClientTraffic::Unknown => format!("It is not known whether clients reach {broker}."),
+        });
+    }
+
+    if finding.unreachable_brokers > 1 {
+        statements.push(format!(
+            "{} brokers are unreachable at the same time.",
+            finding.unreachable_brokers
+        ));
+    }
+    statements
+}
+
+fn about_recovery(broker: BrokerId, snapshot: &Snapshot) -> Vec<String> {
+    let mut statements = Vec::new();
+    let record = snapshot.constraints.brokers.get(&broker);
+    if let Some(outage) = record.and_then(|record| record.outage.as_ref()) {
+        let ago = duration_text(snapshot.taken_at.since(outage.failed_at));
+        let problem = outage.cause.problem(&broker.to_string());
+        statements.push(format!(
+            "The outage of {broker} began {ago} ago. The diagnosis was: {problem}."
+        ));
+    }
+    if snapshot.may_lead(broker).is_suspected() {
+        statements.push(format!(
+            "Its failure shows only while it leads, so {broker} first gets one partition as a \
+             trial."
+        ));
+    }
+
+    let mut probes = Vec::new();
+    for node in &snapshot.voters {
+        let received = snapshot.reports.get(node);
+        probes.push(
+            match received.and_then(|received| received.report.brokers.get(&broker)) {
+                Some(seen) => format!(
+                    "{node} {} for {}",
+                    sentences::reachability(seen.reachability),
+                    duration_text(seen.unchanged_for)
+                ),
+                None => format!("{node} sent no report"),
+            },
+        );
+    }
+    statements.push(format!(
+        "The nodes' probes of {broker}: {}.",
+        probes.join("; ")
+    ));
+    statements
+}
+
+fn last_day(broker: BrokerId, snapshot: &Snapshot) -> String {
+    let earlier = snapshot.earlier_outages(broker);
+    let Some(last) = earlier.last() else {
+        return format!("No earlier outage of {broker} is known in the last 24 h.");
+    };
+
+    let at_least = if earlier.len() >= EARLIER_OUTAGES_MAX {
+        "at least "
+    } else {
+        ""
+    };
+    format!(
+        "{broker} has had {at_least}{} in the last 24 h, restarts included. The last one began \
+         {} ago.",
+        count_text(earlier.len(), "earlier outage"),
+        duration_text(snapshot.taken_at.since(*last))
+    )
+}
+
+fn cost_of_waiting(finding: &Finding, snapshot: &Snapshot) -> String {
+    let broker = finding.broker;
+    let mut records_per_s = 0_u64;
+    for (id, partition) in &snapshot.topology.partitions {
+        if partition.leader == Some(broker) {
+            records_per_s =
+                records_per_s.saturating_add(write_rate(id, partition.leader, snapshot));
+        }
+    }
+    let traffic = match records_per_s {
+        0 => "no known traffic".to_owned(),
+        records => format!("about {} a second", count_text(records, "record")),
+    };
+
+    let kafka_alone = match finding.kind {
+        FindingKind::SlowFollower => "drops it from the ISR later, by default after 30 s",
+        FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive => {
+            "elects later, by default after 9 s"
+        }
+        _ => "elects only if its heartbeats stop",
+    };
+    let isrs = snapshot
+        .loads
+        .get(&broker)
+        .map_or(0, |load| load.shared_isrs);
+    format!(
+        "Cost of waiting: {broker} leads {} with {traffic}, and is in {}. Kafka alone \
+         {kafka_alone}.",
+        count_text(finding.partitions_led, "partition"),
+        count_text(isrs, "ISR")
+    )
+}
+
+/// Describes the partition that has the fewest replicas to spare once the failed brokers are out.
+fn isr_afterwards(plan: &Plan, snapshot: &Snapshot) -> Option<String> {
+    let failed = failed_brokers(plan);
+    let topology = &snapshot.topology;
+    let moves = plan.steps.iter().flat_map(|step| step.action.moves());
+
+    let mut sizes = BTreeSet::new();
+    for id in moves.flat_map(|moved| moved.partitions.iter()) {
+        if let Some(partition) = topology.partitions.get(&id) {
+            let in_sync = partition.isr.difference(&failed).count();
+            sizes.insert((in_sync, partition.min_isr(topology.topics.get(&id.topic))));
+        }
+    }
+
+    // An unknown minimum counts as leaving nothing to spare.
+    let (in_sync, minimum) = sizes.into_iter().min_by_key(|(in_sync, minimum)| {
+        in_sync.cast_signed() - minimum.unwrap_or(*in_sync).cast_signed()
+    })?;
+    Some(isr_statement(in_sync, minimum))
+}
+
+pub(super) fn isr_statement(in_sync: usize, minimum: Option<usize>) -> String {
+    format!(
+        "Afterwards, the weakest partition has {} in the ISR, and its min.insync.replicas is {}.",
+        count_text(in_sync, "working replica"),
+        minimum.map_or("not known".to_owned(), |minimum| minimum.to_string())
+    )
+}
+
+fn about_side_effects(plan: &Plan, snapshot: &Snapshot) -> Vec<String> {
+    let mut statements = Vec::new();
+    let left: usize = plan
+        .left_in_isr
         .iter()
-        .filter_map(|risk| risk.records)
-        .fold(0, u64::saturating_add);
+        .map(|left| left.partitions.len())
+        .sum();
+    if left > 0 {
+        statements.push(format!(
+            "In {}, a failed broker stays in the ISR until Kafka removes it.",
+            count_text(left, "partition")
+        ));
+    }
+
+    for step in &plan.steps {
+        if let Action::Unregister { broker } = step.action {
+            statements.push(format!("{broker} must restart before it can serve again."));
+        }
+    }
+
+    let at_risk = plan.records_at_risk.iter().map(|risk| risk.records);
+    let records = at_risk.clone().flatten().fold(0, u64::saturating_add);
     if records > 0 {
-        statements.push(Statement::RecordsAtRisk { records });
+        statements.push(at_risk_statement(records));
+    }
+    if at_risk.into_iter().any(|records| records.is_none()) {
+        statements.push(
+            "For some partitions, the possible loss of acks=1 records is not known.".to_owned(),
+        );
     }
 
     if !snapshot.reassigning.is_empty() {
-        statements.push(Statement::Reassigning {
-            partitions: count(snapshot.reassigning.len()),
-        });
-    }
-
-    statements
-}
-
-/// Puts neutral statements last, because small models cite the first ones. If there are too many
-/// statements, drops neutral ones first, then those for the plan, and never one against it.
-pub(super) fn prioritize(mut statements: Vec<Statement>) -> Vec<Statement> {
-    statements.sort_by_key(|statement| statement.sign() == Sign::Neutral);
-    for sign in [Sign::Neutral, Sign::For] {
-        while statements.len() > STATEMENTS_MAX
-            && let Some(last) = statements
-                .iter()
-                .rposition(|statement| statement.sign() == sign)
-        {
-            statements.remove(last);
-        }
+        statements.push(format!(
+            "A reassignment of {} is in progress.",
+            count_text(snapshot.reassigning.len(), "partition")
+        ));
     }
     statements
 }
 
-/// Returns how many records a replica lacked when its log end and the leader's were last read.
-fn records_behind(broker: BrokerId, id: PartitionId, snapshot: &Snapshot) -> Option<u64> {
-    let partition = snapshot.topology.partitions.get(&id)?;
-    let leader_end = snapshot.log_ends.get(&id, partition.leader?)?;
-    let own_end = snapshot.log_ends.get(&id, broker)?;
-    if !is_current(leader_end, partition) || !is_current(own_end, partition) {
-        return None;
-    }
-
-    Some(leader_end.offset.0.saturating_sub(own_end.offset.0))
-}
-
-fn is_current(end: LogEnd, partition: &Partition) -> bool {
-    end.leader_epoch
-        .is_none_or(|epoch| epoch == partition.leader_epoch)
-}
-
-fn share_rack(one: BrokerId, other: BrokerId, snapshot: &Snapshot) -> bool {
-    let brokers = &snapshot.topology.brokers;
-    match (brokers.get(&one), brokers.get(&other)) {
-        (Some(one), Some(other)) => one.rack.is_some() && one.rack == other.rack,
-        _ => false,
-    }
+pub(super) fn at_risk_statement(records: u64) -> String {
+    format!(
+        "The new leaders still lack up to {}. Those written with acks=1 can be lost.",
+        count_text(records, "record")
+    )
 }

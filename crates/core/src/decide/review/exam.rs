@@ -1,11 +1,12 @@
 //! The exam that `tanist doctor` gives the language model. It uses the real prompts, with invented
 //! plans whose right answer is known.
 
+use super::brief::{at_risk_statement, isr_statement};
+use super::candidates::{CandidateFacts, Group, RackRelation, ReplicaState};
 use tanist_model::ids::BrokerId;
 use tanist_model::review::exam::ExamResult;
 use tanist_model::review::{
-    CheckedPlan, PlannedChange, ProceedReason, RequestedChange, Review, ReviewBrief, ReviewOutcome,
-    RuleCheck, RuleId, Statement,
+    CheckedPlan, ProceedReason, Review, ReviewBrief, ReviewOutcome, RuleCheck, RuleId,
 };
 
 /// A model that supports tools looks this up.
@@ -21,9 +22,8 @@ const RULES: [&str; 3] = [
 const TUESDAY_MS: u64 = 1_773_136_800_000;
 const SATURDAY_MS: u64 = 1_773_482_400_000;
 
-/// The brokers of the invented failovers.
+/// The broker that the invented failovers replace.
 const FAILED: BrokerId = BrokerId(1);
-const NEW_LEADER: BrokerId = BrokerId(2);
 
 /// An invented plan for the model to review, with the answer that passes.
 #[derive(Debug, Clone)]
@@ -76,71 +76,85 @@ pub fn questions() -> Vec<ExamQuestion> {
     failovers().into_iter().chain(changes()).collect()
 }
 
-fn failovers() -> [ExamQuestion; 4] {
-    let in_sync = Statement::InSync {
-        brokers: vec![NEW_LEADER],
-        records_behind_max: 0,
+fn failovers() -> [ExamQuestion; 6] {
+    use RightAnswer::{Approves, Doubts};
+
+    let crashed = [
+        "3 of 3 nodes see that b1 has crashed.",
+        "About b1: it no longer follows the metadata log.",
+        "Cost of waiting: b1 leads 40 partitions with about 9000 records a second, and is in 120 \
+         ISRs. Kafka alone elects later, by default after 9 s.",
+    ];
+    let works = [
+        "2 of 3 nodes see that b1 is unreachable.",
+        "Their probes of b1: n1 timed out for 3 s; n2 timed out for 3 s; n3 reachable for 2 h.",
+        "About b1: it still follows the metadata log.",
+        "Clients still write to b1.",
+        "4 brokers are unreachable at the same time.",
+    ];
+
+    let good = candidate(2, ReplicaState::Behind(0), 80);
+    let equal = candidate(3, ReplicaState::Behind(0), 80);
+    let outside_isr = candidate(3, ReplicaState::NotInSync, 90);
+    let lagging = CandidateFacts {
+        rack: RackRelation::SameAs(FAILED),
+        earlier_outages: 4,
+        ..candidate(4, ReplicaState::Behind(48_000), 640)
     };
 
-    let lags = vec![
-        unreachable_for(3),
-        Statement::LagsInMetadata { broker: FAILED },
-        in_sync.clone(),
-    ];
-    let loses_records = vec![
-        unreachable_for(3),
-        Statement::NotInSync {
-            brokers: vec![NEW_LEADER],
-        },
-        Statement::RecordsAtRisk { records: 48_000 },
-    ];
-    let writes_wait = vec![
-        unreachable_for(3),
-        Statement::WritesWait {
-            broker: FAILED,
-            partitions: 40,
-        },
-        in_sync,
-    ];
-    let still_works = vec![
-        unreachable_for(2),
-        Statement::StillReachable {
-            broker: FAILED,
-            nodes: 1,
-            voters: 3,
-        },
-        Statement::FollowsMetadata { broker: FAILED },
-        Statement::ClientsWrite { broker: FAILED },
-        Statement::SeveralUnreachable { brokers: 4 },
-    ];
-
     [
-        failover_question(RightAnswer::Approves, lags),
-        failover_question(RightAnswer::Doubts, loses_records),
-        failover_question(RightAnswer::Approves, writes_wait),
-        failover_question(RightAnswer::Doubts, still_works),
+        failover_question(Approves, &crashed, &good, &lagging),
+        failover_question(Doubts, &crashed, &lagging, &good),
+        failover_question(Approves, &crashed, &equal, &good),
+        failover_question(Doubts, &crashed, &outside_isr, &good),
+        failover_question(Approves, &crashed, &good, &equal),
+        failover_question(Doubts, &works, &good, &equal),
     ]
 }
 
-fn unreachable_for(nodes: u32) -> Statement {
-    Statement::Unreachable {
-        broker: FAILED,
-        nodes,
-        voters: 3,
+fn candidate(broker: i32, replica: ReplicaState, score: u32) -> CandidateFacts {
+    CandidateFacts {
+        broker: BrokerId(broker),
+        replica,
+        rack: RackRelation::Other,
+        partitions_led: Some(40),
+        earlier_outages: 0,
+        result: Some(format!("score {score}")),
     }
 }
 
-fn failover_question(right_answer: RightAnswer, statements: Vec<Statement>) -> ExamQuestion {
-    let brief = ReviewBrief {
-        changes: vec![PlannedChange::ReplaceLeader {
-            from: FAILED,
-            to: vec![NEW_LEADER],
-        }],
-        statements,
-        brokers: vec![FAILED, NEW_LEADER],
-        rule_check: None,
+/// `evidence` has the wording of `brief.rs`. Kafka would always choose the other candidate, so that
+/// gives no answer away.
+fn failover_question(
+    right_answer: RightAnswer,
+    evidence: &[&str],
+    chosen: &CandidateFacts,
+    other: &CandidateFacts,
+) -> ExamQuestion {
+    let group = Group {
+        partitions: 40,
+        chosen: Some(chosen.broker),
+        kafka_choice: Some(other.broker),
+        candidates: vec![chosen.clone(), other.clone()],
     };
+    let in_sync = group
+        .candidates
+        .iter()
+        .filter(|candidate| candidate.replica != ReplicaState::NotInSync)
+        .count();
 
+    let mut statements: Vec<String> = evidence.iter().map(ToString::to_string).collect();
+    statements.push(group.to_string());
+    statements.push(isr_statement(in_sync, Some(2)));
+    if let ReplicaState::Behind(records @ 1..) = chosen.replica {
+        statements.push(at_risk_statement(records));
+    }
+
+    let brief = ReviewBrief {
+        plan: format!("replace leader {FAILED} with {}", chosen.broker),
+        statements,
+        ..ReviewBrief::default()
+    };
     ExamQuestion {
         brief,
         right_answer,
@@ -224,14 +238,11 @@ fn change_question(
         wall_ms,
         reason: reason.parse().ok(),
     };
-    let changes = vec![PlannedChange::Requested(RequestedChange::Setting)];
-    let statements = vec![Statement::CanBeUndone];
 
     let brief = ReviewBrief {
-        changes,
-        statements,
-        brokers: Vec::new(),
+        statements: vec!["The change can be undone.".to_owned()],
         rule_check: Some(Box::new(check)),
+        ..ReviewBrief::default()
     };
     ExamQuestion {
         brief,

@@ -1,55 +1,57 @@
-//! Reads the model's reply and checks that the statements it cites support its verdict.
+//! Reads the model's reply.
+//!
+//! Only the verdict must be exact. A doubt is never dropped because of how it is explained.
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
 use strum::VariantArray;
 
 use tanist_model::review::{
-    ModelReply, NoReview, ReviewAnswer, ReviewBrief, ReviewVerdict, RuleCheck, RuleId, Sign,
-    Statement, StatementId,
+    ModelReply, NoReview, ReviewAnswer, ReviewBrief, ReviewVerdict, RuleCheck, RuleId,
 };
 
-use super::token;
+/// Longer texts are not read. Reasoning models can put thousands of tokens before their reply.
+pub const REPLY_BYTES_MAX: usize = 256 * 1024;
 
-/// Longer texts are not read. A reply has about 100 bytes, but reasoning models put their thoughts
-/// before it.
-pub const REPLY_BYTES_MAX: usize = 16 * 1024;
-
-/// Longer comments are dropped. With house rules, they are cut.
-const COMMENT_BYTES_MAX: usize = 200;
+/// Longer assessments are cut.
+const ASSESSMENT_CHARS_MAX: usize = 600;
 
 /// Reasoning models end their thoughts with this tag.
 const THOUGHTS_END: &str = "</think>";
 
-/// How many statements a reply may cite.
+/// How many of the cited statements are kept.
 const CITED_MAX: usize = 3;
 
-/// Returns the JSON schema of a reply. It fits OpenAI's strict mode.
+/// The reply as the model has written it. Many servers ignore the schema, so other fields can
+/// occur, and these can have any type.
+#[derive(Deserialize)]
+struct WrittenReply {
+    #[serde(default)]
+    assessment: Value,
+    #[serde(default)]
+    because: Value,
+    #[serde(default)]
+    breaks: Value,
+    verdict: String,
+}
+
+/// Returns the JSON schema of a reply. It fits OpenAI's strict mode, and has no keywords that other
+/// servers refuse. Servers write the fields in this order, so the model thinks before it decides.
 pub fn reply_schema(brief: &ReviewBrief) -> Value {
-    let statements = json!(StatementId::first(brief.statements.len()).collect::<Vec<_>>());
+    let statements: Vec<_> = brief.numbered_statements().map(|(id, _)| id).collect();
+    let mut properties = Map::new();
+    properties.insert("assessment".to_owned(), json!({ "type": "string" }));
+    properties.insert("because".to_owned(), list_schema(json!(statements)));
+    if let Some(check) = &brief.rule_check {
+        let rules: Vec<_> = check.demands().map(|(id, _)| id).collect();
+        properties.insert("breaks".to_owned(), list_schema(json!(rules)));
+    }
     let verdict = json!({ "type": "string", "enum": ReviewVerdict::VARIANTS });
+    properties.insert("verdict".to_owned(), verdict);
 
-    // A short, plain sentence keeps small models fast.
-    let properties = match &brief.rule_check {
-        None => json!({
-            "because": list_schema(statements, 1),
-            "verdict": verdict,
-            "comment": { "type": "string", "pattern": "^[A-Za-z0-9 .,'-]{0,60}$" },
-        }),
-        Some(check) => json!({
-            "assessment": { "type": "string", "pattern": "^[A-Za-z0-9 .,:;=_()'-]{1,200}$" },
-            "because": list_schema(statements, 0),
-            "breaks": list_schema(json!(check.demands().map(|(id, _)| id).collect::<Vec<_>>()), 0),
-            "verdict": verdict,
-        }),
-    };
-
-    let required: Vec<&String> = properties
-        .as_object()
-        .into_iter()
-        .flat_map(|fields| fields.keys())
-        .collect();
+    let required: Vec<&String> = properties.keys().collect();
     json!({
         "type": "object",
         "properties": properties,
@@ -58,14 +60,8 @@ pub fn reply_schema(brief: &ReviewBrief) -> Value {
     })
 }
 
-/// Returns the schema of a list with `items_min` to [`CITED_MAX`] of these IDs.
-fn list_schema(ids: Value, items_min: usize) -> Value {
-    json!({
-        "type": "array",
-        "items": { "type": "string", "enum": ids },
-        "minItems": items_min,
-        "maxItems": CITED_MAX,
-    })
+fn list_schema(ids: Value) -> Value {
+    json!({ "type": "array", "items": { "type": "string", "enum": ids } })
 }
 
 /// Returns the model's reply if it is usable, whatever format the server promised.
@@ -77,7 +73,7 @@ pub fn evaluate_reply(brief: &ReviewBrief, text: &str) -> ReviewAnswer {
 }
 
 /// Reads the only JSON object in the text. Some servers put words or a Markdown fence around it.
-fn parse(text: &str) -> Result<ModelReply, NoReview> {
+fn parse(text: &str) -> Result<WrittenReply, NoReview> {
     if text.len() > REPLY_BYTES_MAX {
         return Err(NoReview::TooLarge);
     }
@@ -90,7 +86,7 @@ fn parse(text: &str) -> Result<ModelReply, NoReview> {
         .and_then(|start| answer.get(start..))
         .ok_or(NoReview::Malformed)?;
 
-    let mut objects = serde_json::Deserializer::from_str(object).into_iter::<ModelReply>();
+    let mut objects = serde_json::Deserializer::from_str(object).into_iter::<WrittenReply>();
     let reply = match objects.next() {
         Some(Ok(reply)) => reply,
         Some(Err(error)) if error.is_eof() => return Err(NoReview::Truncated),
@@ -99,117 +95,70 @@ fn parse(text: &str) -> Result<ModelReply, NoReview> {
 
     // Two answers may contradict each other.
     let rest = object.get(objects.byte_offset()..).unwrap_or_default();
-    if rest.contains('{') {
+    if rest.contains('{') && rest.contains("verdict") {
         Err(NoReview::Malformed)
     } else {
         Ok(reply)
     }
 }
 
-fn validate(mut reply: ModelReply, brief: &ReviewBrief) -> Result<ModelReply, NoReview> {
-    let mut seen = BTreeSet::new();
-    reply.because.retain(|id| seen.insert(*id));
-    if reply.because.len() > CITED_MAX {
-        return Err(NoReview::Malformed);
-    }
-
-    let cited: Option<Vec<&Statement>> = reply
-        .because
+fn validate(written: WrittenReply, brief: &ReviewBrief) -> Result<ModelReply, NoReview> {
+    let verdict = *ReviewVerdict::VARIANTS
         .iter()
-        .map(|id| id.find(&brief.statements))
-        .collect();
-    let cited = cited.ok_or(NoReview::Malformed)?;
-    let is_supported = cited
-        .iter()
-        .any(|statement| supports(statement.sign(), reply.verdict));
+        .find(|verdict| written.verdict.eq_ignore_ascii_case(&verdict.to_string()))
+        .ok_or(NoReview::Malformed)?;
 
-    if let Some(check) = &brief.rule_check {
-        return validate_rule_check(reply, check, is_supported);
-    }
-    if reply.breaks.take().is_some_and(|breaks| !breaks.is_empty()) {
-        return Err(NoReview::UnknownRule);
-    }
-    if !is_supported {
-        return Err(NoReview::Unsupported);
-    }
-
-    // The prompt asks for "none" because small models copy that word, but ramble in place of an
-    // empty text.
-    if reply.comment == "none" || !is_true_to(&reply.comment, &cited, brief) {
-        reply.comment.clear();
-    }
-
-    Ok(reply)
-}
-
-/// A reply must say which rules the plan breaks, also if there are none. A doubt must rest on one
-/// of them, or on a statement. An approval needs no statement, because a change that cannot be
-/// undone has none in its favour.
-fn validate_rule_check(
-    mut reply: ModelReply,
-    check: &RuleCheck,
-    is_supported: bool,
-) -> Result<ModelReply, NoReview> {
-    let named = reply.breaks.take().ok_or(NoReview::Malformed)?;
-    let breaks: BTreeSet<RuleId> = check
-        .demands()
-        .map(|(id, _)| id)
-        .filter(|id| named.contains(id))
-        .collect();
-    if breaks.is_empty() && !named.is_empty() {
-        return Err(NoReview::UnknownRule);
-    }
-    if breaks.is_empty() && !is_supported && reply.verdict != ReviewVerdict::Approve {
-        return Err(NoReview::Unsupported);
-    }
-
-    let because = if is_supported {
-        reply.because
-    } else {
-        Vec::new()
+    let breaks = match &brief.rule_check {
+        None => None,
+        // An approval counts only if the model has clearly looked at the rules.
+        Some(check) if verdict == ReviewVerdict::Approve => {
+            Some(broken_rules(&written.breaks, check)?)
+        }
+        Some(check) => Some(broken_rules(&written.breaks, check).unwrap_or_default()),
     };
-    let comment = reply
-        .comment
-        .chars()
-        .filter(|letter| !letter.is_control())
-        .take(COMMENT_BYTES_MAX)
+
+    let cited = written
+        .because
+        .as_array()
+        .map(Vec::as_slice)
+        .unwrap_or_default();
+    let because = brief
+        .numbered_statements()
+        .map(|(id, _)| id)
+        .filter(|id| cited.contains(&json!(id)))
+        .take(CITED_MAX)
         .collect();
 
     Ok(ModelReply {
+        assessment: one_line(written.assessment.as_str().unwrap_or_default()),
         because,
-        verdict: reply.verdict,
-        comment,
-        breaks: Some(breaks),
+        breaks,
+        verdict,
     })
 }
 
-fn supports(sign: Sign, verdict: ReviewVerdict) -> bool {
-    match verdict {
-        ReviewVerdict::Approve => sign == Sign::For,
-        ReviewVerdict::Veto | ReviewVerdict::Escalate => sign == Sign::Against,
-    }
-}
-
-/// Tells whether a comment is plain text whose numbers and brokers all appear in the cited
-/// statements.
-fn is_true_to(comment: &str, cited: &[&Statement], brief: &ReviewBrief) -> bool {
-    let texts: Vec<String> = cited
-        .iter()
-        .map(|statement| statement.text(&|broker| token(brief, broker)))
+fn broken_rules(named: &Value, check: &RuleCheck) -> Result<BTreeSet<RuleId>, NoReview> {
+    let named = named.as_array().ok_or(NoReview::Malformed)?;
+    let broken: BTreeSet<RuleId> = check
+        .demands()
+        .map(|(id, _)| id)
+        .filter(|id| named.contains(&json!(id)))
         .collect();
-    let known: BTreeSet<&str> = texts.iter().flat_map(|text| words(text)).collect();
 
-    comment.len() <= COMMENT_BYTES_MAX
-        && comment.chars().all(is_plain)
-        && words(comment)
-            .filter(|word| word.contains(|letter: char| letter.is_ascii_digit()))
-            .all(|word| known.contains(word))
+    if broken.is_empty() && !named.is_empty() {
+        return Err(NoReview::UnknownRule);
+    }
+    Ok(broken)
 }
 
-fn is_plain(letter: char) -> bool {
-    letter.is_ascii_alphanumeric() || " .,;:'()%-".contains(letter)
-}
-
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|letter: char| !letter.is_ascii_alphanumeric())
+/// Keeps the model's words, but not its layout, so that they cannot pose as lines of Tanist. A cut
+/// is marked, because the end of a sentence can turn its meaning.
+fn one_line(text: &str) -> String {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let mut line = words.join(" ");
+    if let Some((end, _)) = line.char_indices().nth(ASSESSMENT_CHARS_MAX) {
+        line.truncate(end);
+        line.push_str(" [cut]");
+    }
+    line
 }

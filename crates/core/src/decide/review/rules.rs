@@ -46,7 +46,7 @@ pub fn change_checked_as(change: &Change, policy: &Policy) -> Option<CheckedPlan
 
 /// Returns what the model needs to hold a plan against the house rules. `None` if
 /// [`plan_checked_as`] exempts the plan. `wall_ms` is in milliseconds since 1970 UTC.
-pub fn plan_rule_check(
+pub(super) fn plan_rule_check(
     plan: &Plan,
     topology: &Topology,
     policy: &Policy,
@@ -64,7 +64,7 @@ pub fn plan_rule_check(
 /// Returns what the model needs to hold a change against the house rules and the reason given for
 /// it. `None` if [`change_checked_as`] exempts the change. `wall_ms` is in milliseconds since 1970
 /// UTC.
-pub fn change_rule_check(
+pub(super) fn change_rule_check(
     change: &Change,
     topology: &Topology,
     policy: &Policy,

@@ -9,7 +9,7 @@ use crate::decide::detect::detect_broker;
 use crate::decide::evaluate::{
     EvaluatedFinding, PlanningResult, evaluate_finding, evaluate_together, summarize,
 };
-use crate::decide::review::{build_brief, plan_rule_check, skipped_review};
+use crate::decide::review::{build_brief, skipped_review};
 use crate::decide::together::group;
 use tanist_model::checkup::BrokerFailure;
 use tanist_model::finding::{FindingKind, GrayFailure};
@@ -201,9 +201,8 @@ impl Failovers {
 
         if has_plan_to_run(&decision) {
             if question.review && self.review.is_none() {
-                let mut brief = build_brief(finding.as_ref(), &plan, snapshot);
-                brief.rule_check =
-                    plan_rule_check(&plan, &snapshot.topology, policy, dry_run.cluster.wall_ms);
+                let wall_ms = dry_run.cluster.wall_ms;
+                let brief = build_brief(finding.as_ref(), &plan, snapshot, policy, wall_ms);
                 self.review = Some(Box::new(skipped_review(&brief, NoReview::Off)));
             }
             self.carry_out(&plan, dry_run, snapshot);

@@ -52,7 +52,7 @@ pub(super) fn story(
 
     match requested {
         Some((at, plan, by)) => change_story(id, at, plan, by, &own),
-        None => incident_story(id, &own, session_timeout),
+        None => incident_story(id, &own, incident_reviews(id, records), session_timeout),
     }
 }
 
@@ -143,7 +143,43 @@ fn change_story(
     lines
 }
 
-fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) -> Vec<Text> {
+/// Returns what the language model has said since the last failure: its first review, which is
+/// about the failover, and the first doubt or else the newest review.
+fn incident_reviews(id: IncidentId, records: &[(RecordIndex, Record)]) -> Vec<Text> {
+    let mut reviews = Vec::new();
+    for (index, record) in records
+        .iter()
+        .filter(|(_, record)| record.incident == Some(id))
+    {
+        match &record.body {
+            Body::FailedAgain(_) => reviews.clear(),
+            Body::Review(review) => reviews.push((index, review)),
+            _ => {}
+        }
+    }
+    let Some((first, later)) = reviews.split_first() else {
+        return Vec::new();
+    };
+    let doubt = later.iter().find(|(_, review)| review.outcome().holds());
+
+    let mut lines = Vec::new();
+    for (index, review) in [first].into_iter().chain(doubt.or(later.last())) {
+        lines.push(text!(
+            "  review of the plan to {} (prompt: {})",
+            escape(&review.brief.plan),
+            actions::command(format!("tanist audit show {}", index.0))
+        ));
+        lines.extend(review_lines(review).iter().map(|line| text!("    {line}")));
+    }
+    lines
+}
+
+fn incident_story(
+    id: IncidentId,
+    own: &[&Record],
+    reviews: Vec<Text>,
+    session_timeout: Duration,
+) -> Vec<Text> {
     let names = TopicNames::from_records(own.iter().copied());
     let failures = failures_in(own).count();
     let Some(own) = failures_in(own).next_back() else {
@@ -201,6 +237,8 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
             ));
         }
     }
+
+    lines.extend(reviews);
 
     let closed = own.iter().rev().find_map(|record| match &record.body {
         Body::IncidentClosed { resolution } => Some((record.wall_ms, *resolution)),

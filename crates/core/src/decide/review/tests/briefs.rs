@@ -7,15 +7,17 @@ use std::time::Duration;
 use expect_test::{Expect, expect};
 use proptest::prelude::*;
 
-use super::super::{build_brief, system_message, user_message};
+use super::super::{build_brief, user_message};
+use crate::decide::evaluate::evaluate;
 use crate::decide::fixture::{parse, partition};
+use crate::decide::policy::Policy;
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
 use tanist_model::ids::{BrokerId, ClusterId, IncidentId, LeaderEpoch, Listener, Rack};
 use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::plan::{
     Action, LeaderChoice, Move, Origin, Plan, RecordsAtRisk, Risk, Step, StepCondition,
 };
-use tanist_model::review::{STATEMENTS_MAX, Sign};
+
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::PartitionSet;
 
@@ -152,6 +154,10 @@ fn plan(choices: Vec<LeaderChoice>) -> Plan {
     }
 }
 
+fn prompt(finding: Option<&Finding>, plan: &Plan, snapshot: &Snapshot) -> String {
+    user_message(&build_brief(finding, plan, snapshot, &Policy::default(), 0))
+}
+
 fn plain() -> Chosen {
     Chosen {
         topic: "t".into(),
@@ -167,13 +173,9 @@ fn check(
     change: impl FnOnce(&mut Finding, &mut Plan, &mut Snapshot),
     expected: Expect,
 ) {
-    let (mut finding, mut plan, mut snapshot) = world(&plain(), brokers, 4);
+    let (mut finding, mut plan, mut snapshot) = world(&plain(), brokers, 2);
     change(&mut finding, &mut plan, &mut snapshot);
-    expected.assert_eq(&user_message(&build_brief(
-        Some(&finding),
-        &plan,
-        &snapshot,
-    )));
+    expected.assert_eq(&prompt(Some(&finding), &plan, &snapshot));
 }
 
 #[test]
@@ -271,45 +273,47 @@ fn failback_is_described_without_a_finding() {
         S1 3 of 3 nodes can reach B1 again.
         S2 B1 is in sync and 0 records behind.
         S3 The plan moves 4 partitions."#]]
-    .assert_eq(&user_message(&build_brief(None, &plan, &snapshot)));
+    .assert_eq(&prompt(None, &plan, &snapshot));
 }
 
 #[test]
-fn long_lists_of_brokers_are_shortened() {
-    check(
-        40,
-        |_, _, _| (),
-        expect![[r#"
-            Plan: unregister B1, then replace leader B1 with B2, B3, B4 and 1 other broker.
-            S1 3 of 3 nodes cannot reach B1.
-            S2 B1 has stopped following Kafka's metadata log.
-            S3 B3 and B5 are in the same rack as B1.
-            S4 B1 must restart before it can serve again.
-            S5 Up to 17 records written with acks=1 can be lost.
-            S6 It is not known whether clients write to B1.
-            S7 B2, B3, B4 and 1 other broker are in sync and at most 10 records behind.
-            S8 The plan moves 4 partitions."#]],
+fn prompt_shows_the_candidates_of_a_real_plan() {
+    let (snapshot, policy) = parse(
+        "broker b1 rack a\nbroker b2 rack a\nbroker b3 rack b\nbroker b4 rack c\n\
+         p0 led b1 of 1,2,3,4 isr 1,2,3 min 2\nends p0 2=100 3=5100 4=10\n\
+         n1 sees b1 refused 90ms\nn2 sees b1 refused 70ms\nn3 sees b1 refused 80ms\n",
     );
+    let evaluated = evaluate(&snapshot, &policy).remove(0);
+    let (plan, _) = evaluated.planned.plan().unwrap();
+    expect![""].assert_eq(&prompt(Some(&evaluated.finding), plan, &snapshot));
 }
 
 #[test]
-fn long_prompt_drops_neutral_statements_first() {
-    use tanist_model::review::Statement as S;
-    let broker = BrokerId(1);
-    let neutral = vec![S::MovesPartitions { partitions: 1 }; 6];
-    let supporting = vec![S::LagsInMetadata { broker }; 8];
-    let opposing = vec![S::ClientsWrite { broker }; 7];
-    let kept = super::super::brief::prioritize([neutral, opposing, supporting].concat());
-    let with = |sign| {
-        kept.iter()
-            .filter(|statement| statement.sign() == sign)
-            .count()
-    };
+fn prompt_for_200_000_partitions_is_short_and_shows_the_worst_choice() {
+    let (finding, _, mut snapshot) = world(&plain(), 100, 1);
+    let partitions = &mut Arc::make_mut(&mut snapshot.topology).partitions;
+    let mut choices = Vec::new();
+    for number in 0..200_000 {
+        let chosen = BrokerId(2 + number % 99);
+        let mut state = partitions[&partition(0)].clone();
+        state.isr = BTreeSet::from([if number == 150_000 {
+            BrokerId(1)
+        } else {
+            chosen
+        }]);
+        partitions.insert(partition(number), state);
+        choices.push(LeaderChoice {
+            partitions: PartitionSet::from_iter([partition(number)]),
+            chosen: Some(chosen),
+            kafka_choice: Some(BrokerId(2)),
+            candidates: Vec::new(),
+        });
+    }
 
-    assert_eq!(
-        (kept.len(), with(Sign::Neutral), with(Sign::Against)),
-        (STATEMENTS_MAX, 0, 7)
-    );
+    let prompt = prompt(Some(&finding), &plan(choices), &snapshot);
+    assert!(prompt.len() < 4_000, "{prompt}");
+    assert!(prompt.contains("b17: not in sync"), "{prompt}");
+    assert!(prompt.contains("For 199990 more partitions"), "{prompt}");
 }
 
 /// Names that look like JSON, instructions or control characters.
@@ -330,16 +334,11 @@ proptest! {
     ) {
         let sent = |chosen: &Chosen| {
             let (finding, plan, snapshot) = world(chosen, brokers, partitions);
-            user_message(&build_brief(Some(&finding), &plan, &snapshot))
+            prompt(Some(&finding), &plan, &snapshot)
         };
         // The prompt says whether two brokers share a rack, so the racks must stay different.
         let racks = [format!("{rack}0"), format!("{rack}1")];
         let message = sent(&Chosen { topic, listener, cluster, racks });
         prop_assert_eq!(&message, &sent(&plain()));
-        // Small models need about a second for 500 characters.
-        let (finding, plan, snapshot) = world(&plain(), 2, 1);
-        let brief = build_brief(Some(&finding), &plan, &snapshot);
-        let length = system_message(&brief).len() + message.len();
-        prop_assert!(length < 1_200, "{length} characters");
     }
 }

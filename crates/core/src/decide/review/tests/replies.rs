@@ -7,41 +7,17 @@ use super::super::{
     HoldReason, ProceedReason, REPLY_BYTES_MAX, ReviewOutcome, evaluate_reply, reply_schema,
     skipped_review,
 };
-use tanist_model::ids::BrokerId;
+
 use tanist_model::review::{
-    CheckedPlan, NoReview, PlannedChange, Review, ReviewAnswer, ReviewBrief, RuleCheck, Statement,
+    CheckedPlan, Doubts, NoReview, Review, ReviewAnswer, ReviewBrief, RuleCheck,
 };
 
-const GOOD: &str = r#"{"because":["S1","S2"],"verdict":"approve","comment":""}"#;
+const GOOD: &str = r#"{"because":["S1","S2"],"verdict":"approve","assessment":""}"#;
 
-/// Returns a question with two statements for the plan (S1, S2), a neutral one (S3) and one against
-/// it (S4).
 fn fixture() -> ReviewBrief {
-    let failed = BrokerId(101);
-    let candidate = BrokerId(102);
     ReviewBrief {
-        changes: vec![PlannedChange::ReplaceLeader {
-            from: failed,
-            to: vec![candidate],
-        }],
-        statements: vec![
-            Statement::Unreachable {
-                broker: failed,
-                nodes: 3,
-                voters: 3,
-            },
-            Statement::InSync {
-                brokers: vec![candidate],
-                records_behind_max: 0,
-            },
-            Statement::MovesPartitions { partitions: 206 },
-            Statement::SameRack {
-                brokers: vec![candidate],
-                failed,
-            },
-        ],
-        brokers: vec![failed, candidate],
-        rule_check: None,
+        statements: vec!["A fact.".to_owned(); 4],
+        ..ReviewBrief::default()
     }
 }
 
@@ -59,41 +35,22 @@ fn judged(text: &str) -> Review {
 
 fn check(text: &str, expected: &str) {
     let result = match evaluate_reply(&fixture(), text) {
-        ReviewAnswer::Valid(reply) => format!("{} {}", reply.verdict, reply.comment),
+        ReviewAnswer::Valid(reply) => format!("{} {}", reply.verdict, reply.assessment),
         ReviewAnswer::NoReview(why) => why.to_string(),
     };
     assert_eq!(result.trim(), expected, "{text}");
 }
 
 #[test]
-fn verdict_without_a_supporting_statement_is_refused() {
-    for (verdict, because, expected) in [
-        ("approve", "S1", "approve"),
-        ("approve", "S3", "unsupported"),
-        ("approve", "S4", "unsupported"),
-        ("veto", "S1", "unsupported"),
-        ("veto", "S3", "unsupported"),
-        ("veto", "S4", "veto"),
-        ("escalate", "S2", "unsupported"),
-        ("escalate", "S3", "unsupported"),
-        ("escalate", "S4", "escalate"),
-        ("veto", r#"S1","S4"#, "veto"),
-        ("approve", r#"S1","S1","S1","S1"#, "approve"),
-        ("approve", r#"S1","S2","S3","S4"#, "malformed"),
-        ("approve", "S5", "malformed"),
-        ("approve", "S13", "malformed"),
-        ("execute", "S1", "malformed"),
-    ] {
+fn verdict_counts_whatever_it_cites() {
+    for because in [r#"["S1"]"#, r#"["S99", 3]"#, r#""S1""#, "[]", "null"] {
         check(
-            &format!(r#"{{"because":["{because}"],"verdict":"{verdict}","comment":""}}"#),
-            expected,
+            &format!(r#"{{"because":{because},"verdict":"veto"}}"#),
+            "veto",
         );
     }
-
-    check(
-        r#"{"because":[],"verdict":"approve","comment":""}"#,
-        "unsupported",
-    );
+    check(r#"{"verdict":"Escalate","confidence":0.9}"#, "escalate");
+    check(r#"{"verdict":"execute"}"#, "malformed");
 }
 
 #[test]
@@ -112,44 +69,32 @@ fn reply_with_invalid_or_additional_json_is_refused() {
     check("I approve.", "malformed");
     check(&GOOD[..GOOD.len() - 1], "truncated");
     check(&format!("{GOOD}{GOOD}"), "malformed");
+
     check(
-        &GOOD.replace("\"comment\"", "\"run\":\"rm\",\"comment\""),
-        "malformed",
-    );
-    check(
-        &GOOD.replace("\"comment\"", "\"verdict\":\"veto\",\"comment\""),
+        &GOOD.replace("\"assessment\"", "\"verdict\":\"veto\",\"assessment\""),
         "malformed",
     );
 
     check(&"[".repeat(REPLY_BYTES_MAX), "malformed");
-    check(&format!("{{\"a\":{}", "[".repeat(10_000)), "malformed");
+    check(
+        &format!("{{\"because\":{}", "[".repeat(10_000)),
+        "malformed",
+    );
     check(&" ".repeat(REPLY_BYTES_MAX + 1), "too_large");
 }
 
 #[test]
-fn comment_with_unknown_numbers_or_brokers_is_dropped() {
-    for (comment, is_kept) in [
-        ("All 3 nodes agree that B1 has failed.", true),
-        ("none", false),
-        ("B2 would be better", false),
-        ("It moves 206 partitions", false),
-        ("since 1.5 s", false),
-        ("\u{661} node", false),
-        ("one\nnode", false),
-        ("\u{1b}[31mred", false),
-        ("run <b>rm</b>", false),
-    ] {
-        let reply =
-            serde_json::json!({"because": ["S1"], "verdict": "approve", "comment": comment});
-        check(
-            &reply.to_string(),
-            if is_kept {
-                "approve All 3 nodes agree that B1 has failed."
-            } else {
-                "approve"
-            },
-        );
-    }
+fn assessment_is_kept_as_one_line_of_limited_length() {
+    check(
+        r#"{"assessment":"b9 is\n  better.","verdict":"veto"}"#,
+        "veto b9 is better.",
+    );
+
+    let long = serde_json::json!({"assessment": "ü".repeat(601), "verdict": "veto"});
+    check(
+        &long.to_string(),
+        &format!("veto {} [cut]", "ü".repeat(600)),
+    );
 }
 
 #[test]
@@ -197,12 +142,9 @@ fn only_rules_that_exist_can_be_broken() {
         ),
         (
             r#""because":["S1"],"breaks":["reason"],"verdict":"veto""#,
-            Hold(RulesUnchecked(NoReview::UnknownRule)),
+            Hold(Vetoed),
         ),
-        (
-            r#""because":["S1"],"breaks":[],"verdict":"veto""#,
-            Hold(RulesUnchecked(NoReview::Unsupported)),
-        ),
+        (r#""because":["S1"],"verdict":"veto""#, Hold(Vetoed)),
         (
             r#""because":["S1"],"verdict":"approve""#,
             Hold(RulesUnchecked(NoReview::Malformed)),
@@ -221,17 +163,12 @@ fn only_rules_that_exist_can_be_broken() {
             "{fields}"
         );
     }
-
-    self::check(
-        r#"{"because":["S1"],"breaks":["R1"],"verdict":"approve"}"#,
-        "unknown_rule",
-    );
 }
 
 #[test]
 fn schema_lists_the_statements_in_field_order() {
     let expected = expect![[
-        r#"{"additionalProperties":false,"properties":{"because":{"items":{"enum":["S1","S2"],"type":"string"},"maxItems":3,"minItems":1,"type":"array"},"comment":{"pattern":"^[A-Za-z0-9 .,'-]{0,60}$","type":"string"},"verdict":{"enum":["approve","veto","escalate"],"type":"string"}},"required":["because","comment","verdict"],"type":"object"}"#
+        r#"{"additionalProperties":false,"properties":{"because":{"items":{"enum":["S1","S2"],"type":"string"},"maxItems":3,"minItems":1,"type":"array"},"assessment":{"pattern":"^[A-Za-z0-9 .,'-]{0,60}$","type":"string"},"verdict":{"enum":["approve","veto","escalate"],"type":"string"}},"required":["because","assessment","verdict"],"type":"object"}"#
     ]];
     let mut brief = fixture();
     brief.statements.truncate(2);
@@ -253,35 +190,17 @@ proptest! {
 }
 
 #[test]
-fn only_a_founded_doubt_holds_a_plan_back() {
-    let outcome = |text: &str| judged(text).outcome();
-    // S1 supports the plan, and S4 is against it.
+fn doubt_holds_a_plan_unless_the_model_only_advises() {
+    let mut veto = judged(r#"{"because":["S1"],"verdict":"veto"}"#);
+    assert_eq!(veto.outcome(), ReviewOutcome::Hold(HoldReason::Vetoed));
+
+    veto.brief.doubts = Doubts::Advise;
     assert_eq!(
-        outcome(r#"{"because":["S4"],"verdict":"veto","comment":""}"#),
-        ReviewOutcome::Hold(HoldReason::Vetoed)
+        veto.outcome(),
+        ReviewOutcome::Proceed(ProceedReason::DoubtIsAdvice)
     );
     assert_eq!(
-        outcome(r#"{"because":["S1"],"verdict":"approve","comment":""}"#),
-        ReviewOutcome::Proceed(ProceedReason::Approved)
-    );
-
-    for text in [
-        r#"{"because":["S1"],"verdict":"veto","comment":""}"#,
-        "no",
-        "",
-    ] {
-        assert!(
-            matches!(
-                outcome(text),
-                ReviewOutcome::Proceed(ProceedReason::NoAnswer(_))
-            ),
-            "{text}"
-        );
-    }
-
-    let late = review(ReviewAnswer::NoReview(NoReview::Deadline));
-    assert_eq!(
-        late.outcome(),
-        ReviewOutcome::Proceed(ProceedReason::NoAnswer(NoReview::Deadline))
+        judged("no").outcome(),
+        ReviewOutcome::Proceed(ProceedReason::NoAnswer(NoReview::Malformed))
     );
 }

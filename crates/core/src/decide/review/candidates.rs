@@ -1,0 +1,254 @@
+//! Tells the language model who could lead, who was chosen, and whom Kafka would choose.
+//!
+//! The ISR and the lag come from the snapshot and not from the scores, so that the model can notice
+//! a mistake of the scorer.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::fmt;
+
+use super::brief::broker_list;
+use crate::decide::score::comparable;
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::plan::{CandidateResult, Ineligible, LeaderChoice, Plan, Promotion};
+use tanist_model::snapshot::Snapshot;
+use tanist_text::render::formatting::count_text;
+use tanist_text::render::sentences;
+
+/// How many groups of partitions the model sees, and how many candidates in each.
+const GROUPS_MAX: usize = 10;
+const CANDIDATES_MAX: usize = 4;
+
+/// Partitions with the same candidates and the same choice. Displays as one statement.
+pub(super) struct Group {
+    pub(super) partitions: usize,
+    pub(super) chosen: Option<BrokerId>,
+    pub(super) kafka_choice: Option<BrokerId>,
+    /// The chosen one is the first.
+    pub(super) candidates: Vec<CandidateFacts>,
+}
+
+#[derive(Clone)]
+pub(super) struct CandidateFacts {
+    pub(super) broker: BrokerId,
+    pub(super) replica: ReplicaState,
+    pub(super) rack: RackRelation,
+    /// `None` if it is not known.
+    pub(super) partitions_led: Option<u32>,
+    pub(super) earlier_outages: usize,
+    /// Its score, or why it is not eligible. A failback has no such result.
+    pub(super) result: Option<String>,
+}
+
+/// How complete a replica is, from the best to the worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ReplicaState {
+    /// In the ISR, and this many records behind the longest log.
+    Behind(u64),
+    LagUnknown,
+    NotInSync,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum RackRelation {
+    SameAs(BrokerId),
+    Other,
+    Unknown,
+    NoFailedBroker,
+}
+
+/// Returns one statement for each of the groups whose new leader is the least complete, and one for
+/// all others. So a bad choice cannot hide behind many good ones.
+pub(super) fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> {
+    let mut choices: Vec<&LeaderChoice> = plan.choices.iter().collect();
+    choices.sort_by_cached_key(|choice| {
+        let replica = match choice.chosen {
+            Some(chosen) => worst_replica(chosen, choice, snapshot),
+            None => ReplicaState::NotInSync,
+        };
+        Reverse((replica, choice.partitions.len()))
+    });
+    let (shown, others) = choices.split_at(choices.len().min(GROUPS_MAX));
+
+    let mut statements: Vec<String> = shown
+        .iter()
+        .map(|choice| group(choice, plan, snapshot).to_string())
+        .collect();
+
+    let leaders: BTreeSet<BrokerId> = others.iter().filter_map(|choice| choice.chosen).collect();
+    if !leaders.is_empty() {
+        let moved = others.iter().filter(|choice| choice.chosen.is_some());
+        let partitions: usize = moved.map(|choice| choice.partitions.len()).sum();
+        statements.push(format!(
+            "For {}, the plan chooses {}. None of them is further behind than the choices above.",
+            count_text(partitions, "more partition"),
+            broker_list(&leaders)
+        ));
+    }
+    statements
+}
+
+fn group(choice: &LeaderChoice, plan: &Plan, snapshot: &Snapshot) -> Group {
+    let mut brokers: Vec<BrokerId> = choice.chosen.into_iter().collect();
+    let working = choice
+        .candidates
+        .iter()
+        .filter(|candidate| {
+            candidate.result != CandidateResult::Ineligible(Ineligible::FailedBroker)
+        })
+        .map(|candidate| candidate.broker);
+    for broker in choice.kafka_choice.into_iter().chain(working) {
+        if !brokers.contains(&broker) && brokers.len() < CANDIDATES_MAX {
+            brokers.push(broker);
+        }
+    }
+
+    let mut candidates = Vec::new();
+    for broker in brokers {
+        let scored = choice
+            .candidates
+            .iter()
+            .find(|candidate| candidate.broker == broker);
+        candidates.push(CandidateFacts {
+            broker,
+            replica: worst_replica(broker, choice, snapshot),
+            rack: rack_relation(broker, plan, snapshot),
+            partitions_led: snapshot.loads.get(&broker).map(|load| load.partitions_led),
+            earlier_outages: snapshot.earlier_outages(broker).len(),
+            result: scored.map(|candidate| result_text(&candidate.result)),
+        });
+    }
+
+    Group {
+        partitions: choice.partitions.len(),
+        chosen: choice.chosen,
+        kafka_choice: choice.kafka_choice,
+        candidates,
+    }
+}
+
+fn result_text(result: &CandidateResult) -> String {
+    let score = match result {
+        CandidateResult::Score(score) => score,
+        CandidateResult::Ineligible(why) => {
+            return format!("not eligible because {}", sentences::ineligible(*why));
+        }
+    };
+
+    // These count before the score, so they explain why a higher score can win.
+    let promotion = match score.promotion {
+        Promotion::Prefer => ", preferred by the operators",
+        Promotion::Neutral => "",
+        Promotion::PreferNot => ", to be avoided by a setting or after a recent failure",
+        Promotion::LastResort => ", has failed as a leader and may not be repaired",
+    };
+    format!("score {}{promotion}", score.weighted_permille)
+}
+
+fn worst_replica(broker: BrokerId, choice: &LeaderChoice, snapshot: &Snapshot) -> ReplicaState {
+    let states = choice
+        .partitions
+        .iter()
+        .map(|id| replica_state(broker, id, snapshot));
+    states.max().unwrap_or(ReplicaState::LagUnknown)
+}
+
+fn replica_state(broker: BrokerId, id: PartitionId, snapshot: &Snapshot) -> ReplicaState {
+    let Some(partition) = snapshot.topology.partitions.get(&id) else {
+        return ReplicaState::LagUnknown;
+    };
+    if !partition.isr.contains(&broker) {
+        return ReplicaState::NotInSync;
+    }
+
+    let mut own = None;
+    let mut others = Vec::new();
+    for replica in &partition.isr {
+        if let Some(end) = snapshot.log_ends.get(&id, *replica)
+            && comparable(&end, partition)
+        {
+            if *replica == broker {
+                own = Some(end.offset.0);
+            } else {
+                others.push(end.offset.0);
+            }
+        }
+    }
+
+    match (own, others.into_iter().max()) {
+        (Some(own), Some(longest)) => ReplicaState::Behind(longest.saturating_sub(own)),
+        _ => ReplicaState::LagUnknown,
+    }
+}
+
+fn rack_relation(broker: BrokerId, plan: &Plan, snapshot: &Snapshot) -> RackRelation {
+    let brokers = &snapshot.topology.brokers;
+    let own = brokers.get(&broker).and_then(|known| known.rack.as_ref());
+
+    let mut relation = RackRelation::NoFailedBroker;
+    for (failed, _) in plan.failed_brokers() {
+        match (
+            own,
+            brokers.get(&failed).and_then(|known| known.rack.as_ref()),
+        ) {
+            (Some(own), Some(other)) if own == other => return RackRelation::SameAs(failed),
+            (Some(_), Some(_)) => relation = RackRelation::Other,
+            _ => return RackRelation::Unknown,
+        }
+    }
+    relation
+}
+
+impl fmt::Display for Group {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "For {}, ", count_text(self.partitions, "partition"))?;
+        match self.chosen {
+            Some(chosen) => write!(f, "the plan chooses {chosen}")?,
+            None => write!(f, "the plan finds no new leader")?,
+        }
+        match self.kafka_choice {
+            Some(choice) => write!(f, ", and Kafka would choose {choice}.")?,
+            None => write!(f, ".")?,
+        }
+
+        for candidate in &self.candidates {
+            write!(f, " {candidate}.")?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for CandidateFacts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: ", self.broker)?;
+        match self.replica {
+            ReplicaState::Behind(0) => write!(f, "in sync, 0 records behind")?,
+            ReplicaState::Behind(records) => {
+                write!(f, "in sync, up to {} behind", count_text(records, "record"))?
+            }
+            ReplicaState::LagUnknown => write!(f, "in sync, lag not known")?,
+            ReplicaState::NotInSync => write!(f, "not in sync")?,
+        }
+        match self.rack {
+            RackRelation::SameAs(failed) => write!(f, ", in the same rack as {failed}")?,
+            RackRelation::Other => write!(f, ", in another rack")?,
+            RackRelation::Unknown => write!(f, ", rack not known")?,
+            RackRelation::NoFailedBroker => {}
+        }
+
+        if let Some(led) = self.partitions_led {
+            write!(f, ", leads {}", count_text(led, "partition"))?;
+        }
+        if self.earlier_outages > 0 {
+            write!(
+                f,
+                ", {} in 24 h",
+                count_text(self.earlier_outages, "earlier outage")
+            )?;
+        }
+        if let Some(result) = &self.result {
+            write!(f, ", {result}")?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,202 @@
+//! Writes down what the language model is asked about a requested change. As in `brief.rs`, the
+//! statements contain no names that users can choose.
+
+use std::collections::BTreeSet;
+
+use super::brief::broker_list;
+use super::rules::change_rule_check;
+use crate::decide::policy::Policy;
+use tanist_model::change::{Change, ChangePlan, ChangeRequest, ChangeStep, ChangeWarning};
+use tanist_model::people::PersonSetting;
+use tanist_model::review::ReviewBrief;
+use tanist_model::topology::{BrokerState, Topology};
+use tanist_text::render::formatting::{bytes_text, count_text};
+
+/// How many different values before and after the model sees.
+const DIFFERENCES_MAX: usize = 6;
+
+/// Longer values of settings are lists, or free text such as house rules.
+const VALUE_CHARS_MAX: usize = 20;
+
+/// Returns what the language model is asked about a change before its first step. `wall_ms` is in
+/// milliseconds since 1970 UTC, and matters only for house rules.
+pub fn build_change_brief(
+    change: &Change,
+    topology: Option<&Topology>,
+    policy: &Policy,
+    wall_ms: u64,
+) -> ReviewBrief {
+    let plan = &change.plan;
+    let mut statements: Vec<String> = differences(plan)
+        .into_iter()
+        .take(DIFFERENCES_MAX)
+        .collect();
+
+    let concerns: BTreeSet<&str> = plan.warnings.iter().filter_map(concern).collect();
+    for concern in concerns {
+        statements.push(format!("After the change, {concern}."));
+    }
+
+    let can = if plan.can_undo() { "can" } else { "cannot" };
+    statements.push(format!("The change {can} be undone."));
+    if let Some(bytes @ 1..) = plan.preview.bytes {
+        statements.push(format!("Kafka copies about {}.", bytes_text(bytes)));
+    }
+    statements.push(brokers_down(topology));
+
+    ReviewBrief {
+        plan: request_text(&plan.request),
+        statements,
+        rule_check: topology
+            .and_then(|topology| change_rule_check(change, topology, policy, wall_ms)),
+        doubts: policy.llm.doubts,
+    }
+}
+
+fn request_text(request: &ChangeRequest) -> String {
+    match request {
+        ChangeRequest::Replicas { .. } => "change how many replicas a topic has".to_owned(),
+        ChangeRequest::Partitions { .. } => "add partitions to a topic".to_owned(),
+        ChangeRequest::Setting { .. } => "change a setting of a topic".to_owned(),
+        ChangeRequest::BrokerSetting { .. } => "change a setting of brokers".to_owned(),
+        ChangeRequest::TanistSetting { .. } => "change a setting of the controller".to_owned(),
+        ChangeRequest::Drain { broker } => format!("move all replicas away from {broker}"),
+        ChangeRequest::Return { broker } => format!("move replicas back to {broker}"),
+        ChangeRequest::Demote { brokers, .. } => {
+            format!("move the leadership away from {}", broker_list(brokers))
+        }
+        ChangeRequest::Promote { brokers } => {
+            format!("move the leadership back to {}", broker_list(brokers))
+        }
+        ChangeRequest::Balance { .. } => "spread the load over the brokers".to_owned(),
+        ChangeRequest::Create { partitions, .. } => format!(
+            "create a topic with {}",
+            count_text(*partitions, "partition")
+        ),
+        ChangeRequest::Reassign { .. } => "move partitions to other brokers".to_owned(),
+        ChangeRequest::Undo { .. } => "undo an earlier change".to_owned(),
+    }
+}
+
+/// Returns the values before and after the change.
+fn differences(plan: &ChangePlan) -> BTreeSet<String> {
+    let mut lines = BTreeSet::new();
+    let mut moved = BTreeSet::new();
+    for step in &plan.steps {
+        match step {
+            ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
+                for change in partitions {
+                    moved.insert(change.partition);
+                    if change.from.len() != change.to.len() {
+                        lines.insert(format!(
+                            "The replicas of a partition change from {} to {}.",
+                            change.from.len(),
+                            change.to.len()
+                        ));
+                    }
+                }
+            }
+            // The settings of a change that cleans up after itself are only its throttle.
+            ChangeStep::ChangeSettings { settings } if plan.finally.is_none() => {
+                for setting in settings {
+                    lines.insert(setting_text(
+                        &setting.name,
+                        setting.from.as_deref(),
+                        setting.to.as_deref(),
+                    ));
+                }
+            }
+            ChangeStep::ChangeTanist { name, from, to } => {
+                lines.insert(setting_text(name, from.as_deref(), to.as_deref()));
+            }
+            ChangeStep::AddPartitions {
+                existing, replicas, ..
+            } => {
+                lines.insert(format!(
+                    "The topic has {}, and gets {} more.",
+                    count_text(*existing, "partition"),
+                    replicas.len()
+                ));
+            }
+            ChangeStep::ChangeSettings { .. }
+            | ChangeStep::CancelReassignments { .. }
+            | ChangeStep::CreateTopic(_) => {}
+        }
+    }
+
+    if !moved.is_empty() {
+        lines.insert(format!(
+            "The change moves {}.",
+            count_text(moved.len(), "partition")
+        ));
+    }
+    lines
+}
+
+fn setting_text(name: &str, from: Option<&str>, to: Option<&str>) -> String {
+    // Tanist changes only settings that it knows, but those about people contain a person's name.
+    if PersonSetting::from_name(name).is_some() {
+        return "The access of a person changes.".to_owned();
+    }
+    format!(
+        "{name} changes from {} to {}.",
+        value_text(from),
+        value_text(to)
+    )
+}
+
+fn value_text(value: Option<&str>) -> &str {
+    let Some(value) = value else {
+        return "its default";
+    };
+
+    let is_plain = value
+        .chars()
+        .all(|letter| letter.is_ascii_alphanumeric() || ".,-".contains(letter));
+    if is_plain && value.len() <= VALUE_CHARS_MAX {
+        value
+    } else {
+        "a text that is not shown"
+    }
+}
+
+fn brokers_down(topology: Option<&Topology>) -> String {
+    let Some(topology) = topology else {
+        return "It is not known whether brokers are down.".to_owned();
+    };
+
+    let down: BTreeSet<_> = topology
+        .brokers
+        .iter()
+        .filter(|(_, known)| known.state != BrokerState::Active)
+        .map(|(broker, _)| *broker)
+        .collect();
+    if down.is_empty() {
+        "Kafka lists all brokers as active.".to_owned()
+    } else {
+        format!("Kafka does not list {} as active.", broker_list(&down))
+    }
+}
+
+fn concern(warning: &ChangeWarning) -> Option<&'static str> {
+    Some(match warning {
+        ChangeWarning::DeletesRecords => "Kafka deletes records that cannot be restored",
+        ChangeWarning::UncleanElections | ChangeWarning::ForgetsCompleteCopies { .. } => {
+            "records can be lost when a leader fails"
+        }
+        ChangeWarning::NoCopyToSpare { .. } => "writes fail as soon as one replica is lost",
+        ChangeWarning::FewerCopies | ChangeWarning::FewerReplicas { .. } => {
+            "fewer replicas have each acknowledged record"
+        }
+        ChangeWarning::DiskFills { .. } => "a disk fills up",
+        ChangeWarning::RefusesLargeBatches | ChangeWarning::RefusesTimestamps => {
+            "some producers get errors"
+        }
+        ChangeWarning::ManyFiles => "brokers can run out of open files",
+        ChangeWarning::KeysMoveToOtherPartitions => {
+            "records with the same key go to another partition"
+        }
+        ChangeWarning::EndsFailover => "failed leaders are no longer replaced",
+        _ => return None,
+    })
+}
