@@ -372,7 +372,7 @@ settings! {
     pub struct LlmSection {
         /// Address of an OpenAI-compatible server, up to and including /v1. Its language model
         /// reviews plans. If it doubts a failback or a change that Tanist would start by itself, a
-        /// person decides. A failover never waits for it. Without llm.rules, reviews contain no
+        /// person decides. By default, no failover waits. Without llm.rules, reviews contain no
         /// names of topics or racks. Without this address, Tanist uses no model.
         url: Option<String>, optional "http://127.0.0.1:8080/v1";
         /// Name of the model.
@@ -383,7 +383,7 @@ settings! {
         /// changes. Questions, answers, and the names and addresses in them then go to the server.
         /// It must support tools.
         chat: bool, default false;
-        /// How long a plan that is not urgent waits for the review. A failover never waits.
+        /// How long a plan that is not urgent waits for the review. See also failover_waits.
         timeout: Duration, default Duration::from_secs(10),
             within Duration::from_secs(1)..=Duration::from_mins(2);
         /// Largest number of tokens in an answer (in the chat, at least 2000). Reasoning models

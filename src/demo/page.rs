@@ -210,7 +210,7 @@ impl DemoPage {
         html! { section.part id="review" {
             (parts::heading(
                 "What the language model says",
-                "It holds each plan against your house rules. A failover never waits for it.",
+                "It holds each plan against your house rules. Here, no failover waits for it.",
             ))
             @if let Some(model) = &self.model {
                 @for line in plan.iter().flat_map(|plan| &plan.review) { p { (line) } }

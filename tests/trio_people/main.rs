@@ -26,6 +26,7 @@ mod prometheus;
 #[path = "../common/python.rs"]
 mod python;
 mod rejoin;
+mod review_first;
 mod rights;
 mod ruin;
 #[path = "../common/skip.rs"]

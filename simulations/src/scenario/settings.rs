@@ -45,6 +45,8 @@ pub struct WorldSettings {
     pub reviewer: SimulatedReviewer,
     /// Whether there are house rules.
     pub rules: bool,
+    /// How long a failover waits for its review.
+    pub failover_waits: Duration,
     /// How long a broker must be healthy before it gets leadership back.
     pub failback_after: Duration,
     /// How long a broker is the last choice as a new leader after a failover.
@@ -82,6 +84,7 @@ impl Default for WorldSettings {
             elr: true,
             reviewer: SimulatedReviewer::Off,
             rules: false,
+            failover_waits: policy.llm.failover_waits,
             failback_after: policy.act.failback_after,
             cool_down: policy.cool_down(),
             writes: 0,
@@ -98,7 +101,7 @@ impl Default for WorldSettings {
 
 pub(super) const KEYS: &str = "seed, brokers, partitions, replication, min-isr, mode, version, \
     tuned, combined, elr, fast-failover, reviewer, rules, failback-after, cool-down, writes, \
-    writes-one, busy, consumers, isolate, leader, operator, injected-bug";
+    writes-one, busy, consumers, isolate, leader, operator, failover-waits, injected-bug";
 
 impl WorldSettings {
     /// Translates the settings into a Kafka cluster with one topic, and a policy for Tanist.
@@ -135,6 +138,7 @@ impl WorldSettings {
         plan.policy.act.failback_after = self.failback_after;
         plan.policy.limits.cool_down_max = self.cool_down;
         plan.reviewer = self.reviewer;
+        plan.policy.llm.failover_waits = self.failover_waits;
         plan.policy.llm.rules = self.house_rules();
         plan.consumers = self.consumers;
         plan.isolates = self.isolates;
@@ -271,6 +275,7 @@ impl WorldSettings {
             }
             "failback-after" => self.failback_after = span(value)?,
             "cool-down" => self.cool_down = span(value)?,
+            "failover-waits" => self.failover_waits = span(value)?,
             "leader" => self.leader = Some(broker(value)?),
             "operator" => self.operator_interval = Some(span(value)?),
             "injected-bug" => {
@@ -362,6 +367,9 @@ impl fmt::Display for WorldSettings {
         }
         if self.failback_after != usual.failback_after {
             write!(f, " failback-after={}", Span(self.failback_after))?;
+        }
+        if self.failover_waits != usual.failover_waits {
+            write!(f, " failover-waits={}", Span(self.failover_waits))?;
         }
         if self.cool_down != usual.cool_down {
             write!(f, " cool-down={}", Span(self.cool_down))?;

@@ -32,8 +32,8 @@ use tanist_model::notification::Notification;
 use tanist_model::operator::view::Mode;
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{
-    Body, DecidedAction, Decision, OLDEST_RECORD_VERSION, Outcome, PauseFile, RECORD_VERSION,
-    Record, Resolution, Withdrawal,
+    Body, DecidedAction, Decision, Inaction, OLDEST_RECORD_VERSION, Outcome, PauseFile,
+    RECORD_VERSION, Record, Resolution, Withdrawal,
 };
 use tanist_model::restart::Restart;
 use tanist_model::review::{CheckedPlan, Review, ReviewOutcome};
@@ -556,6 +556,9 @@ impl State {
             }),
             DecidedAction::DoNothing(why) => self.update_incident(record.incident, |incident| {
                 incident.inaction = Some(why.clone());
+                if *why == Inaction::AwaitsReview {
+                    incident.awaits_review_since.get_or_insert(record.at);
+                }
             }),
         }
     }

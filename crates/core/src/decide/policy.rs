@@ -228,6 +228,12 @@ settings! {
         /// doubt is only recorded, also one about a house rule. Use that for a model that fails the
         /// exam of `tanist doctor`.
         doubts: Doubts, default Doubts::Hold;
+        /// How long a failover waits for its review, once for each failure. With "0s", the review
+        /// follows the election. The price: clients cannot write while the model thinks, and a
+        /// doubt pages a person. Until somebody approves, you have only Kafka's own failover, which
+        /// takes 9 s after a crash and never comes while the broker sends heartbeats.
+        #[serde(with = "Millis", rename = "failover_waits_ms")]
+        failover_waits: Duration, default secs(0), within secs(0)..=secs(15);
     }
 }
 

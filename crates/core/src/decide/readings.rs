@@ -123,6 +123,13 @@ impl Readings {
             .map_or(DEFAULT_SESSION_TIMEOUT, Duration::from_millis)
     }
 
+    /// Returns Kafka's `replica.lag.time.max.ms`, or its default if Tanist may not read it.
+    pub fn replica_lag_time_max(&self) -> Duration {
+        self.broker_setting(KafkaTimeout::ReplicaLag.name())
+            .and_then(|ms| ms.parse().ok())
+            .map_or(super::timing::REPLICA_LAG_TIME_MAX, Duration::from_millis)
+    }
+
     /// Returns the value of a setting that is the same on all brokers. `None` if Tanist may not
     /// read it.
     pub fn broker_setting(&self, name: &str) -> Option<&str> {

@@ -176,7 +176,7 @@ fn summarize_again(decision: &Decision, policy: &Policy) -> (DecisionSummary, Op
     let (finding, planned) = decide_again(decision, policy);
     let plan = planned.as_ref().and_then(PlanningResult::plan);
     let ruling = planned.as_ref().and_then(PlanningResult::ruling);
-    let inaction = inaction_again(decision, planned.as_ref());
+    let inaction = inaction_again(decision, planned.as_ref(), policy);
 
     let action = ActionSummary::of(policy.mode, ruling, inaction.as_ref());
     let summary = summarize(finding.as_ref(), plan, action);
@@ -215,7 +215,7 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
     let (finding, planned) = decide_again(decision, policy);
     let plan = planned.as_ref().and_then(PlanningResult::plan);
     let ruling = planned.as_ref().and_then(PlanningResult::ruling);
-    let inaction = inaction_again(decision, planned.as_ref());
+    let inaction = inaction_again(decision, planned.as_ref(), policy);
 
     if decision.finding.is_none() && decision.plan.is_none() {
         return ReplayResult::Differs {
@@ -272,14 +272,26 @@ fn decide_again(decision: &Decision, policy: &Policy) -> (Option<Finding>, Optio
     }
 }
 
-fn inaction_again(decision: &Decision, planned: Option<&PlanningResult>) -> Option<Inaction> {
+fn inaction_again(
+    decision: &Decision,
+    planned: Option<&PlanningResult>,
+    policy: &Policy,
+) -> Option<Inaction> {
     if let Some(inaction) = planned.and_then(PlanningResult::inaction) {
         return Some(inaction);
     }
 
-    // The snapshot does not say how many attempts the incident has had.
-    let is_exhausted = decision.verdict == DecidedAction::DoNothing(Inaction::RetriesExhausted);
-    is_exhausted.then_some(Inaction::RetriesExhausted)
+    // The snapshot says neither how many attempts the incident has had, nor whether it has a
+    // review.
+    match decision.verdict {
+        DecidedAction::DoNothing(Inaction::RetriesExhausted) => Some(Inaction::RetriesExhausted),
+        DecidedAction::DoNothing(Inaction::AwaitsReview)
+            if !policy.llm.failover_waits.is_zero() =>
+        {
+            Some(Inaction::AwaitsReview)
+        }
+        _ => None,
+    }
 }
 
 /// The plan of a failback or undo contains the original replica order, so it can be made again.

@@ -37,7 +37,7 @@ pub const SETTLES_WITHIN: Duration = COPIED_WITHIN.saturating_mul(7);
 pub const PERSISTENT_AFTER: Duration = FENCED_WITHIN;
 
 /// The default of `replica.lag.time.max.ms`. A leader then drops the followers that do not copy.
-const REPLICA_LAG_TIME_MAX: Duration = Duration::from_secs(30);
+pub(super) const REPLICA_LAG_TIME_MAX: Duration = Duration::from_secs(30);
 
 const _: () = {
     assert!(

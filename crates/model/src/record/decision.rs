@@ -65,6 +65,8 @@ pub enum Inaction {
     InPlanFor(BrokerId),
     /// The plan was carried out as often as one incident allows, and the failure remains.
     RetriesExhausted,
+    /// The failover begins to wait for the language model (`llm.failover_waits`).
+    AwaitsReview,
     /// Other replicas have fallen behind while a change copies data, which could be the reason.
     ReplicasBehind,
     /// A change copies data to this broker, which is down.
@@ -96,6 +98,7 @@ impl Inaction {
             Self::NothingToDo(FindingKind::Unknown | FindingKind::ConflictingViews) => true,
             Self::NothingToDo(_)
             | Self::InPlanFor(_)
+            | Self::AwaitsReview
             | Self::ReplicasBehind
             | Self::BrokerDown(_)
             | Self::NoPlan(

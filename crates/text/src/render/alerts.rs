@@ -22,7 +22,7 @@ use tanist_model::operator::view::Mode;
 use tanist_model::plan::PlanDigest;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::restart::RestartStop;
-use tanist_model::review::Review;
+use tanist_model::review::{HoldReason, Review};
 use tanist_model::throttle::{THROTTLE_RATES, ThrottledCopies};
 use tanist_model::topology::{PartitionSet, Topology};
 
@@ -153,6 +153,13 @@ pub enum Response<'a> {
     },
     /// With the number of acks=1 records that the plan is known to delete.
     AwaitsApproval(PlanDigest, u64),
+    /// The failover waits for an approval because of the language model.
+    Doubted {
+        plan: PlanDigest,
+        doubt: HoldReason,
+        /// When `replica.lag.time.max.ms` has passed, in milliseconds since 1970 UTC.
+        deadline_wall_ms: u64,
+    },
     DoesNotAct(&'a Inaction),
     PlanFailed,
     /// The other brokers did not copy from the recovered broker, so others lead its partitions.
@@ -285,7 +292,7 @@ pub fn broken_rule(incident: IncidentId, broker: BrokerId, review: &Review) -> A
         .map(Text::from)
         .collect();
     details.push(text!(
-        "A failover never waits for a rule. The leadership returns when {broker} is healthy. To \
+        "The leadership returns when {broker} is healthy. To \
          keep a broker from ever taking over, use the setting score.promotion."
     ));
     details.push(text!("Details: {}", actions::why(incident)));
@@ -737,6 +744,18 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
              and more every second. A plan waits for your approval: {}",
             failed.broker,
             count_text(*records, "acknowledged record"),
+            actions::show_plan(plan)
+        ),
+        Response::Doubted {
+            plan,
+            doubt,
+            deadline_wall_ms,
+        } => text!(
+            "The failover waits for your approval, because {}. The deadline is {} UTC \
+             (replica.lag.time.max.ms): followers that cannot copy then leave the ISR, and can no \
+             longer take over. Read its reasons: {}",
+            super::review::hold_reason(*doubt),
+            super::formatting::utc_seconds(*deadline_wall_ms),
             actions::show_plan(plan)
         ),
         Response::AwaitsApproval(plan, _) => {

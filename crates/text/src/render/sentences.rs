@@ -370,6 +370,9 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
                  `tanist reject`"
             )
         }
+        Inaction::AwaitsReview => {
+            "the failover waits for the language model (llm.failover_waits)".into()
+        }
         Inaction::RetriesExhausted => {
             "Tanist has used all attempts for this incident, and the failure remains: repair the \
              broker"

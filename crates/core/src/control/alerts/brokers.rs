@@ -27,6 +27,7 @@ use tanist_model::observation::ProbeError;
 use tanist_model::plan::Origin;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::snapshot::Snapshot;
+use tanist_model::time::millis;
 use tanist_model::topology::{OngoingReassignment, PartitionSet, Topology};
 use tanist_text::render::alerts::{
     AffectedPartitions, BrokerData, FailedBroker, Outage, Recovery, Response, controllers_down,
@@ -359,6 +360,22 @@ fn response<'a>(
         } else {
             0
         };
+
+        let is_first_plan = state
+            .outage(broker)
+            .is_some_and(|outage| !outage.has_had_plan());
+        if let Some(doubt) = incident.failover_doubt()
+            && is_down
+            && is_first_plan
+            && acks_one_records == 0
+        {
+            let lag_time_max = millis(situation.readings.replica_lag_time_max());
+            return Response::Doubted {
+                plan: *plan,
+                doubt,
+                deadline_wall_ms: incident.began_wall_ms.saturating_add(lag_time_max),
+            };
+        }
         return Response::AwaitsApproval(*plan, acks_one_records);
     }
 
@@ -403,7 +420,7 @@ fn response<'a>(
 /// Returns when people must know what Tanist does about a broker.
 fn response_level(response: Response<'_>, state: &State) -> Option<(AlertLevel, Duration)> {
     Some(match response {
-        Response::AwaitsApproval(plan, _) => {
+        Response::AwaitsApproval(plan, _) | Response::Doubted { plan, .. } => {
             let origin = state
                 .pending_approvals
                 .get(&plan)

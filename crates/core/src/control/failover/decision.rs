@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::incident::{InactionLog, InactionUpdate, IncidentMemories};
-use super::review::{PlanContext, awaited_outcome, review_outcome};
+use super::review::{
+    PlanContext, ReviewWait, awaited_outcome, failovers_wait, review_outcome, urgent_plan_wait,
+};
 use crate::control::context::StepContext;
 use crate::control::records::{IncidentRef, RecordWriter};
 use crate::control::state::{Incident, State};
@@ -24,7 +26,7 @@ use tanist_model::plan::{
 use tanist_model::record::{
     Body, DecidedAction, Decision, Inaction, NoPlan, Resolution, Withdrawal,
 };
-use tanist_model::review::{ProceedReason, ReviewOutcome};
+use tanist_model::review::ReviewOutcome;
 use tanist_model::ruling::{GuardRuling, Objection};
 use tanist_model::snapshot::{MissingData, Snapshot};
 use tanist_model::time::{LogTime, Timestamp};
@@ -181,10 +183,11 @@ impl DecisionContext<'_, '_> {
             self.records
                 .write(IncidentRef::Open(id), Body::FailedAgain(finding.clone()));
 
-            // The new failure has attempts of its own, but only once it is recorded. Before that,
-            // the planner also takes a broker that leads nothing for one that has returned to its
-            // ISRs.
+            // The new failure has attempts and a review of its own, but only once it is recorded.
+            // Before that, the planner also takes a broker that leads nothing for one that has
+            // returned to its ISRs.
             if outage.attempts < ATTEMPTS_MAX
+                && !failovers_wait(self.step)
                 && finding.leaders_to_replace() > 0
                 && !self.predates_last_plan()
             {
@@ -285,8 +288,13 @@ impl DecisionContext<'_, '_> {
         let Some((verdict, review)) = self.verdict(subject, ruling) else {
             return;
         };
-        if let DecidedAction::DoNothing(why) = verdict {
-            return self.record_inaction(incident, proposal, why);
+        match verdict {
+            // The wait counts from this record, so no limit on records may delay it.
+            DecidedAction::DoNothing(why @ Inaction::AwaitsReview) => {
+                return self.write_inaction(incident, proposal, why);
+            }
+            DecidedAction::DoNothing(why) => return self.record_inaction(incident, proposal, why),
+            _ => {}
         }
 
         let parent = parent_plan(state, incident.id(), digest);
@@ -361,32 +369,29 @@ impl DecisionContext<'_, '_> {
             return Some((DecidedAction::DoNothing(Inaction::RetriesExhausted), None));
         }
 
-        // A failback and an isolation wait for their review. During a failover, clients cannot use
-        // the partitions, so the plan runs even if the language model would have doubted it. The
-        // guard has allowed the plan, and safety does not depend on the model (invariant 4).
         let can_wait = isolates || matches!(subject.plan.origin, Origin::Failback { .. });
         let outcome = if can_wait {
             awaited_outcome(self.step, self.incidents, subject)?
         } else {
-            review_outcome(self.step, self.incidents, subject)
+            match urgent_plan_wait(self.step, self.incidents, subject) {
+                ReviewWait::Begins => {
+                    return Some((DecidedAction::DoNothing(Inaction::AwaitsReview), None));
+                }
+                ReviewWait::Continues => return None,
+                ReviewWait::Ended(outcome) => outcome,
+            }
         };
 
+        // A person decides about a plan that the language model doubts.
         let policy = &self.step.options.policy;
-        let act = act_verdict(policy, self.snapshot.taken_at);
-        match outcome {
-            // A person decides about a plan that the language model doubts.
-            ReviewOutcome::Hold(_) if can_wait => {
-                let ask = self.approval_verdict(subject, 1, policy.act.approval_expires)?;
-                Some((ask, Some(outcome)))
-            }
-            // The doubt is about an earlier attempt of this failover. It holds back the failback
-            // instead.
+        let action = match outcome {
+            ReviewOutcome::Hold(_) if awaits_classification(subject, policy) => return None,
             ReviewOutcome::Hold(_) => {
-                let proceed = ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview);
-                Some((act, Some(proceed)))
+                self.approval_verdict(subject, 1, policy.act.approval_expires)?
             }
-            ReviewOutcome::Proceed(_) => Some((act, Some(outcome))),
-        }
+            ReviewOutcome::Proceed(_) => act_verdict(policy, self.snapshot.taken_at),
+        };
+        Some((action, Some(outcome)))
     }
 
     fn recorded_incident(&self, subject: PlanContext<'_>) -> Option<&Incident> {

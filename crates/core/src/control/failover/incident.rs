@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::review::WaitingFailover;
 use crate::decide::change::ThrottleWatch;
 use crate::decide::timing::PERSISTENT_AFTER;
 use tanist_model::ids::IncidentId;
@@ -64,6 +65,8 @@ pub(crate) struct IncidentMemory {
 #[derive(Debug, Clone)]
 pub(crate) struct ReviewRequest {
     pub(crate) requested_at: Timestamp,
+    /// Only for a failover that waits for this review.
+    pub(super) failover: Option<WaitingFailover>,
     /// The answer, once it has arrived.
     pub(crate) review: Option<Review>,
 }

@@ -1,18 +1,23 @@
-//! Asks the language model for reviews. A failover never waits for its review. Plans that can wait
-//! do so for some seconds, and a doubt leaves them to a person.
+//! Asks the language model for reviews. Plans that can wait do so for some seconds, and a doubt
+//! leaves them to a person. A failover waits only if the operator has set `llm.failover_waits`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::incident::{IncidentMemories, ReviewRequest};
 use crate::control::context::{LlmReview, StepContext};
 use crate::control::event::Effect;
-use crate::decide::review::{build_brief, build_change_brief, change_checked_as, plan_checked_as};
+use crate::decide::review::{
+    build_brief, build_change_brief, change_checked_as, new_leaders, plan_checked_as,
+};
+use crate::decide::timing::ROUND_INTERVAL;
 use tanist_model::change::Change;
 use tanist_model::finding::Finding;
-use tanist_model::ids::IncidentId;
+use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::plan::{Plan, PlanDigest};
 use tanist_model::review::{NoReview, ProceedReason, Review, ReviewBrief, ReviewOutcome};
 use tanist_model::snapshot::Snapshot;
+use tanist_model::time::LogTime;
 
 /// How many questions are remembered. In observe mode, a long incident leads to a new one every ten
 /// seconds.
@@ -36,6 +41,43 @@ pub(crate) struct PlanContext<'a> {
     pub(crate) change: Option<&'a Change>,
 }
 
+/// What the answer about a failover depends on. The plan itself is made anew in each round, and
+/// gets another digest with each new diagnosis. The model would never catch up with that.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct WaitingFailover {
+    /// Tells the failures of an incident apart.
+    since: LogTime,
+    failed: BTreeSet<BrokerId>,
+    new_leaders: BTreeSet<BrokerId>,
+}
+
+impl WaitingFailover {
+    fn of(context: &StepContext<'_>, subject: PlanContext<'_>) -> Option<Self> {
+        if subject.finding.is_none() || subject.plan.isolated_broker().is_some() {
+            return None;
+        }
+
+        let incident = context.state.incidents.get(&subject.incident?)?;
+        Some(Self {
+            since: incident.awaits_review_since?,
+            failed: subject
+                .plan
+                .failed_brokers()
+                .map(|(broker, _)| broker)
+                .collect(),
+            new_leaders: new_leaders(subject.plan),
+        })
+    }
+}
+
+/// How far a plan is with the wait for its review.
+pub(super) enum ReviewWait {
+    /// A failover must first record that it waits.
+    Begins,
+    Continues,
+    Ended(ReviewOutcome),
+}
+
 /// Asks for a review of a plan, unless this leader has asked already.
 pub(crate) fn request_review_once(
     context: &mut StepContext<'_>,
@@ -45,7 +87,9 @@ pub(crate) fn request_review_once(
     let Some(incident) = subject.incident else {
         return;
     };
-    if context.options.llm_review == LlmReview::Off || request_for(incidents, subject).is_some() {
+    if context.options.llm_review == LlmReview::Off
+        || request_for(context, incidents, subject).is_some()
+    {
         return;
     }
 
@@ -85,6 +129,7 @@ pub(crate) fn request_review_once(
         subject.digest,
         ReviewRequest {
             requested_at: context.now.at,
+            failover: WaitingFailover::of(context, subject),
             review: None,
         },
     );
@@ -117,20 +162,25 @@ fn without_answer(
 }
 
 fn request_for<'a>(
+    context: &StepContext<'_>,
     incidents: &'a IncidentMemories,
     subject: PlanContext<'_>,
 ) -> Option<&'a ReviewRequest> {
-    incidents
-        .get(&subject.incident?)?
-        .reviews
-        .get(&subject.digest)
+    let reviews = &incidents.get(&subject.incident?)?.reviews;
+    match WaitingFailover::of(context, subject) {
+        Some(failover) => reviews
+            .values()
+            .find(|request| request.failover.as_ref() == Some(&failover)),
+        None => reviews.get(&subject.digest),
+    }
 }
 
 fn arrived_review<'a>(
+    context: &StepContext<'_>,
     incidents: &'a IncidentMemories,
     subject: PlanContext<'_>,
 ) -> Option<&'a Review> {
-    request_for(incidents, subject)?.review.as_ref()
+    request_for(context, incidents, subject)?.review.as_ref()
 }
 
 /// Returns what the review says about a plan, if it has arrived.
@@ -143,7 +193,7 @@ pub(crate) fn review_outcome(
         return without_answer(context, subject, NoReview::Off);
     }
 
-    match arrived_review(incidents, subject) {
+    match arrived_review(context, incidents, subject) {
         Some(review) => review.outcome(),
         None => ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview),
     }
@@ -166,7 +216,7 @@ pub(crate) fn awaited_outcome(
     request_review_once(context, incidents, subject);
 
     let of_change = subject.change.and_then(|change| change.review.as_deref());
-    let of_plan = arrived_review(incidents, subject);
+    let of_plan = arrived_review(context, incidents, subject);
     for review in [of_change, of_plan].into_iter().flatten() {
         let outcome = review.outcome();
         if outcome.holds() {
@@ -199,4 +249,71 @@ pub(crate) fn awaited_outcome(
     } else {
         None
     }
+}
+
+/// Returns whether the operator has put the review before the election.
+pub(super) fn failovers_wait(context: &StepContext<'_>) -> bool {
+    let options = &context.options;
+    options.llm_review != LlmReview::Off && !options.policy.llm.failover_waits.is_zero()
+}
+
+/// Lets the first failover of a failure wait for its review, if the operator wants that.
+///
+/// Clients cannot write meanwhile, so the wait has two limits. `llm.failover_waits` counts from a
+/// committed record, so neither a new plan nor a new Raft leader prolongs it. And it ends when the
+/// failure has lasted for half of `replica.lag.time.max.ms`: after the whole time, a leader that is
+/// cut off has dropped its followers from the ISR, and nobody can take over any more.
+///
+/// All other urgent plans run whatever the model says. The guard has allowed them, and safety does
+/// not depend on the model (invariant 4). A doubt holds back the failback instead.
+pub(super) fn urgent_plan_wait(
+    context: &mut StepContext<'_>,
+    incidents: &mut IncidentMemories,
+    subject: PlanContext<'_>,
+) -> ReviewWait {
+    let state = context.state;
+    let finding = match subject.finding {
+        Some(finding)
+            if failovers_wait(context)
+                && state
+                    .outage(finding.broker)
+                    .is_none_or(|outage| !outage.has_had_plan()) =>
+        {
+            finding
+        }
+        _ => {
+            return ReviewWait::Ended(match review_outcome(context, incidents, subject) {
+                ReviewOutcome::Hold(_) => ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview),
+                proceed @ ReviewOutcome::Proceed(_) => proceed,
+            });
+        }
+    };
+
+    let incident = subject.incident.and_then(|id| state.incidents.get(&id));
+    let Some(since) = incident.and_then(|incident| incident.awaits_review_since) else {
+        return ReviewWait::Begins;
+    };
+    if let Some(doubt) = incident.and_then(|incident| incident.failover_doubt()) {
+        return ReviewWait::Ended(
+            ReviewOutcome::Hold(doubt).under(context.options.policy.llm.doubts),
+        );
+    }
+
+    request_review_once(context, incidents, subject);
+    if let Some(review) = arrived_review(context, incidents, subject) {
+        return ReviewWait::Ended(review.outcome());
+    }
+
+    let next_round = context.log_time.plus(ROUND_INTERVAL);
+    let lag_time_max = context
+        .observations
+        .tracker
+        .readings()
+        .replica_lag_time_max();
+    if next_round.since(since) >= context.options.policy.llm.failover_waits
+        || finding.unreachable_for >= lag_time_max / 2
+    {
+        return ReviewWait::Ended(without_answer(context, subject, NoReview::Deadline));
+    }
+    ReviewWait::Continues
 }

@@ -68,6 +68,9 @@ pub struct Incident {
     /// Why the language model doubts one of its plans. A person then decides about the failback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub doubt: Option<HoldReason>,
+    /// When the failover of this failure began to wait for its review. A new leader does not wait anew.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaits_review_since: Option<LogTime>,
     /// The review according to which its failover breaks a house rule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broken_rule: Option<Box<Review>>,
@@ -107,6 +110,7 @@ impl Incident {
             would_act: None,
             inaction: None,
             doubt: None,
+            awaits_review_since: None,
             broken_rule: None,
         }
     }
@@ -115,6 +119,20 @@ impl Incident {
         self.finding = finding.clone();
         if finding.kind != FindingKind::BrokerRecovering {
             self.counts_as = finding.kind;
+        }
+    }
+
+    /// Returns why a failover that has waited for its review is left to a person.
+    pub(in crate::control) fn failover_doubt(&self) -> Option<HoldReason> {
+        self.awaits_review_since?;
+        let breaks_rule = self
+            .broken_rule
+            .as_ref()
+            .is_some_and(|review| review.outcome().holds());
+        if breaks_rule {
+            Some(HoldReason::BreaksRule)
+        } else {
+            self.doubt
         }
     }
 

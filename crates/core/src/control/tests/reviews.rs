@@ -15,8 +15,8 @@ use tanist_model::ids::Actor;
 use tanist_model::operator::RequestBody;
 use tanist_model::record::DecidedAction;
 use tanist_model::review::{
-    HoldReason, ModelReply, NoReview, ProceedReason, ReviewAnswer, ReviewOutcome, ReviewVerdict,
-    RuleId,
+    Doubts, HoldReason, ModelReply, NoReview, ProceedReason, ReviewAnswer, ReviewOutcome,
+    ReviewVerdict, RuleId,
 };
 
 const ON: LlmReview = LlmReview::On {
@@ -151,6 +151,57 @@ fn plan_that_is_not_sent_gets_a_review_too() {
             (plans, 0),
             "{mode:?}"
         );
+    }
+}
+
+#[test]
+fn model_that_only_advises_holds_no_failback() {
+    let mut policy = quick_failback(Mode::Auto);
+    policy.llm.doubts = Doubts::Advise;
+    let veto = Some(says(ReviewVerdict::Veto));
+    let world = failback_under(policy, veto.clone(), veto);
+    assert_eq!(
+        (world.count("review"), world.count("closed")),
+        (2, 1),
+        "{:?}",
+        world.kinds()
+    );
+}
+
+#[test]
+fn question_about_a_second_crash_names_the_first() {
+    let mut world = failback(Some(ReviewVerdict::Approve), Some(ReviewVerdict::Approve));
+    world.kill_and_commit();
+
+    let first = user_message(&world.briefs.first().unwrap().2);
+    let second = user_message(&world.briefs.last().unwrap().2);
+    assert!(first.contains("No earlier outage of b1"), "{first}");
+    assert!(second.contains("b1 has had 1 earlier outage"), "{second}");
+}
+
+#[test]
+fn failover_that_waits_follows_the_answer() {
+    for (answer, expected) in [
+        (says(ReviewVerdict::Approve), "act"),
+        (ReviewAnswer::NoReview(NoReview::Unreachable), "act"),
+        (says(ReviewVerdict::Escalate), "approval"),
+        (breaks_rule(), "approval"),
+    ] {
+        let mut policy = with_rules(policy(Mode::Auto));
+        policy.llm.failover_waits = Duration::from_secs(5);
+        let mut world = World::leading_of(PLAIN, policy, ON);
+        world.kill();
+        world.commit();
+
+        // A new diagnosis makes a new plan, but no new question.
+        world.peers_say(GONE);
+        world.metadata_lag();
+        world.commit();
+        assert_eq!((world.briefs.len(), world.sent.len()), (1, 0));
+
+        world.review(answer);
+        world.commit();
+        assert_eq!((newest(&world).0, world.briefs.len()), (expected, 1));
     }
 }
 
