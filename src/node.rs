@@ -464,6 +464,7 @@ impl SharedParts<'_> {
             clock: NodeClock::Machine,
             answer_settings: settings.answer_settings(),
             detect_timeout: settings.policy.detect.timeout,
+            failover_waits: settings.policy.llm.failover_waits,
             isolate_after: settings.isolate.after_if_set(),
             alerts: settings.alerts.clone(),
             mode: self.mode.clone(),

@@ -138,6 +138,7 @@ pub(super) async fn run(
         mode_source,
         fast_failover,
         timeout: settings.policy.detect.timeout,
+        failover_waits: settings.policy.llm.failover_waits,
         isolate_after: settings.isolate.after_if_set(),
     };
     let unreachable = unreachable_brokers(&kafka, &cluster).await;

@@ -58,6 +58,9 @@ pub struct CheckupSettings {
     /// `detect.timeout`
     #[serde(with = "Millis", rename = "timeout_ms")]
     pub timeout: Duration,
+    /// `llm.failover_waits`
+    #[serde(with = "Millis", rename = "failover_waits_ms", default)]
+    pub failover_waits: Duration,
     /// `isolate.after`, if `isolate.command` is set.
     #[serde(with = "OptionalMillis", rename = "isolate_after_ms", default)]
     pub isolate_after: Option<Duration>,
@@ -216,6 +219,8 @@ pub struct OutageFactors {
     pub smaller_isr_helps: bool,
     /// `detect.timeout`
     pub timeout: Duration,
+    /// `llm.failover_waits`. The estimates assume that the model needs all of it.
+    pub failover_waits: Duration,
     /// `isolate.after`, if `isolate.command` is set.
     pub isolate_after: Option<Duration>,
 }
@@ -403,6 +408,7 @@ impl Checkup {
                 && self.no_fast_failover().is_none(),
             smaller_isr_helps: false,
             timeout: self.settings.timeout,
+            failover_waits: self.settings.failover_waits,
             isolate_after: self.settings.isolate_after,
         };
 
@@ -487,7 +493,8 @@ impl OutageFactors {
     fn with_tanist(&self, failure: BrokerFailure) -> [Duration; 2] {
         let times = CrashOutage::of(self.partitions);
         let kafka_alone = times.kafka_alone(self.session_timeout);
-        let [fast, others] = [times.acks_all_ms, times.others_ms].map(Duration::from_millis);
+        let [fast, others] = [times.acks_all_ms, times.others_ms]
+            .map(|ms| self.failover_waits + Duration::from_millis(ms));
 
         // A failed broker blocks writes with acks=all until it has left the ISR.
         let acks_all = if self.has_fast_failover {
@@ -510,7 +517,7 @@ impl OutageFactors {
                 let blocked_for = if self.has_fast_failover {
                     fast
                 } else {
-                    ISR_SHRINKS_AFTER
+                    self.failover_waits + ISR_SHRINKS_AFTER
                 };
                 [
                     DISK_STALL_NOTICED_AFTER + blocked_for,
@@ -616,6 +623,7 @@ mod tests {
                 mode_source: ModeSource::SettingsFile,
                 fast_failover: FastFailover::Tested,
                 timeout: Duration::from_secs(3),
+                failover_waits: Duration::ZERO,
             },
         }
     }

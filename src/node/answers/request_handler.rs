@@ -69,6 +69,7 @@ pub(crate) struct RequestHandler {
     pub(crate) clock: NodeClock,
     pub(crate) answer_settings: AnswerSettings,
     pub(crate) detect_timeout: Duration,
+    pub(crate) failover_waits: Duration,
     pub(crate) isolate_after: Option<Duration>,
     pub(crate) alerts: AlertsSection,
     pub(crate) mode: watch::Receiver<Mode>,
@@ -244,6 +245,7 @@ impl RequestHandler {
             mode_source,
             fast_failover,
             timeout: self.detect_timeout,
+            failover_waits: self.failover_waits,
             isolate_after: self.isolate_after,
         };
 

@@ -484,6 +484,7 @@ impl<'a> DryRun<'a> {
             smaller_isr_helps: kafka_alone.forecast.offline.is_empty()
                 && kafka_alone.forecast.under_min_isr.is_empty(),
             timeout: policy.detect.timeout,
+            failover_waits: policy.llm.failover_waits,
             isolate_after: self.isolates_after(failure, failovers, with_tanist),
         };
 

@@ -352,6 +352,7 @@ mod tests {
                 mode_source: ModeSource::RunningNode,
                 fast_failover: FastFailover::Tested,
                 timeout: Duration::from_secs(3),
+                failover_waits: Duration::ZERO,
             },
         };
 
