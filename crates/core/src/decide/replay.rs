@@ -25,12 +25,16 @@ use tanist_model::snapshot::Snapshot;
 
 /// The settings whose effect the records can show. The others decide when a decision is made, or
 /// belong to changes.
-const TRIABLE: [&str; 6] = [
+const TRIABLE: [&str; 10] = [
     "act.mode",
     "act.fast_failover",
     "approval.second_person",
     "detect.timeout",
     "guard.blast_radius",
+    "score.lag_weight",
+    "score.rack_weight",
+    "score.load_weight",
+    "score.health_weight",
     "score.promotion.BROKER",
 ];
 

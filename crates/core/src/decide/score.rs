@@ -10,7 +10,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::policy::{Policy, PromotionRule};
+use super::policy::{Policy, PromotionRule, ScorePolicy};
 use super::votes;
 use tanist_model::broker_record::Eligibility;
 use tanist_model::exact::Minus;
@@ -24,6 +24,7 @@ use tanist_model::topology::{BrokerState, Partition};
 #[derive(Debug, Clone)]
 pub struct LeaderScorer<'a> {
     snapshot: &'a Snapshot,
+    policy: &'a ScorePolicy,
     failed: BTreeSet<BrokerId>,
     brokers: BTreeMap<BrokerId, BrokerCandidate>,
     leaders_by_rack: BTreeMap<Rack, u64>,
@@ -44,13 +45,6 @@ const LAG_MS_MAX: u64 = 30_000;
 
 /// How far above an even share a broker gets the worst load score.
 const LOAD_EXCESS_MAX_PERMILLE: u64 = 500;
-
-/// How much each part counts. A lagging leader delays `acks=all` writes and can lose `acks=1`
-/// records.
-const LAG_WEIGHT: u32 = 6;
-const RACK_WEIGHT: u32 = 1;
-const LOAD_WEIGHT: u32 = 2;
-const HEALTH_WEIGHT: u32 = 2;
 
 /// Parts are rounded down to a multiple of this.
 const ROUNDING_PERMILLE: u32 = 100;
@@ -93,7 +87,7 @@ struct EvenShare {
 
 impl<'a> LeaderScorer<'a> {
     /// The `failed` brokers are all in one rack.
-    pub fn new(failed: BTreeSet<BrokerId>, snapshot: &'a Snapshot, policy: &Policy) -> Self {
+    pub fn new(failed: BTreeSet<BrokerId>, snapshot: &'a Snapshot, policy: &'a Policy) -> Self {
         let topology = snapshot.topology.as_ref();
         let brokers: BTreeMap<BrokerId, BrokerCandidate> = topology
             .brokers
@@ -117,6 +111,7 @@ impl<'a> LeaderScorer<'a> {
         let even_share = even_share(&brokers);
         Self {
             snapshot,
+            policy: &policy.score,
             failed,
             brokers,
             leaders_by_rack,
@@ -288,7 +283,7 @@ impl<'a> LeaderScorer<'a> {
             position: u16::try_from(position).unwrap_or(u16::MAX),
         };
 
-        score.weighted_permille = weighted(&score);
+        score.weighted_permille = weighted(&score, self.policy);
         score
     }
 }
@@ -332,7 +327,8 @@ fn lag_ms(lag: u64, load: PartitionLoad) -> u64 {
         .saturating_sub(READING_SKEW_MAX_MS)
 }
 
-fn weighted(score: &Score) -> u32 {
+/// Returns the weighted average of the parts, or 0 if all weights are 0.
+fn weighted(score: &Score, policy: &ScorePolicy) -> u32 {
     // Lag and load each have three measures. Only the worst one counts.
     let lag = score
         .lag_permille
@@ -343,11 +339,13 @@ fn weighted(score: &Score) -> u32 {
         .max(score.bytes_in_permille)
         .max(score.internal_partitions_permille);
 
-    let sum = lag * LAG_WEIGHT
-        + score.rack_permille * RACK_WEIGHT
-        + load * LOAD_WEIGHT
-        + score.health_permille * HEALTH_WEIGHT;
-    sum / (LAG_WEIGHT + RACK_WEIGHT + LOAD_WEIGHT + HEALTH_WEIGHT)
+    let sum = lag * policy.lag_weight
+        + score.rack_permille * policy.rack_weight
+        + load * policy.load_weight
+        + score.health_permille * policy.health_weight;
+    let weights =
+        policy.lag_weight + policy.rack_weight + policy.load_weight + policy.health_weight;
+    sum / weights.max(1)
 }
 
 fn permille(part: u64, whole: u64) -> u32 {

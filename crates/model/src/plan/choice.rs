@@ -63,7 +63,7 @@ pub struct Score {
     pub internal_partitions_permille: u32,
     /// How long the broker has been silent, relative to its timeout.
     pub health_permille: u32,
-    /// The weighted sum of lag (the worst of three), load (the worst of three), rack and health.
+    /// The weighted average of lag and load (each the worst of three), rack and health.
     pub weighted_permille: u32,
     /// The position in the original replica list.
     pub position: u16,

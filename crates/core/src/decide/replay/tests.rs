@@ -136,6 +136,26 @@ fn other_settings_give_other_plans() {
 }
 
 #[test]
+fn other_weights_choose_other_leaders() {
+    // b2 lags so far that b3 gets all six partitions, although three are its share.
+    let entries = incident(&[(0, &crashed("ends p0..p5 1=200000 2=100000 3=200000\n"))]);
+    let all_zero =
+        "score.lag_weight=0 score.rack_weight=0 score.load_weight=0 score.health_weight=0";
+
+    for (set, expected) in [
+        ("score.lag_weight=0", "t1-0..2 is b2 instead of b3"),
+        ("score.rack_weight=5", "t1-3..5 is b2 instead of b3"),
+        ("score.load_weight=6", "t1-3..5 is b2 instead of b3"),
+        ("score.health_weight=9", "would have changed nothing"),
+        (all_zero, "t1-0..5 is b2 instead of b3"),
+        ("score.lag_weight=101", "must be from 0 to 100"),
+    ] {
+        let answer = text(&entries, set);
+        assert!(answer.contains(expected), "{set}: {answer}");
+    }
+}
+
+#[test]
 fn larger_blast_radius_would_have_helped() {
     let down = ["b1", "b4", "b5"].map(|broker| {
         format!(
