@@ -135,7 +135,7 @@ async fn first_command_plays_a_failover_and_ends() {
         "n1 refused",
         "confirm the failure",
         "two brokers show the result",
-        "b3: score",
+        "behind): score",
         "WHAT HAPPENED",
         "complete and unchanged",
         "ms with Tanist",

@@ -307,6 +307,8 @@ fn candidate(id: i32, verdict: CandidateResult) -> Candidate {
     Candidate {
         broker: b(id),
         result: verdict,
+        rack: None,
+        lag_records_max: None,
     }
 }
 

@@ -448,11 +448,15 @@ fn choices(story: &IncidentStory) -> Markup {
             table.table {
                 thead { tr {
                     th scope="col" { "Broker" }
+                    th.wide scope="col" { "Rack" }
+                    th scope="col" { "Lag" }
                     th.num scope="col" { "Score" }
                     th scope="col" { "Reason" }
                 } }
                 tbody { @for one in &choice.candidates { tr {
                     th scope="row" { (broker_link(one.broker)) }
+                    td.wide { (one.rack) }
+                    td { (one.lag) }
                     td.num { @match one.score { Some(score) => (score), None => "–" } }
                     td.soft[!one.is_chosen] { @if one.is_chosen { b { "Chosen: " } } (one.why) }
                 } } }

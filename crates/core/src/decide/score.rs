@@ -121,7 +121,8 @@ impl<'a> LeaderScorer<'a> {
     }
 
     /// Returns all replicas of a partition, each with its score or the first hard rule that it
-    /// breaks. `ends` contains the log end offsets of the replicas.
+    /// breaks. `ends` contains the log end offsets of the replicas. The racks are left out, because
+    /// it takes too long to copy their names for each partition.
     ///
     /// The offsets are some seconds old, and after a failure they can be 3 s older than usual
     /// (decision 4). So the best score may go to a replica that no longer has the longest log,
@@ -150,17 +151,23 @@ impl<'a> LeaderScorer<'a> {
                 .find(|(owner, _)| owner == broker)
                 .map(|(_, end)| end);
             let ineligible = self.ineligible(*broker, partition, end, reassigning);
-            let result = match (ineligible, self.brokers.get(broker), end) {
+            let (result, lag_records_max) = match (ineligible, self.brokers.get(broker), end) {
                 (None, Some(candidate), Some(end)) => {
                     let lag = comparable(end, partition).then(|| longest.minus(end.offset.0));
-                    CandidateResult::Score(self.score(candidate, lag, load, position))
+                    let score = self.score(candidate, lag, load, position);
+                    (CandidateResult::Score(score), lag)
                 }
-                _ => CandidateResult::Ineligible(ineligible.unwrap_or(Ineligible::NotActive)),
+                _ => {
+                    let why = ineligible.unwrap_or(Ineligible::NotActive);
+                    (CandidateResult::Ineligible(why), None)
+                }
             };
 
             Candidate {
                 broker: *broker,
                 result,
+                rack: None,
+                lag_records_max,
             }
         })
     }
@@ -303,6 +310,11 @@ fn in_sync(broker: BrokerId, partition: &Partition) -> bool {
 pub(super) fn comparable(end: &LogEnd, partition: &Partition) -> bool {
     end.leader_epoch
         .is_none_or(|epoch| epoch == partition.leader_epoch)
+}
+
+/// Returns the larger of two lags, or `None` if one of them is unknown.
+pub(super) fn larger_lag(one: Option<u64>, other: Option<u64>) -> Option<u64> {
+    Some(one?.max(other?))
 }
 
 /// Converts a lag in records to bytes, with the average size of the partition's records.

@@ -17,11 +17,13 @@ use std::time::Duration;
 pub use self::cluster_snapshot::{ClusterSnapshot, SnapshotFileError};
 use self::failovers::Failovers;
 use super::forecast::{Consequence, Forecast, brokers_of, racks, topic_counts};
+use super::score::larger_lag;
 use tanist_model::checkup::{BrokerFailure, OutageFactors, Outlook};
 use tanist_model::ids::{BrokerId, ControllerId, PartitionId};
 use tanist_model::operator::dry_run::{
     ActionSummary, BrokerFate, BrokerForecast, ControllersAfter, ForecastBasis, ForecastDecision,
-    LeaderLoad, NewLeaders, SingleFailure, SingleFailuresView, UnknownFact, WhatIf, WhatIfView,
+    LeaderLoad, NewLeaders, ScoredReplica, SingleFailure, SingleFailuresView, UnknownFact, WhatIf,
+    WhatIfView,
 };
 use tanist_model::operator::impact::Availability;
 use tanist_model::operator::risk::{FailureTarget, TopicCounts};
@@ -497,21 +499,34 @@ impl<'a> DryRun<'a> {
         with_tanist: &Aftermath,
         failovers: &Failovers,
     ) -> Vec<NewLeaders> {
-        let mut groups: BTreeMap<_, Vec<PartitionId>> = BTreeMap::new();
+        let mut groups: BTreeMap<_, (Vec<ScoredReplica>, Vec<PartitionId>)> = BTreeMap::new();
         for ((id, kafka_alone), with_tanist) in
             kafka_alone.leaders.iter().zip(with_tanist.leaders.values())
         {
             let Some(now) = self.present_leader(id) else {
                 continue;
             };
-            groups
-                .entry((now, *kafka_alone, *with_tanist, failovers.scores.get(id)))
-                .or_default()
-                .push(*id);
+
+            let replicas: &[ScoredReplica] = match failovers.scores.get(id) {
+                Some(replicas) => replicas,
+                None => &[],
+            };
+            let scores: Vec<_> = replicas
+                .iter()
+                .map(|replica| (replica.broker, replica.score_permille))
+                .collect();
+            let (merged, partitions) = groups
+                .entry((now, *kafka_alone, *with_tanist, scores))
+                .or_insert_with(|| (replicas.to_vec(), Vec::new()));
+
+            partitions.push(*id);
+            for (known, new) in merged.iter_mut().zip(replicas) {
+                known.lag_records_max = larger_lag(known.lag_records_max, new.lag_records_max);
+            }
         }
 
         let mut groups: Vec<_> = groups.into_iter().collect();
-        groups.sort_by_key(|(_, partitions)| {
+        groups.sort_by_key(|(_, (_, partitions))| {
             (Reverse(partitions.len()), partitions.first().copied())
         });
 
@@ -519,12 +534,12 @@ impl<'a> DryRun<'a> {
             .into_iter()
             .take(LEADER_GROUPS_MAX)
             .map(
-                |((now, kafka_alone, with_tanist, scores), partitions)| NewLeaders {
+                |((now, kafka_alone, with_tanist, _), (scores, partitions))| NewLeaders {
                     partitions: partitions.into_iter().collect(),
                     now,
                     kafka_alone,
                     with_tanist,
-                    scores: scores.cloned().unwrap_or_default(),
+                    scores,
                 },
             )
             .collect()

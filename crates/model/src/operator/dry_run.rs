@@ -141,7 +141,18 @@ pub struct NewLeaders {
     pub kafka_alone: Option<BrokerId>,
     pub with_tanist: Option<BrokerId>,
     /// The eligible replicas with their scores, the best first.
-    pub scores: Vec<(BrokerId, u32)>,
+    pub scores: Vec<ScoredReplica>,
+}
+
+/// A replica that could lead a group of partitions.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ScoredReplica {
+    pub broker: BrokerId,
+    /// Lower is better.
+    pub score_permille: u32,
+    pub rack: Option<Rack>,
+    /// The replica is at most this many records behind in each partition. `None` if unknown.
+    pub lag_records_max: Option<u64>,
 }
 
 /// What one broker leads now, and would lead after a failure with Tanist and without it.

@@ -4,7 +4,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, Rack};
 use crate::json::is_default;
 use crate::topology::PartitionSet;
 
@@ -25,6 +25,12 @@ pub struct LeaderChoice {
 pub struct Candidate {
     pub broker: BrokerId,
     pub result: CandidateResult,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rack: Option<Rack>,
+    /// How many records the replica is behind the longest log, in the partition of the choice where
+    /// it lags most. `None` if the replica is not eligible, or if one of its lags is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag_records_max: Option<u64>,
 }
 
 /// A candidate's score, or the reason why it must not lead.

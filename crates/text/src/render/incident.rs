@@ -108,6 +108,10 @@ pub struct CandidateText {
     pub is_chosen: bool,
     /// Lower is better. `None` if the broker was not eligible.
     pub score: Option<u32>,
+    /// The name of the rack, or a dash.
+    pub rack: String,
+    /// The lag in records, or a dash.
+    pub lag: String,
     pub why: String,
 }
 
@@ -455,6 +459,14 @@ fn choice_text(choice: &LeaderChoice, names: &TopicNames) -> ChoiceText {
             score: match &candidate.result {
                 CandidateResult::Score(score) => Some(score.weighted_permille),
                 CandidateResult::Ineligible(_) => None,
+            },
+            rack: match &candidate.rack {
+                Some(rack) => escape(&rack.0),
+                None => "–".to_owned(),
+            },
+            lag: match candidate.lag_records_max {
+                Some(lag) => sentences::records_behind(lag, choice.partitions.len()),
+                None => "–".to_owned(),
             },
             why: if is_chosen {
                 winner_text(choice)
@@ -812,6 +824,8 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
             vec![
                 choice.partitions.clone(),
                 candidate.broker.to_string(),
+                candidate.rack.clone(),
+                candidate.lag.clone(),
                 score,
                 candidate.why.clone(),
             ]
@@ -821,7 +835,7 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
     push_section(
         &mut text,
         "Who could lead",
-        &["Partitions", "Broker", "Score", "Why"],
+        &["Partitions", "Broker", "Rack", "Lag", "Score", "Why"],
         candidates.collect(),
     );
     let record = |record: &RecordText| {

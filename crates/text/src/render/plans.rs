@@ -265,21 +265,21 @@ pub(super) fn choice_lines(choice: &LeaderChoice, names: &TopicNames) -> Vec<Str
         None => "Kafka alone would choose none".to_owned(),
     };
 
-    let candidates = choice
-        .candidates
-        .iter()
-        .map(|candidate| match &candidate.result {
-            CandidateResult::Score(score) => {
-                format!("    {}: {}", candidate.broker, sentences::score(score))
-            }
-            CandidateResult::Ineligible(why) => {
-                format!(
-                    "    {}: not eligible, because {}",
-                    candidate.broker,
-                    sentences::ineligible(*why)
-                )
-            }
-        });
+    let candidates = choice.candidates.iter().map(|candidate| {
+        let name = sentences::candidate(
+            candidate.broker,
+            candidate.rack.as_ref(),
+            candidate.lag_records_max,
+            choice.partitions.len(),
+        );
+        match &candidate.result {
+            CandidateResult::Score(score) => format!("    {name}: {}", sentences::score(score)),
+            CandidateResult::Ineligible(why) => format!(
+                "    {name}: not eligible, because {}",
+                sentences::ineligible(*why)
+            ),
+        }
+    });
 
     std::iter::once(format!("  {partitions}: {chosen} ({kafka})"))
         .chain(candidates)

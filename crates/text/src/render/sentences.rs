@@ -10,7 +10,7 @@ use tanist_model::broker_record::{Proof, Transition};
 use tanist_model::change::ChangeRequest;
 use tanist_model::change::ChangeStep;
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, GrayFailure, Vote};
-use tanist_model::ids::{Actor, BrokerId, NodeId, PartitionId};
+use tanist_model::ids::{Actor, BrokerId, NodeId, PartitionId, Rack};
 use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::plan::{
     Action, FailedRack, Ineligible, Origin, Promotion, Risk, Score, StepCondition,
@@ -420,6 +420,35 @@ pub fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::Cordoned => "its log directories were cordoned",
         Ineligible::Reassigning => "a reassignment of the partition was in progress",
         Ineligible::StaleMetadata => "the metadata of the partition was too old",
+    }
+}
+
+/// Says how far a replica lags in a group of this many partitions.
+pub(super) fn records_behind(lag_records_max: u64, partitions: usize) -> String {
+    let records = count_text(lag_records_max, "record");
+    if partitions > 1 && lag_records_max > 0 {
+        format!("up to {records} behind")
+    } else {
+        format!("{records} behind")
+    }
+}
+
+/// Names a candidate for this many partitions, with its rack and lag if they are known:
+/// "b2 (rack b, 40 records behind)".
+pub(super) fn candidate(
+    broker: BrokerId,
+    rack: Option<&Rack>,
+    lag_records_max: Option<u64>,
+    partitions: usize,
+) -> String {
+    let mut facts: Vec<String> = Vec::new();
+    facts.extend(rack.map(|rack| format!("rack {}", escape(&rack.0))));
+    facts.extend(lag_records_max.map(|lag| records_behind(lag, partitions)));
+
+    if facts.is_empty() {
+        broker.to_string()
+    } else {
+        format!("{broker} ({})", facts.join(", "))
     }
 }
 

@@ -527,12 +527,15 @@ pub(super) fn leader_text(leader: Option<BrokerId>) -> String {
 pub fn leader_rows(view: &WhatIfView) -> Vec<[String; 5]> {
     let names = TopicNames::from_map(&view.topics);
     let row = |leaders: &NewLeaders| {
-        let scores = join_commas(
-            leaders
-                .scores
-                .iter()
-                .map(|(broker, score)| format!("{broker}: {score}")),
-        );
+        let scores = join_commas(leaders.scores.iter().map(|replica| {
+            let name = sentences::candidate(
+                replica.broker,
+                replica.rack.as_ref(),
+                replica.lag_records_max,
+                leaders.partitions.len(),
+            );
+            format!("{name}: {}", replica.score_permille)
+        }));
         let [now, alone, with_tanist] =
             [Some(leaders.now), leaders.kafka_alone, leaders.with_tanist].map(leader_text);
         [

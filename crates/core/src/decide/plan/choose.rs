@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::decide::policy::Policy;
-use crate::decide::score::{LeaderScorer, PartitionLoad};
+use crate::decide::score::{LeaderScorer, PartitionLoad, larger_lag};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::LogEnd;
 use tanist_model::per_replica::SortedLookup;
 use tanist_model::plan::{Candidate, CandidateResult, LeaderChoice, RecordsAtRisk};
 use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::{BrokerState, Partition, Topic};
+use tanist_model::topology::{BrokerState, Partition, Topic, Topology};
 
 #[derive(Debug, Clone)]
 pub(super) struct Target<'a> {
@@ -109,7 +109,7 @@ pub(super) fn choose_leaders<'a>(
         });
     }
 
-    chosen.choices = groups.finish();
+    chosen.choices = groups.finish(&snapshot.topology);
     chosen
 }
 
@@ -123,36 +123,47 @@ fn fastest_rate(rates: &mut SortedLookup<'_, u64>, id: &PartitionId, partition: 
         .unwrap_or(0)
 }
 
-/// Groups partitions with the same candidates and the same choice. There are few groups with tens
-/// of thousands of partitions.
+/// Groups partitions with the same scores and the same choice. There are few groups with tens of
+/// thousands of partitions. The exact lag differs in each partition, so it is no part of the key.
 #[derive(Debug, Default)]
-struct ChoiceGroups(BTreeMap<ChosenAndKafkaChoice, BTreeMap<Vec<Candidate>, Vec<PartitionId>>>);
+struct ChoiceGroups(BTreeMap<ChoiceKey, (Vec<Candidate>, Vec<PartitionId>)>);
+
+type ChoiceKey = (ChosenAndKafkaChoice, Vec<(BrokerId, CandidateResult)>);
 
 /// The chosen leader, and the broker that Kafka would elect.
 type ChosenAndKafkaChoice = (Option<BrokerId>, Option<BrokerId>);
 
 impl ChoiceGroups {
     fn add(&mut self, chosen: ChosenAndKafkaChoice, candidates: &[Candidate], id: PartitionId) {
-        let groups = self.0.entry(chosen).or_default();
-        match groups.get_mut(candidates) {
-            Some(ids) => ids.push(id),
-            None => {
-                groups.insert(candidates.to_vec(), vec![id]);
-            }
+        let results = candidates
+            .iter()
+            .map(|candidate| (candidate.broker, candidate.result.clone()))
+            .collect();
+        let (merged, ids) = self
+            .0
+            .entry((chosen, results))
+            .or_insert_with(|| (candidates.to_vec(), Vec::new()));
+
+        ids.push(id);
+        for (known, new) in merged.iter_mut().zip(candidates) {
+            known.lag_records_max = larger_lag(known.lag_records_max, new.lag_records_max);
         }
     }
 
-    fn finish(self) -> Vec<LeaderChoice> {
+    fn finish(self, topology: &Topology) -> Vec<LeaderChoice> {
         let mut choices = Vec::new();
-        for ((chosen, kafka_choice), groups) in self.0 {
-            for (candidates, ids) in groups {
-                choices.push(LeaderChoice {
-                    partitions: ids.into_iter().collect(),
-                    chosen,
-                    kafka_choice,
-                    candidates,
-                });
+        for (((chosen, kafka_choice), _), (mut candidates, ids)) in self.0 {
+            for candidate in &mut candidates {
+                let registration = topology.brokers.get(&candidate.broker);
+                candidate.rack = registration.and_then(|known| known.rack.clone());
             }
+
+            choices.push(LeaderChoice {
+                partitions: ids.into_iter().collect(),
+                chosen,
+                kafka_choice,
+                candidates,
+            });
         }
         choices
     }

@@ -423,6 +423,21 @@ fn ten_thousand_partitions_are_spread_over_all_brokers() {
 }
 
 #[test]
+fn small_lags_change_neither_groups_nor_digest() {
+    let level = plan(&refused(""));
+    let lagging = plan(&refused(
+        "ends p0 1=900 2=893 3=900\nends p1 1=900 2=860 3=900\n",
+    ));
+    assert_eq!(show_choices(&lagging), show_choices(&level));
+    assert_eq!(plan_digest(&lagging), plan_digest(&level));
+
+    let candidates = &lagging.choices[0].candidates;
+    let lags: Vec<_> = candidates.iter().map(|one| one.lag_records_max).collect();
+    assert_eq!(lags, [None, Some(40), Some(0)]);
+    assert_eq!(candidates[1].rack.as_ref().unwrap().0, "b");
+}
+
+#[test]
 fn promotion_setting_outweighs_the_score() {
     let preferred = show_choices(&plan(&refused("policy prefer b3\n")));
     assert!(

@@ -17,7 +17,9 @@ use tanist_model::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::observation::{
     BrokerObservation, ClientTraffic, LogEnd, MetadataLag, MetadataLagState, Reachability,
 };
-use tanist_model::operator::dry_run::{ActionSummary, ControllersAfter, ForecastDecision, WhatIf};
+use tanist_model::operator::dry_run::{
+    ActionSummary, ControllersAfter, ForecastDecision, ScoredReplica, WhatIf,
+};
 use tanist_model::plan::{Action, CandidateResult, Plan};
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::review::{NoReview, Review};
@@ -41,7 +43,7 @@ pub(super) struct Failovers {
     /// The partitions that the plans change, as they are afterwards.
     pub(super) changed: BTreeMap<PartitionId, Partition>,
     /// The eligible replicas of each partition that needs a leader, the best first.
-    pub(super) scores: BTreeMap<PartitionId, Vec<(BrokerId, u32)>>,
+    pub(super) scores: BTreeMap<PartitionId, Arc<[ScoredReplica]>>,
     pub(super) has_fast_failover: bool,
     /// How many log ends are assumed.
     pub(super) unread_replicas: usize,
@@ -251,18 +253,23 @@ impl Failovers {
                 .candidates
                 .iter()
                 .filter_map(|candidate| match candidate.result {
-                    CandidateResult::Score(score) => Some((candidate.broker, score)),
+                    CandidateResult::Score(score) => Some((candidate, score)),
                     CandidateResult::Ineligible(_) => None,
                 })
                 .collect();
-            scored.sort_by_key(|(broker, score)| score.key(*broker));
-            let scores: Vec<_> = scored
+            scored.sort_by_key(|(candidate, score)| score.key(candidate.broker));
+            let scores: Arc<[ScoredReplica]> = scored
                 .iter()
-                .map(|(broker, score)| (*broker, score.weighted_permille))
+                .map(|(candidate, score)| ScoredReplica {
+                    broker: candidate.broker,
+                    score_permille: score.weighted_permille,
+                    rack: candidate.rack.clone(),
+                    lag_records_max: candidate.lag_records_max,
+                })
                 .collect();
 
             self.scores
-                .extend(choice.partitions.iter().map(|id| (id, scores.clone())));
+                .extend(choice.partitions.iter().map(|id| (id, Arc::clone(&scores))));
         }
     }
 

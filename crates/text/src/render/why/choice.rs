@@ -1,13 +1,13 @@
 //! Explains why a broker was or was not chosen to lead a partition.
 
 use tanist_model::ids::{BrokerId, PartitionId, RecordIndex};
-use tanist_model::operator::question::{NamedPartition, Negated, WhyQuestion};
+use tanist_model::operator::question::{Detail, NamedPartition, Negated, WhyQuestion};
 use tanist_model::plan::{Candidate, CandidateResult, LeaderChoice, Origin, Score};
 use tanist_model::record::{
     Body, DecidedAction, Decision, Outcome, OutcomeStatus, Record, StepStatus,
 };
 
-use super::super::formatting::{TopicNames, escape, utc_seconds, utc_text};
+use super::super::formatting::{TopicNames, escape, join_and, utc_seconds, utc_text};
 use super::super::history::decision_text;
 use super::super::plans::{choice_lines, ruling_lines};
 use super::super::sentences;
@@ -62,6 +62,12 @@ pub(super) fn explain(
         (Some(broker), Negated::Yes) => reply.add_line(passed_over_text(newest.choice, broker)),
         _ => reply
             .add_line(restored_order_text(newest).unwrap_or_else(|| winner_text(newest.choice))),
+    }
+
+    if question.detail == Detail::Short
+        && let Some(eligible) = eligible_text(newest.choice)
+    {
+        reply.add_line(eligible);
     }
 
     let names = TopicNames::from_topology(&newest.decision.snapshot.topology);
@@ -284,6 +290,32 @@ fn score_of(choice: &LeaderChoice, broker: BrokerId) -> Option<Score> {
         CandidateResult::Score(score) => Some(score),
         CandidateResult::Ineligible(_) => None,
     }
+}
+
+/// Lists the eligible replicas with rack and lag. `None` if the record contains no lag.
+fn eligible_text(choice: &LeaderChoice) -> Option<String> {
+    if choice
+        .candidates
+        .iter()
+        .all(|one| one.lag_records_max.is_none())
+    {
+        return None;
+    }
+
+    let partitions = choice.partitions.len();
+    let eligible = choice
+        .candidates
+        .iter()
+        .filter(|one| matches!(one.result, CandidateResult::Score(_)))
+        .map(|one| {
+            sentences::candidate(
+                one.broker,
+                one.rack.as_ref(),
+                one.lag_records_max,
+                partitions,
+            )
+        });
+    Some(format!("  eligible: {}", join_and(eligible)))
 }
 
 /// Explains a leader that comes from the restored replica order, not from a score.
