@@ -55,7 +55,19 @@ pub(super) async fn run_demo(
     } else {
         SimulatedReviewer::Off
     };
-    let mut demo = Demo::new(show.seed, start_wall_ms, show.partitions, reviewer);
+    let is_interactive = show.browser || show.port.is_some();
+    let acks_one_per_s = if !is_interactive && tour::shows_lag(&show) {
+        tour::ACKS_ONE_PER_S
+    } else {
+        0
+    };
+    let mut demo = Demo::new(
+        show.seed,
+        start_wall_ms,
+        show.partitions,
+        acks_one_per_s,
+        reviewer,
+    );
     let mut out = DemoOutput { output, to };
     out.write_line(&format!(
         "A simulated Kafka cluster with 4 brokers, {} partitions, busy clients and 3 Tanist nodes.",
@@ -64,7 +76,7 @@ pub(super) async fn run_demo(
 
     demo.advance(WARM_UP);
     let mut nodes = SimulatedNodes::start(&demo, &llm, show.port).await?;
-    if show.browser || show.port.is_some() {
+    if is_interactive {
         interactive::run(&show, &mut demo, &mut nodes, &mut out).await?;
     } else {
         // Ctrl+C must not leave the folder of the nodes behind.

@@ -131,15 +131,22 @@ async fn first_command_plays_a_failover_and_ends() {
 
     let mut rest = printed.as_str();
     for part in [
+        "b2 copies nothing",
         "b1 is killed",
         "n1 refused",
         "confirm the failure",
         "two brokers show the result",
-        "behind): score",
+        // docs/scores.md calculates this example.
+        "orders-4: b3 (Kafka alone would choose b2)",
+        "b2 (rack b, ",
+        "records behind): score 327 (lag 100, rack 1000, load 1000, health 0)",
+        "b3 (rack c, ",
+        "score 272 (lag 0,",
         "WHAT HAPPENED",
         "complete and unchanged",
         "ms with Tanist",
         " s with Kafka alone",
+        "none with acks=all",
         "--llm-url",
         "demo --browser",
         "make demo",

@@ -94,8 +94,15 @@ impl DemoReply {
 
 impl Demo {
     /// Starts a cluster with four brokers. Short waits let people watch the failback. Wall clocks
-    /// show `wall_ms` at the start. With a reviewer, there are also house rules.
-    pub fn new(seed: u64, wall_ms: u64, partitions: u32, reviewer: SimulatedReviewer) -> Self {
+    /// show `wall_ms` at the start. With a reviewer, there are also house rules. Each partition
+    /// gets a few records with `acks=all`, and `acks_one_per_s` with `acks=1`.
+    pub fn new(
+        seed: u64,
+        wall_ms: u64,
+        partitions: u32,
+        acks_one_per_s: u32,
+        reviewer: SimulatedReviewer,
+    ) -> Self {
         let setting = WorldSettings {
             seed,
             brokers: 4,
@@ -103,6 +110,7 @@ impl Demo {
             failback_after: Duration::from_secs(20),
             cool_down: Duration::from_secs(10),
             writes: 20,
+            writes_acks_one: acks_one_per_s,
             reviewer,
             rules: reviewer != SimulatedReviewer::Off,
             ..WorldSettings::default()
@@ -459,10 +467,21 @@ impl Demo {
         let changes = world.statistics().change_requests;
         let lost = world.kafka().truth().lost_ranges().len();
         let seconds = world.now().since(Timestamp(0)).as_secs();
-        let lost = if lost == 0 {
-            "No acknowledged record was lost".to_owned()
-        } else {
+
+        let [with_tanist, kafka_alone] = [&self.player, &self.alone].map(|player| {
+            player
+                .world()
+                .map_or(0, |world| world.kafka().truth().lost_unreplicated())
+        });
+        let lost = if lost > 0 {
             format!("ACKNOWLEDGED RECORDS WERE LOST in {lost} places")
+        } else if self.settings.writes_acks_one > 0 {
+            format!(
+                "Lost records: none with acks=all, {with_tanist} with acks=1 \
+                 (Kafka alone: {kafka_alone})"
+            )
+        } else {
+            "No acknowledged record was lost".to_owned()
         };
         format!("{lost}. Tanist sent {changes} changes to Kafka in {seconds} s.")
     }
@@ -498,7 +517,7 @@ mod tests {
 
     #[test]
     fn killed_broker_gets_its_partitions_back() {
-        let mut demo = Demo::new(1, 0, 6, crate::reviewer::SimulatedReviewer::Off);
+        let mut demo = Demo::new(1, 0, 6, 0, crate::reviewer::SimulatedReviewer::Off);
         demo.advance(Duration::from_secs(30));
         assert!(lines(demo.execute("kill b1")).contains("begins: kill b1"));
         let told = demo.advance(Duration::from_secs(5)).join("\n");
@@ -515,7 +534,7 @@ mod tests {
 
     #[test]
     fn invalid_command_is_explained() {
-        let mut demo = Demo::new(1, 0, 6, crate::reviewer::SimulatedReviewer::Off);
+        let mut demo = Demo::new(1, 0, 6, 0, crate::reviewer::SimulatedReviewer::Off);
         demo.advance(Duration::from_secs(5));
         for (line, why) in [
             ("kill b9", "b1 to b4"),
@@ -537,7 +556,7 @@ mod tests {
 
     #[test]
     fn pause_stops_automatic_changes() {
-        let mut demo = Demo::new(1, 0, 6, crate::reviewer::SimulatedReviewer::Off);
+        let mut demo = Demo::new(1, 0, 6, 0, crate::reviewer::SimulatedReviewer::Off);
         demo.advance(Duration::from_secs(10));
         assert!(lines(demo.execute("pause")).contains("paused"));
         assert!(lines(demo.execute("status")).contains("Tanist is paused"));

@@ -23,6 +23,22 @@ const RECORDED_WITHIN: Duration = Duration::from_secs(2);
 /// Kafka alone needs about 9 s. After this simulated time, something is wrong.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
+/// Records per second for each partition. A follower can only fall far behind records with
+/// `acks=1`, because all other writes wait for it.
+pub(super) const ACKS_ONE_PER_S: u32 = 5_000;
+
+/// Long enough for the lag to count in a score, and too short for Tanist to take the follower out
+/// of the ISR.
+const FALLS_BEHIND_FOR: Duration = Duration::from_secs(4);
+
+/// With more partitions, the follower's time to catch up would hide the time of the failover.
+const LAGGING_PARTITIONS_MAX: u32 = 12;
+
+/// Returns whether a follower falls behind before the leader is killed.
+pub(super) fn shows_lag(show: &DemoArguments) -> bool {
+    show.partitions <= LAGGING_PARTITIONS_MAX
+}
+
 /// Plays the failover. Fails if Tanist does not handle it, or if the audit log is not valid.
 pub(super) async fn play(
     show: &DemoArguments,
@@ -30,6 +46,16 @@ pub(super) async fn play(
     nodes: &mut SimulatedNodes,
     out: &mut DemoOutput<'_>,
 ) -> anyhow::Result<()> {
+    if shows_lag(show) {
+        out.write_line(&format!(
+            "Follower b2 copies nothing for {}. It falls behind, but Kafka keeps it in the ISR.",
+            render::duration(FALLS_BEHIND_FOR)
+        ))?;
+        demo.execute("fetch-freeze b2");
+        demo.advance(FALLS_BEHIND_FOR);
+        demo.execute("heal b2");
+    }
+
     out.write_line(
         "Broker b1 is killed. The nodes run Tanist's real code: they vote, score and elect.",
     )?;
@@ -58,7 +84,8 @@ pub(super) async fn play(
         .map(render::duration);
     out.write_line("")?;
     out.write_line(&format!(
-        "Writes stopped for {with_tanist} with Tanist, and for {kafka_alone} with Kafka alone."
+        "After the crash, writes stopped for {with_tanist} with Tanist, and for {kafka_alone} with \
+         Kafka alone."
     ))?;
     out.write_line("Clients can use the new leaders before Tanist has confirmed them.")?;
     out.write_line(

@@ -99,7 +99,7 @@ mod tests {
     const STEP: Duration = Duration::from_millis(100);
 
     fn example() -> Demo {
-        let mut demo = Demo::new(1, 0, 6, crate::reviewer::SimulatedReviewer::Off);
+        let mut demo = Demo::new(1, 0, 6, 0, crate::reviewer::SimulatedReviewer::Off);
         demo.advance(Duration::from_secs(12));
         demo.begin_example();
         demo
