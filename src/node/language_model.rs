@@ -9,9 +9,7 @@ use tokio::sync::watch;
 use crate::adapters::language_model::{LanguageModel, ModelOptions};
 use crate::config::sections::LlmSection;
 use crate::ports::Reviewer as _;
-use tanist_model::review::{
-    NoReview, PlannedChange, RequestedChange, ReviewAnswer, ReviewBrief, Statement,
-};
+use tanist_model::review::{NoReview, ReviewAnswer, ReviewBrief};
 use tanist_text::render::no_review;
 
 /// How long the check may take, and when it is repeated if it fails. The server may start after
@@ -50,15 +48,13 @@ pub(super) async fn check_model(
     model: Option<Arc<LanguageModel>>,
     problem: watch::Sender<Option<String>>,
 ) {
-    let changes = vec![PlannedChange::Requested(RequestedChange::Setting)];
     let brief = ReviewBrief {
-        changes,
-        statements: vec![Statement::CanBeUndone],
-        brokers: Vec::new(),
-        rule_check: None,
+        plan: "change a setting".to_owned(),
+        statements: vec!["The change can be undone.".to_owned()],
+        ..ReviewBrief::default()
     };
     while let ReviewAnswer::NoReview(why) = model.review(&brief, CHECK_INTERVAL).await.answer
-        && !matches!(why, NoReview::Off | NoReview::Unsupported)
+        && why != NoReview::Off
     {
         let until = "Until it answers, plans go on without a review. With house rules, changes \
                      wait for a person.";

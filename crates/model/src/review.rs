@@ -59,7 +59,9 @@ pub struct ModelReply {
 }
 
 /// What follows if the model doubts a plan (`llm.doubts`).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Doubts {
     /// A plan that can wait is left to a person.

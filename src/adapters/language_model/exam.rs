@@ -77,9 +77,9 @@ impl LanguageModel {
 /// Returns `false` if the server or the settings are the reason. The other questions would then
 /// fail in the same way.
 fn is_mistake_of_the_model(why: NoReview) -> bool {
-    use NoReview::{Declined, Empty, Malformed, TooLarge, Truncated, UnknownRule, Unsupported};
+    use NoReview::{Declined, Empty, Malformed, TooLarge, Truncated, UnknownRule};
     matches!(
         why,
-        TooLarge | Empty | Declined | Truncated | Malformed | Unsupported | UnknownRule
+        TooLarge | Empty | Declined | Truncated | Malformed | UnknownRule
     )
 }

@@ -345,17 +345,30 @@ mod tests {
 
     #[test]
     fn only_the_words_of_the_model_are_quoted() {
-        check(reply(&["S1"], ReviewVerdict::Approve, ""), expect![""]);
+        check(
+            reply(&["S1"], ReviewVerdict::Approve, ""),
+            expect![[r#"
+            Language model small: approves.
+            It gave no words of its own."#]],
+        );
         check(
             reply(&["S2"], ReviewVerdict::Veto, "B3 lacks 48,000 records."),
-            expect![""],
+            expect![[r#"
+                Language model small: vetoes the plan.
+                Its words: "B3 lacks 48,000 records.""#]],
         );
     }
 
     #[test]
     fn invented_numbers_and_control_characters_are_marked() {
         let words = "Take b7,\" it needs 1.5s. \u{1b}[m";
-        check(reply(&[], ReviewVerdict::Escalate, words), expect![""]);
+        check(
+            reply(&[], ReviewVerdict::Escalate, words),
+            expect![[r#"
+            Language model small: asks for a person's decision.
+            Its words: "Take b7,' it needs 1.5s. \u{1b}[m"
+            Not in Tanist's question: 1.5 and b7."#]],
+        );
     }
 
     #[test]
@@ -420,10 +433,18 @@ mod tests {
     fn people_can_read_the_prompt() {
         let lines = question_lines(&review(reply(&["S2"], ReviewVerdict::Veto, "")));
         expect![[r#"
-              small took 2.30 s for this plan: replace leader b1 with b3
-              S1 (for the plan) 3 of 3 nodes cannot reach b1.
-              S2 (for the plan) b3 is in sync and 0 records behind.
-              S3 (against the plan) b3 is in the same rack as b1."#]]
+            Facts it cites: (S2) b3 is 48000 records behind.
+            small took 2.30 s for this question:
+            Plan: replace leader b1 with b3.
+            Statements:
+            S1 3 of 3 nodes see that b1 has crashed.
+            S2 b3 is 48000 records behind.
+            The instructions that this version of Tanist sends with it:
+            You are an experienced Kafka engineer, and check a plan of a failover controller. The statements say what it has measured. A good new leader is in sync, lacks few records, is outside the failed broker's rack and has been stable. A lower score is better. Waiting has a cost too, so doubt a plan only for a reason in the statements.
+            Answer with one JSON object that has these fields:
+            assessment: two to four short sentences of your own: why to act or not, why this choice is good or bad, and which risk remains.
+            because: a list of up to three statements that matter most, such as ["S1"].
+            verdict: "approve", "veto", or "escalate" (ask a person)."#]]
         .assert_eq(
             &lines
                 .iter()

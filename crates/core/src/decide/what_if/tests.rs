@@ -90,10 +90,10 @@ fn second_broker_of_a_rack_sees_the_plan_for_the_first() {
                 previous step.
 
             PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  SCORES (LOWER IS BETTER)
-            t1-1..3     b1   b2           b3           b3: 0, b2: 181
-            t1-5..7     b4   b2           b3           b3: 181, b2: 209
-            t1-0        b1   b2           b2           b2: 0, b3: 0
-            t1-4        b4   b2           b2           b2: 181, b3: 181
+            t1-1..3     b1   b2           b3           b3 (rack c, 0 records behind): 0, b2 (rack b, 0 records behind): 181
+            t1-5..7     b4   b2           b3           b3 (rack c, 0 records behind): 181, b2 (rack b, 0 records behind): 209
+            t1-0        b1   b2           b2           b2 (rack b, 0 records behind): 0, b3 (rack c, 0 records behind): 0
+            t1-4        b4   b2           b2           b2 (rack b, 0 records behind): 181, b3 (rack c, 0 records behind): 181
 
             BROKER  RACK  LEADS NOW  KAFKA ALONE  WITH TANIST
             b1      a     4          0            0
@@ -171,9 +171,9 @@ fn guard_holds_back_if_two_racks_fail() {
                 the reason: check the network first.
 
             PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  SCORES (LOWER IS BETTER)
-            t1-0..2     b1   b3           b3           b3: 0
-            t1-8..9     b2   b3           b3           b3: 0
-            t1-3        b1   b3           b3           b3: 181
+            t1-0..2     b1   b3           b3           b3 (rack c, 0 records behind): 0
+            t1-8..9     b2   b3           b3           b3 (rack c, 0 records behind): 0
+            t1-3        b1   b3           b3           b3 (rack c, 0 records behind): 181
 
             BROKER  RACK  LEADS NOW  KAFKA ALONE  WITH TANIST
             b1      a     4          0            0
@@ -466,7 +466,11 @@ fn anonymous_snapshot_has_no_names_and_the_same_leaders() {
 
     let anonymous = named.clone().anonymous();
     assert!(!anonymous.to_text().unwrap().contains("secret"));
-    let leaders = |cluster, rack| view(cluster, rack, BrokerFailure::Crash).leaders;
+    let leaders = |cluster, rack| {
+        let leaders = view(cluster, rack, BrokerFailure::Crash).leaders;
+        let text = serde_json::to_string(&leaders).unwrap();
+        text.replace("secret-b", "r2").replace("secret-c", "r3")
+    };
     assert_eq!(
         leaders(&anonymous, "rack:r1"),
         leaders(&named, "rack:secret-a")

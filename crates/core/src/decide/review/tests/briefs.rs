@@ -184,15 +184,19 @@ fn prompt_for_a_crash_states_what_tanist_measured() {
         3,
         |_, _, _| (),
         expect![[r#"
-            Plan: unregister B1, then replace leader B1 with B2 and B3.
-            S1 3 of 3 nodes cannot reach B1.
-            S2 B1 has stopped following Kafka's metadata log.
-            S3 B3 is in the same rack as B1.
-            S4 B1 must restart before it can serve again.
-            S5 Up to 17 records written with acks=1 can be lost.
-            S6 It is not known whether clients write to B1.
-            S7 B2 and B3 are in sync and at most 10 records behind.
-            S8 The plan moves 4 partitions."#]],
+            Plan: replace leader b1 with b2 and b3, and unregister b1.
+            Statements:
+            S1 3 of 3 nodes see that b1 has crashed.
+            S2 Their probes of b1: n1 refused for 90 ms (reported 40 ms ago); n2 refused for 90 ms (reported 40 ms ago); n3 refused for 90 ms (reported 40 ms ago).
+            S3 About b1: it no longer follows the metadata log.
+            S4 It is not known whether clients reach b1.
+            S5 No earlier outage of b1 is known in the last 24 h.
+            S6 Cost of waiting: b1 leads 2 partitions with no known traffic, and is in 0 ISRs. Kafka alone elects later, by default after 9 s.
+            S7 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: in sync, up to 10 records behind, in another rack, leads 0 partitions.
+            S8 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions.
+            S9 Afterwards, the weakest partition has 1 working replica in the ISR, and its min.insync.replicas is 2.
+            S10 b1 must restart before it can serve again.
+            S11 The new leaders still lack up to 17 records. Those written with acks=1 can be lost."#]],
     );
 }
 
@@ -210,18 +214,20 @@ fn prompt_states_facts_against_the_plan() {
         3,
         change,
         expect![[r#"
-            Plan: unregister B1, then replace leader B1 with B2 and B3.
-            S1 2 of 3 nodes cannot reach B1.
-            S2 1 of 3 nodes can still reach B1.
-            S3 B1 still follows Kafka's metadata log.
-            S4 Clients still write to B1.
-            S5 B2 is not in sync.
-            S6 B3 is in the same rack as B1.
-            S7 B1 must restart before it can serve again.
-            S8 2 brokers are unreachable at the same time.
-            S9 Up to 17 records written with acks=1 can be lost.
-            S10 B3 is in sync and 10 records behind.
-            S11 The plan moves 4 partitions."#]],
+            Plan: replace leader b1 with b2 and b3, and unregister b1.
+            Statements:
+            S1 2 of 3 nodes see that b1 has crashed.
+            S2 Their probes of b1: n1 reachable for 90 ms (reported 40 ms ago); n2 refused for 90 ms (reported 40 ms ago); n3 refused for 90 ms (reported 40 ms ago).
+            S3 About b1: it still follows the metadata log.
+            S4 Clients still write to b1.
+            S5 2 brokers are unreachable at the same time.
+            S6 No earlier outage of b1 is known in the last 24 h.
+            S7 Cost of waiting: b1 leads 2 partitions with no known traffic, and is in 0 ISRs. Kafka alone elects later, by default after 9 s.
+            S8 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: not in sync, in another rack, leads 0 partitions.
+            S9 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions.
+            S10 Afterwards, the weakest partition has 0 working replicas in the ISR, and its min.insync.replicas is 2.
+            S11 b1 must restart before it can serve again.
+            S12 The new leaders still lack up to 17 records. Those written with acks=1 can be lost."#]],
     );
 }
 
@@ -235,15 +241,19 @@ fn prompt_says_which_facts_are_unknown() {
         3,
         change,
         expect![[r#"
-            Plan: unregister B1, then replace leader B1 with B2 and B3.
-            S1 3 of 3 nodes cannot reach B1.
-            S2 B3 is in the same rack as B1.
-            S3 B1 must restart before it can serve again.
-            S4 Up to 17 records written with acks=1 can be lost.
-            S5 It is not known whether B1 follows Kafka's metadata log.
-            S6 It is not known whether clients write to B1.
-            S7 It is not known how far B2 and B3 are behind.
-            S8 The plan moves 4 partitions."#]],
+            Plan: replace leader b1 with b2 and b3, and unregister b1.
+            Statements:
+            S1 3 of 3 nodes see that b1 has crashed.
+            S2 Their probes of b1: n1 refused for 90 ms (reported 40 ms ago); n2 refused for 90 ms (reported 40 ms ago); n3 refused for 90 ms (reported 40 ms ago).
+            S3 About b1: its position in the metadata log is unknown.
+            S4 It is not known whether clients reach b1.
+            S5 No earlier outage of b1 is known in the last 24 h.
+            S6 Cost of waiting: b1 leads 2 partitions with no known traffic, and is in 0 ISRs. Kafka alone elects later, by default after 9 s.
+            S7 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: in sync, lag not known, in another rack, leads 0 partitions.
+            S8 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, lag not known, in the same rack as b1, leads 0 partitions.
+            S9 Afterwards, the weakest partition has 1 working replica in the ISR, and its min.insync.replicas is 2.
+            S10 b1 must restart before it can serve again.
+            S11 The new leaders still lack up to 17 records. Those written with acks=1 can be lost."#]],
     );
 }
 
@@ -269,10 +279,16 @@ fn failback_is_described_without_a_finding() {
     }
 
     expect![[r#"
-        Plan: make B1 lead again.
-        S1 3 of 3 nodes can reach B1 again.
-        S2 B1 is in sync and 0 records behind.
-        S3 The plan moves 4 partitions."#]]
+        Plan: make b1 lead again.
+        Statements:
+        S1 The nodes' probes of b1: n1 reachable for 90 ms; n2 reachable for 90 ms; n3 reachable for 90 ms.
+        S2 No earlier outage of b1 is known in the last 24 h.
+        S3 Waiting costs little: other brokers lead its partitions.
+        S4 For 1 partition, the plan chooses b1, and Kafka would choose b2. b1: in sync, 0 records behind, leads 4 partitions. b2: in sync, up to 10 records behind, leads 0 partitions.
+        S5 For 1 partition, the plan chooses b1, and Kafka would choose b3. b1: in sync, 0 records behind, leads 4 partitions. b3: in sync, up to 10 records behind, leads 0 partitions.
+        S6 For 1 partition, the plan chooses b1, and Kafka would choose b2. b1: in sync, 0 records behind, leads 4 partitions. b2: in sync, up to 10 records behind, leads 0 partitions.
+        S7 For 1 partition, the plan chooses b1, and Kafka would choose b3. b1: in sync, 0 records behind, leads 4 partitions. b3: in sync, up to 10 records behind, leads 0 partitions.
+        S8 Afterwards, the weakest partition has 2 working replicas in the ISR, and its min.insync.replicas is 2."#]]
     .assert_eq(&prompt(None, &plan, &snapshot));
 }
 
@@ -285,7 +301,18 @@ fn prompt_shows_the_candidates_of_a_real_plan() {
     );
     let evaluated = evaluate(&snapshot, &policy).remove(0);
     let (plan, _) = evaluated.planned.plan().unwrap();
-    expect![""].assert_eq(&prompt(Some(&evaluated.finding), plan, &snapshot));
+    expect![[r#"
+        Plan: replace leader b1 with b3.
+        Statements:
+        S1 3 of 3 nodes see that clients cannot connect to b1.
+        S2 Their probes of b1: n1 refused for 90 ms (reported 0 ms ago); n2 refused for 70 ms (reported 0 ms ago); n3 refused for 80 ms (reported 0 ms ago).
+        S3 About b1: it still follows the metadata log.
+        S4 No records of clients reach b1.
+        S5 No earlier outage of b1 is known in the last 24 h.
+        S6 Cost of waiting: b1 leads 1 partition with no known traffic, and is in 1 ISR. Kafka alone elects only if its heartbeats stop.
+        S7 For 1 partition, the plan chooses b3, and Kafka would choose b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, score 0. b2: in sync, up to 5000 records behind, in the same rack as b1, leads 0 partitions, score 90. b4: not in sync, in another rack, leads 0 partitions, not eligible because it was not in the ISR.
+        S8 Afterwards, the weakest partition has 2 working replicas in the ISR, and its min.insync.replicas is 2.
+        S9 For some partitions, the possible loss of acks=1 records is not known."#]].assert_eq(&prompt(Some(&evaluated.finding), plan, &snapshot));
 }
 
 #[test]
