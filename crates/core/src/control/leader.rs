@@ -130,6 +130,7 @@ impl Leader {
             decide_not_before: now,
         };
 
+        context.observations.tracker.renew_traffic_probes();
         leader.records.write(IncidentRef::None, Body::LeaderElected);
         if state.policy != Some(context.policy_digest) {
             let settings = context.options.policy.settings();

@@ -89,6 +89,14 @@ impl BrokerTracker {
         self.policy.clone_from(&policy.detect);
     }
 
+    /// Checks anew whether clients write to unreachable brokers. Only Tanist's leader sends these
+    /// probes, so a node that begins to lead has used them up without an answer.
+    pub fn renew_traffic_probes(&mut self) {
+        for check in self.traffic_checks.values_mut() {
+            check.renew_probes();
+        }
+    }
+
     /// Returns the node whose observations are tracked.
     pub fn node(&self) -> NodeId {
         self.me

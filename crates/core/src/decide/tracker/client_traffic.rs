@@ -92,6 +92,11 @@ impl ClientTrafficCheck {
         due
     }
 
+    /// Allows [`PROBES_MAX`] more requests.
+    pub(super) fn renew_probes(&mut self) {
+        self.probes = 0;
+    }
+
     pub(super) fn led_partitions(&self) -> &BTreeSet<PartitionId> {
         &self.led_partitions
     }
@@ -101,7 +106,7 @@ impl ClientTrafficCheck {
     pub(super) fn update_led(&mut self, broker: BrokerId, topology: &Topology) {
         let led_now = led_user_partitions(broker, topology);
         if !led_now.is_subset(&self.led_partitions) {
-            self.probes = 0;
+            self.renew_probes();
         }
         self.led_partitions = led_now;
 
