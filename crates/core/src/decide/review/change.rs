@@ -82,6 +82,7 @@ fn request_text(request: &ChangeRequest) -> String {
 fn differences(plan: &ChangePlan) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     let mut moved = BTreeSet::new();
+    let is_known = !plan.warnings.contains(&ChangeWarning::OldValueUnknown);
     for step in &plan.steps {
         match step {
             ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
@@ -99,11 +100,12 @@ fn differences(plan: &ChangePlan) -> BTreeSet<String> {
             // The settings of a change that cleans up after itself are only its throttle.
             ChangeStep::ChangeSettings { settings } if plan.finally.is_none() => {
                 for setting in settings {
-                    lines.insert(setting_text(
-                        &setting.name,
-                        setting.from.as_deref(),
-                        setting.to.as_deref(),
-                    ));
+                    let from = if is_known {
+                        setting.from.as_deref()
+                    } else {
+                        Some("unknown")
+                    };
+                    lines.insert(setting_text(&setting.name, from, setting.to.as_deref()));
                 }
             }
             ChangeStep::ChangeTanist { name, from, to } => {
