@@ -30,9 +30,6 @@ use tanist_text::render::formatting::shell_word;
 /// Simulated time before the first command, so that Tanist has a leader and knows the cluster.
 const WARM_UP: Duration = Duration::from_secs(12);
 
-/// Enough for a visitor's reasoning model.
-const ANSWER_TOKENS_MAX: u32 = 4_000;
-
 /// Runs the demo. Returns [`ExitStatus::No`] if an invariant was violated.
 pub(super) async fn run_demo(
     show: DemoArguments,
@@ -46,7 +43,6 @@ pub(super) async fn run_demo(
         model: show.llm_model.clone(),
         key_file: show.llm_key_file.clone(),
         chat: true,
-        answer_tokens_max: ANSWER_TOKENS_MAX,
         ..LlmSection::default()
     };
 

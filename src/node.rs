@@ -226,7 +226,7 @@ pub(super) async fn run_node(
 
     let updates = monitor_records(ends.history_updates, parts.monitor.clone());
     let reader = parts.history_reader(cluster, ends.audit_heads, problems, &ends.notifier);
-    let handler = parts.request_handler(reader, ends.questions, ends.groups, people.clone())?;
+    let handler = parts.request_handler(reader, ends.questions, ends.groups, people.clone());
 
     tracing::info!(node = %me, mode = ?settings.policy.mode, "node started");
     // Without systemd, this does nothing.
@@ -447,7 +447,7 @@ impl SharedParts<'_> {
         questions: mpsc::Sender<PendingRequest>,
         groups: GroupReports,
         people: People,
-    ) -> anyhow::Result<Arc<RequestHandler>> {
+    ) -> Arc<RequestHandler> {
         let settings = self.settings;
         let chat_model = if settings.llm.chat {
             self.model.clone()
@@ -455,7 +455,7 @@ impl SharedParts<'_> {
             None
         };
 
-        Ok(Arc::new(RequestHandler {
+        Arc::new(RequestHandler {
             history_reader,
             questions,
             kafka: self.kafka.clone(),
@@ -472,9 +472,12 @@ impl SharedParts<'_> {
             events: self.events.clone(),
             // Each client asks one question at a time. Real plans must not queue behind dry runs,
             // which any reader can start.
-            reviewer: language_model(&settings.llm)?,
+            reviewer: self
+                .model
+                .as_ref()
+                .map(|model| Arc::new(model.with_own_queue())),
             chat_model,
-        }))
+        })
     }
 
     /// Starts the task that opens and writes the audit log. It ends after `updates` is closed.

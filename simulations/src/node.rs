@@ -26,11 +26,11 @@ pub(crate) use process::Process;
 /// Election timeout of the bug `SlowElections`, in Raft ticks.
 const SLOW_ELECTION_TICKS: usize = 80;
 
-/// See `llm.timeout`.
+/// `llm.timeout` in scenarios.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A model on a visitor's laptop can need much longer.
-const REAL_REVIEW_TIMEOUT: Duration = Duration::from_secs(60);
+/// The default of `llm.timeout`, so that a visitor's model has as much time as on a real node.
+const REAL_REVIEW_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The default of `isolate.after`.
 pub(crate) const ISOLATE_AFTER: Duration = Duration::from_secs(10);

@@ -4,30 +4,33 @@
 //! Each question has one deadline. Every failure becomes a [`NoReview`] that says why there is no
 //! answer.
 
+mod answer;
 mod connection;
 mod exam;
-mod wire;
+mod failure;
+mod request;
 
 pub use connection::{ModelError, ModelOptions};
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use async_openai::Client;
-use futures::StreamExt as _;
 use serde_json::Value;
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use self::connection::{ServerConfig, connect, reason};
-use self::wire::{Answer, FORMATS, RequestFormat, chat_request, review_request};
+use self::answer::Answer;
+use self::connection::Connection;
+use self::request::{Workaround, chat_request, review_request, with_workarounds};
 use super::clock;
 use crate::ports::Reviewer;
-use tanist_core::decide::review::{evaluate_reply, skipped_review};
+use tanist_core::decide::review::skipped_review;
 use tanist_model::operator::chat::{ChatMessage, ModelTurn};
-use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief};
+use tanist_model::review::{
+    ModelFailure, NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict,
+};
 
 /// How long the model may take for one message of the chat.
 const CHAT_TIMEOUT: Duration = Duration::from_secs(90);
@@ -41,18 +44,50 @@ const CHAT_ABANDONED_AFTER: Duration = Duration::from_secs(5);
 /// In mode `observe`, the same question comes every few seconds.
 const REUSE_REVIEW_FOR: Duration = Duration::from_secs(60);
 
+/// Enough for the people on one incident. Each message costs money, or slows down the reviews.
+const CHATS_MAX: usize = 4;
+
+/// The pauses before a request to a busy or failing server is repeated, unless it names its own.
+const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
+
 /// A language model behind an OpenAI-compatible API.
 pub struct LanguageModel {
-    client: Client<ServerConfig>,
-    options: ModelOptions,
-    /// The place in [`FORMATS`] of the last one that the server accepted.
-    format: AtomicUsize,
+    connection: Connection,
+    /// What the last successful request of each kind needed.
+    review_workarounds: Mutex<Vec<Workaround>>,
+    chat_workarounds: Mutex<Vec<Workaround>>,
+    /// Some servers begin the text with the model's thoughts, and mark only their end. So the chat
+    /// gets unfinished text only if the previous message had no such thoughts.
+    shows_unfinished_text: AtomicBool,
     /// The lock allows one review at a time, because a second one would slow down both.
     last_review: Mutex<Option<(Instant, Review)>>,
-    writing: Mutex<Option<Writing>>,
+    counts: Arc<ReviewCounts>,
+    writing: Mutex<Vec<Writing>>,
 }
 
-/// The message of the chat that the model is writing.
+#[derive(Default)]
+struct ReviewCounts {
+    approved: AtomicU64,
+    doubted: AtomicU64,
+    failed: AtomicU64,
+}
+
+impl ReviewCounts {
+    fn add(&self, review: &Review) {
+        let count = match &review.answer {
+            ReviewAnswer::Valid(reply)
+                if reply.verdict == ReviewVerdict::Approve && !review.breaks_rule() =>
+            {
+                &self.approved
+            }
+            ReviewAnswer::Valid(_) => &self.doubted,
+            ReviewAnswer::NoReview(_) => &self.failed,
+        };
+        count.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// A message of the chat that the model is writing.
 struct Writing {
     after: Vec<ChatMessage>,
     progress: watch::Receiver<ModelTurn>,
@@ -63,32 +98,43 @@ struct Writing {
 impl LanguageModel {
     /// Prepares the connection without sending anything yet.
     pub fn new(options: ModelOptions) -> Result<Self, ModelError> {
-        let client = connect(&options)?;
-        let format = AtomicUsize::new(0);
-        Ok(Self {
-            client,
-            options,
-            format,
+        Ok(Self::with_connection(
+            Connection::new(options)?,
+            Arc::default(),
+        ))
+    }
+
+    /// Returns the same model with its own queue of reviews. Both count their reviews together.
+    pub fn with_own_queue(&self) -> Self {
+        Self::with_connection(self.connection.clone(), Arc::clone(&self.counts))
+    }
+
+    fn with_connection(connection: Connection, counts: Arc<ReviewCounts>) -> Self {
+        Self {
+            connection,
+            review_workarounds: Mutex::default(),
+            chat_workarounds: Mutex::default(),
+            shows_unfinished_text: AtomicBool::new(false),
             last_review: Mutex::default(),
+            counts,
             writing: Mutex::default(),
-        })
+        }
+    }
+
+    /// Returns the number of reviews with each outcome. A reused answer counts once.
+    pub fn review_counts(&self) -> Vec<(&'static str, u64)> {
+        vec![
+            ("approved", self.counts.approved.load(Ordering::Relaxed)),
+            ("doubted", self.counts.doubted.load(Ordering::Relaxed)),
+            ("failed", self.counts.failed.load(Ordering::Relaxed)),
+        ]
     }
 
     /// Returns the message that follows a conversation, or its beginning. To get more of it, ask
-    /// again with the same conversation. The model writes one message at a time.
+    /// again with the same conversation. `tools` can be an empty list.
     pub async fn converse(self: &Arc<Self>, messages: &[ChatMessage], tools: Value) -> ModelTurn {
-        let mut progress = {
-            let mut writing = self.writing.lock().await;
-            let other = writing.take_if(|writing| writing.after != messages);
-            if let Some(other) = other
-                .filter(|other| clock::now().duration_since(other.asked_at) < CHAT_ABANDONED_AFTER)
-            {
-                *writing = Some(other);
-                return ModelTurn::Failed(NoReview::Busy);
-            }
-            let writing = writing.get_or_insert_with(|| self.begin_message(messages, tools));
-            writing.asked_at = clock::now();
-            writing.progress.clone()
+        let Some(mut progress) = self.follow_message(messages, tools).await else {
+            return ModelTurn::Failed(NoReview::Busy.into());
         };
 
         let has_ended = |turn: &ModelTurn| !matches!(turn, ModelTurn::Writing(_));
@@ -102,8 +148,32 @@ impl LanguageModel {
         self.writing
             .lock()
             .await
-            .take_if(|writing| writing.after == messages);
+            .retain(|writing| writing.after != messages);
         progress.borrow().clone()
+    }
+
+    /// Finds or begins the message after `messages`. Returns `None` if there are too many chats.
+    async fn follow_message(
+        self: &Arc<Self>,
+        messages: &[ChatMessage],
+        tools: Value,
+    ) -> Option<watch::Receiver<ModelTurn>> {
+        let mut all = self.writing.lock().await;
+        let now = clock::now();
+        if let Some(writing) = all.iter_mut().find(|writing| writing.after == messages) {
+            writing.asked_at = now;
+            return Some(writing.progress.clone());
+        }
+
+        all.retain(|writing| now.duration_since(writing.asked_at) < CHAT_ABANDONED_AFTER);
+        if all.len() >= CHATS_MAX {
+            return None;
+        }
+
+        let writing = self.begin_message(messages, tools);
+        let progress = writing.progress.clone();
+        all.push(writing);
+        Some(progress)
     }
 
     fn begin_message(self: &Arc<Self>, messages: &[ChatMessage], tools: Value) -> Writing {
@@ -111,12 +181,11 @@ impl LanguageModel {
         let model = Arc::clone(self);
         let after = messages.to_vec();
         let task = tokio::spawn(async move {
-            let written = timeout(CHAT_TIMEOUT, model.write_message(&after, &tools, &sender)).await;
-            sender.send_replace(
-                written
-                    .unwrap_or(Err(NoReview::Deadline))
-                    .map_or_else(ModelTurn::Failed, ModelTurn::Message),
-            );
+            let is_shown = model.shows_unfinished_text.load(Ordering::Relaxed);
+            let written = model
+                .write_message(&after, &tools, is_shown.then_some(&sender))
+                .await;
+            sender.send_replace(written.map_or_else(ModelTurn::Failed, ModelTurn::Message));
         });
 
         Writing {
@@ -131,65 +200,64 @@ impl LanguageModel {
         &self,
         messages: &[ChatMessage],
         tools: &Value,
-        progress: &watch::Sender<ModelTurn>,
-    ) -> Result<ChatMessage, NoReview> {
-        let request = chat_request(&self.options, messages, tools, self.format(0));
-        let mut parts = self
-            .client
-            .chat()
-            .create_stream_byot::<_, Value>(request)
-            .await
-            .map_err(reason)?;
-        let mut answer = Answer::default();
-        while let Some(part) = parts.next().await {
-            answer.add(&part.map_err(reason)?);
-            progress.send_replace(ModelTurn::Writing(answer.text.clone()));
-        }
+        progress: Option<&watch::Sender<ModelTurn>>,
+    ) -> Result<ChatMessage, ModelFailure> {
+        let request = chat_request(&self.connection.options, messages, tools, clock::wall_ms());
+        let answer = self
+            .ask(&request, &self.chat_workarounds, CHAT_TIMEOUT, progress)
+            .await?;
 
-        answer.into_message()
+        self.shows_unfinished_text
+            .store(!answer.has_unmarked_thoughts(), Ordering::Relaxed);
+        answer.into_message().map_err(ModelFailure::from)
     }
 
-    /// Returns the format that last worked, or one of those after it.
-    fn format(&self, skipped: usize) -> RequestFormat {
-        FORMATS
-            .into_iter()
-            .cycle()
-            .nth(self.format.load(Ordering::Relaxed) + skipped)
-            .unwrap_or_default()
-    }
+    /// Sends a request until the server answers it: with other fields after a refusal, and after a
+    /// pause if the server is busy. Only a success changes the `known` workarounds.
+    async fn ask(
+        &self,
+        request: &Value,
+        known: &Mutex<Vec<Workaround>>,
+        deadline: Duration,
+        progress: Option<&watch::Sender<ModelTurn>>,
+    ) -> Result<Answer, ModelFailure> {
+        let began = clock::now();
+        let time_left = || deadline.saturating_sub(clock::now().saturating_duration_since(began));
+        let mut workarounds = known.lock().await.clone();
+        let mut pauses = RETRY_PAUSES.into_iter();
 
-    /// Sends the question in one format after the other, until the server accepts it.
-    async fn ask(&self, brief: &ReviewBrief) -> Result<ReviewAnswer, NoReview> {
-        let mut skipped = 0;
-        let completion: Value = loop {
-            let request = review_request(&self.options, brief, self.format(skipped));
-            match self
-                .client
-                .chat()
-                .create_byot(request)
-                .await
-                .map_err(reason)
-            {
-                // Servers refuse unknown fields with one of these statuses.
-                Err(
-                    NoReview::Refused {
-                        status: 400 | 415 | 422,
-                    }
-                    | NoReview::ServerFailed { status: 501 },
-                ) if skipped + 1 < FORMATS.len() => {
-                    skipped += 1;
+        loop {
+            let sent = with_workarounds(request, &workarounds);
+            let sending = self.connection.send(sent.clone(), progress);
+            let error = match timeout(time_left(), sending).await {
+                Ok(Ok(answer)) => {
+                    *known.lock().await = workarounds;
+                    return Ok(answer);
                 }
-                answered => break answered?,
-            }
-        };
+                Ok(Err(error)) => error,
+                Err(_) => return Err(NoReview::Deadline.into()),
+            };
 
-        self.format.store(
-            (self.format.load(Ordering::Relaxed) + skipped) % FORMATS.len(),
-            Ordering::Relaxed,
-        );
-        let mut answer = Answer::default();
-        answer.add(&completion);
-        Ok(evaluate_reply(brief, &answer.into_text()?))
+            // The loop ends, because each workaround can change the request only once.
+            if error.may_be_about_a_field() {
+                let more = Workaround::after_refusal(&sent, &error.message);
+                if more.is_empty() {
+                    return Err(error.into());
+                }
+                workarounds.extend(more);
+                continue;
+            }
+
+            let pause = pauses
+                .next()
+                .map(|usual| error.retry_after.unwrap_or(usual));
+            match pause {
+                Some(pause) if error.is_temporary() && pause < time_left() => {
+                    tokio::time::sleep(pause).await;
+                }
+                _ => return Err(error.into()),
+            }
+        }
     }
 }
 
@@ -198,7 +266,9 @@ impl Reviewer for LanguageModel {
         let asked_at = clock::now();
         let age = |at: Instant| clock::now().saturating_duration_since(at);
         let Ok(mut last) = timeout(deadline, self.last_review.lock()).await else {
-            return skipped_review(brief, NoReview::Busy);
+            let review = skipped_review(brief, NoReview::Busy);
+            self.counts.add(&review);
+            return review;
         };
 
         if let Some((_, review)) = last
@@ -208,20 +278,31 @@ impl Reviewer for LanguageModel {
             return review.clone();
         }
 
-        let answered = timeout(deadline.saturating_sub(age(asked_at)), self.ask(brief)).await;
+        let options = &self.connection.options;
+        let request = review_request(options, brief);
+        let time_left = deadline.saturating_sub(age(asked_at));
+        let answered = self
+            .ask(&request, &self.review_workarounds, time_left, None)
+            .await;
+        let (answer, server_message) = match answered {
+            Ok(answer) => (answer.to_review(brief), None),
+            Err(failure) => (ReviewAnswer::NoReview(failure.why), failure.server_message),
+        };
+
         let review = Review {
-            model: Some(self.options.model.clone()),
-            answer: answered
-                .unwrap_or(Err(NoReview::Deadline))
-                .unwrap_or_else(ReviewAnswer::NoReview),
+            model: Some(options.model.clone()),
+            answer,
+            server_message,
             latency_ms: u32::try_from(age(asked_at).as_millis()).unwrap_or(u32::MAX),
             ..skipped_review(brief, NoReview::Off)
         };
 
+        self.counts.add(&review);
         match review.answer {
             ReviewAnswer::Valid(_) => *last = Some((clock::now(), review.clone())),
             ReviewAnswer::NoReview(reason) => {
-                tracing::warn!(%reason, "the language model gave no review")
+                let error = review.server_message.as_deref();
+                tracing::warn!(%reason, error, "the language model gave no review")
             }
         }
 

@@ -166,14 +166,18 @@ mod tests {
                         id: "c".to_owned(),
                         tool: tool.to_owned(),
                         arguments: arguments.to_owned(),
+                        ..ToolCall::default()
                     }
                 };
                 ModelTurn::Message(ChatMessage::Calls(calls.split('&').map(call).collect()))
             }
-            (_, Some("")) => ModelTurn::Failed(NoReview::Unreachable),
-            (_, Some(status)) => ModelTurn::Failed(NoReview::Refused {
-                status: status.parse().unwrap(),
-            }),
+            (_, Some("")) => ModelTurn::Failed(NoReview::Unreachable.into()),
+            (_, Some(status)) => ModelTurn::Failed(
+                NoReview::Refused {
+                    status: status.parse().unwrap(),
+                }
+                .into(),
+            ),
             _ if line.ends_with("...") => ModelTurn::Writing(line.replace("...", "")),
             _ => ModelTurn::Message(ChatMessage::Model(line.to_owned())),
         };
@@ -273,6 +277,8 @@ mod tests {
                 1,
             ),
             ("> status\n!401", "llm.key_file.\nWithout it:", 2),
+            ("Restart b1...\n!", "b1\nThis answer is incomplete.", 1),
+            ("> status\nHmm...\nb2 is down.", "Hmm\n\nb2 is down.\n", 1),
             ("!400", "supports tools.\nWithout it:", 1),
             (
                 "> suggest_change {\"change\":\"replicas orders 3\"}\n!",

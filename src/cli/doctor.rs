@@ -118,7 +118,16 @@ pub(super) async fn run(
     output: OutputFormat,
 ) -> anyhow::Result<ExitStatus> {
     let kafka = KafkaAccess::from_settings(settings);
-    let (connection, cluster) = connect(&kafka).await?;
+    let style = OutputStyle::for_stdout(output);
+    let (connection, cluster) = match connect(&kafka).await {
+        Ok(connected) => connected,
+        Err(error) => {
+            // People choose a model before they have a cluster. The exit status is about Kafka.
+            examine_model(&settings.llm, false, style).await?;
+            return Err(error);
+        }
+    };
+
     let status = status_of_running_node(settings, &cluster.cluster_id).await;
     let changed = status
         .as_ref()
@@ -148,7 +157,6 @@ pub(super) async fn run(
     };
 
     let answer = OperatorResponse::Checkup(Box::new(checkup.into()));
-    let style = OutputStyle::for_stdout(output);
     let status = style.print(&answer, &mut std::io::stdout())?;
     let has_rules = !with_changed_settings(&settings.policy, &changed)
         .llm

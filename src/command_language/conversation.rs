@@ -158,7 +158,7 @@ impl Conversation {
             self.let_model_use_tools(session, typed, out),
         )
         .await;
-        let turn = turn.unwrap_or(Ok(ModelTurn::Failed(NoReview::Deadline)))?;
+        let turn = turn.unwrap_or(Ok(ModelTurn::Failed(NoReview::Deadline.into())))?;
         if turn != ModelTurn::Off || !self.sources.is_empty() {
             self.starts = ChangeStart::AfterApproval;
         }
@@ -270,7 +270,7 @@ async fn next_turn(
         messages: messages.to_vec(),
         without_tools,
     };
-    let mut shown_bytes = 0;
+    let mut shown = String::new();
     let mut slow = std::pin::pin!(tokio::time::sleep(MODEL_IS_SLOW_AFTER).fuse());
     loop {
         out.flush()?;
@@ -288,12 +288,21 @@ async fn next_turn(
 
         if !turn.text().is_empty() {
             let text = model_turn(&turn);
-            out.write_all(text.get(shown_bytes..).unwrap_or_default().as_bytes())?;
-            shown_bytes = text.len();
+            match text.strip_prefix(shown.as_str()) {
+                Some(rest) => write!(out, "{rest}")?,
+                // The text so far has turned out to be the model's thoughts.
+                None => write!(out, "\n\n{text}")?,
+            }
+            shown = text;
         }
 
         if !matches!(turn, ModelTurn::Writing(_)) {
-            out.write_all(if shown_bytes > 0 { b"\n" } else { b"" })?;
+            if !shown.is_empty() {
+                writeln!(out)?;
+                if matches!(turn, ModelTurn::Failed(_)) {
+                    writeln!(out, "This answer is incomplete. Do not act on it.")?;
+                }
+            }
             return Ok(turn);
         }
     }

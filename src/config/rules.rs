@@ -10,7 +10,7 @@ use tanist_model::ids::NodeId;
 use tanist_model::login::SaslMechanism;
 
 use super::host_port::HostPort;
-use super::sections::{AlertsSection, BROKERS_SECURITY, ListenerSecurity, Settings};
+use super::sections::{AlertsSection, BROKERS_SECURITY, ListenerSecurity, LlmSection, Settings};
 
 /// Returns the name of a setting for each broken rule, and what to do.
 pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
@@ -28,7 +28,6 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
     let is_trio = [peers.len(), ids.len(), addresses.len()] == [3; 3] && !ids.contains(&NodeId(0));
     let is_single = settings.is_single_node();
     let api_tls = count_files([&api.tls_cert, &api.tls_key, &api.tls_ca]);
-    let llm_url_problem = llm.url.as_deref().and_then(url_problem);
 
     // The page may have no certificate, because an SSH tunnel can lead to it.
     let public_url_problem = api
@@ -94,20 +93,36 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
             "llm.rules",
             "only a language model can check them: set llm.url and llm.model",
         ),
-        (
-            llm_url_problem.is_some(),
-            "llm.url",
-            llm_url_problem.unwrap_or_default(),
-        ),
     ];
 
     rules
         .into_iter()
         .filter(|(is_broken, ..)| *is_broken)
         .map(|(_, name, reason)| (name.to_owned(), reason))
+        .chain(llm_connection_rules(llm))
         .chain(alert_rules(&settings.alerts))
         .chain(security_rules(&settings.brokers_security))
         .collect()
+}
+
+fn llm_connection_rules(llm: &LlmSection) -> Vec<(String, &'static str)> {
+    let url_problem = match llm.url.as_deref().and_then(url_problem) {
+        Some(PLAIN_HTTP) if llm.allow_http => None,
+        Some(PLAIN_HTTP) => Some("http is not encrypted: use https, or set llm.allow_http = true"),
+        problem => problem,
+    };
+    let extra_problem = llm
+        .extra_fields()
+        .is_err()
+        .then_some(r#"must be a JSON object in a string, such as '{"seed": 1}'"#);
+
+    [
+        ("llm.url", url_problem),
+        ("llm.request_extra", extra_problem),
+    ]
+    .into_iter()
+    .filter_map(|(name, problem)| Some((name.to_owned(), problem?)))
+    .collect()
 }
 
 fn alert_rules(alerts: &AlertsSection) -> Vec<(String, &'static str)> {

@@ -377,18 +377,37 @@ settings! {
         url: Option<String>, optional "http://127.0.0.1:8080/v1";
         /// Name of the model.
         model: Option<String>, optional "smollm2";
-        /// File that contains the API key, if the server needs one.
+        /// File that contains the API key, if the server needs one. A new key needs no restart.
         key_file: Option<PathBuf>, optional "/etc/tanist/llm.key";
+        /// HTTP header that carries the key. If this is not set, it is "Authorization" (as a bearer
+        /// token), or "api-key" if the address contains ?api-version=, as at Azure.
+        key_header: Option<String>, optional "api-key";
+        /// Certificate of an authority that signed the server's certificate, in addition to the
+        /// authorities that this machine trusts (PEM).
+        tls_ca as "tls.ca": Option<PathBuf>, optional "/etc/tanist/llm-ca.crt";
+        /// Whether the address may use http:// for another machine, such as a service in
+        /// Kubernetes. Others on that network can then read the key and forge reviews.
+        allow_http: bool, default false;
+        /// JSON object that Tanist merges into each request, for options of your server. A field
+        /// with the value null is removed from the request.
+        request_extra: Option<String>, optional r#"{"reasoning_effort": "low"}"#;
         /// Whether the chat is a conversation with this model, which looks things up and suggests
         /// changes. Questions, answers, and the names and addresses in them then go to the server.
         /// It must support tools.
         chat: bool, default false;
         /// How long a plan that is not urgent waits for the review. See also failover_waits.
-        timeout: Duration, default Duration::from_secs(10),
+        timeout: Duration, default Duration::from_secs(30),
             within Duration::from_secs(1)..=Duration::from_mins(2);
-        /// Largest number of tokens in an answer (in the chat, at least 2000). Reasoning models
-        /// need several thousand.
-        answer_tokens_max: u32, default 120, within 100..=100_000;
+        /// Largest number of tokens in an answer (in the chat, at least 2000). The thoughts of a
+        /// reasoning model count too.
+        answer_tokens_max: u32, default 4_000, within 100..=100_000;
+    }
+}
+
+impl LlmSection {
+    /// Returns the fields of `request_extra`, or an error if it is not a JSON object.
+    pub fn extra_fields(&self) -> serde_json::Result<serde_json::Map<String, serde_json::Value>> {
+        serde_json::from_str(self.request_extra.as_deref().unwrap_or("{}"))
     }
 }
 

@@ -169,7 +169,7 @@ ping_interval = "1s"
               t.toml:3: node.listen: invalid socket address syntax; example: "0.0.0.0:7401"
               t.toml:11: alerts.cluster: must not be empty; example: "kafka"
               t.toml:12: change.throttle: expected a number of bytes, with its unit; example: "50MB"
-              t.toml:13: llm.answer_tokens_max: invalid type: string "many", expected u32; example: 120
+              t.toml:13: llm.answer_tokens_max: invalid type: string "many", expected u32; example: 4000
               t.toml:14: approval.second_person: invalid type: integer `1`, expected a boolean; example: false
               t.toml:16: act.mode: unknown variant `atuo`, expected one of `observe`, `approve`, `auto`; example: "observe"
               t.toml:17: act.failback_after: must be from "1s" to "1d"; example: "5m"
@@ -203,7 +203,7 @@ url = "http://models.example/v1"
             the settings are not valid:
               t.toml:2: node.id: no entry of peers has this id: add this node
               t.toml:16: llm.url: set both llm.url and llm.model, or neither
-              t.toml:16: llm.url: http is only allowed on this machine: use https
+              t.toml:16: llm.url: http is not encrypted: use https, or set llm.allow_http = true
               t.toml: alerts.slack.token_file: set both alerts.slack.token_file and alerts.slack.channel, or neither
               t.toml:14: alerts.webhook.url_file: set both alerts.webhook.url_file and alerts.webhook.secret_file, or neither
               t.toml:11: alerts.alertmanager.urls: http is only allowed on this machine: use https
@@ -404,4 +404,21 @@ fn section_kafka_is_enough_to_ask_kafka() {
     std::fs::write(&file, "[node]\nid = 1\n").unwrap();
     let error = load_kafka(&file, NO_VARIABLES).unwrap_err();
     assert_eq!(error.problems.len(), 1, "{error}");
+}
+
+#[test]
+fn model_in_kubernetes_needs_allow_http() {
+    let mut settings = super::Settings::example();
+    settings.llm.url = Some("http://ollama.ai.svc:11434/v1".to_owned());
+    settings.llm.model = Some("small".to_owned());
+    assert_eq!(super::rules::broken_rules(&settings)[0].0, "llm.url");
+
+    settings.llm.allow_http = true;
+    assert!(super::rules::broken_rules(&settings).is_empty());
+
+    settings.llm.request_extra = Some("[]".to_owned());
+    assert_eq!(
+        super::rules::broken_rules(&settings)[0].0,
+        "llm.request_extra"
+    );
 }

@@ -9,8 +9,8 @@ use tokio::sync::watch;
 use crate::adapters::language_model::{LanguageModel, ModelOptions};
 use crate::config::sections::LlmSection;
 use crate::ports::Reviewer as _;
-use tanist_model::review::{NoReview, ReviewAnswer, ReviewBrief};
-use tanist_text::render::no_review;
+use tanist_model::review::{NoReview, ReviewBrief};
+use tanist_text::render::failure_text;
 
 /// How long the check may take, and when it is repeated if it fails. The server may start after
 /// this node.
@@ -22,21 +22,15 @@ pub(crate) fn language_model(settings: &LlmSection) -> anyhow::Result<Option<Arc
         return Ok(None);
     };
 
-    let read = |file: &std::path::PathBuf| {
-        std::fs::read_to_string(file)
-            .with_context(|| format!("cannot read {}, the llm.key_file", file.display()))
-    };
-    let key = settings
-        .key_file
-        .as_ref()
-        .map(read)
-        .transpose()?
-        .map(Into::into);
-
     let options = ModelOptions {
         base_url,
         model,
-        key,
+        key_file: settings.key_file.clone(),
+        key_header: settings.key_header.clone(),
+        tls_ca: settings.tls_ca.clone(),
+        request_extra: settings
+            .extra_fields()
+            .context("llm.request_extra must be a JSON object")?,
         answer_tokens_max: settings.answer_tokens_max,
     };
     Ok(Some(Arc::new(LanguageModel::new(options)?)))
@@ -53,12 +47,12 @@ pub(super) async fn check_model(
         statements: vec!["The change can be undone.".to_owned()],
         ..ReviewBrief::default()
     };
-    while let ReviewAnswer::NoReview(why) = model.review(&brief, CHECK_INTERVAL).await.answer
-        && why != NoReview::Off
+    while let Some(failure) = model.review(&brief, CHECK_INTERVAL).await.failure()
+        && failure.why != NoReview::Off
     {
         let until = "Until it answers, plans go on without a review. With house rules, changes \
                      wait for a person.";
-        problem.send_replace(Some(format!("{} {until}", no_review(why))));
+        problem.send_replace(Some(format!("{} {until}", failure_text(&failure))));
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 

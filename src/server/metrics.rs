@@ -65,6 +65,8 @@ pub struct Metrics {
     pub status: Arc<StatusView>,
     pub cluster: ClusterMetrics,
     pub logins: LoginProblems,
+    /// The number of reviews with each outcome. Empty without a language model.
+    pub reviews: Vec<(&'static str, u64)>,
     /// `None` if this node does not show metrics of single topics.
     pub topics: Option<TopicMetrics>,
     /// Shown only together with `topics`.
@@ -104,6 +106,13 @@ impl Collector for Metrics {
 
         write_changes(&mut page, &self.cluster)?;
         write_logins(&mut page, &self.logins)?;
+        page.counter(
+            "tanist_llm_reviews",
+            "Reviews that this node has asked the language model for: approved, doubted or failed",
+            self.reviews
+                .iter()
+                .map(|(outcome, count)| ([("outcome", (*outcome).to_owned())], *count)),
+        )?;
         write_tanist(&mut page, &self.cluster, &self.status)
     }
 }

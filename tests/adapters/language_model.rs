@@ -1,6 +1,7 @@
 //! Tests the reviewer against a mock that misbehaves and against a real language model.
 
 mod mock;
+mod servers;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -65,13 +66,22 @@ fn options(base_url: &str) -> ModelOptions {
     ModelOptions {
         base_url: base_url.to_owned(),
         model: "small".to_owned(),
-        key: None,
         answer_tokens_max: 120,
+        ..ModelOptions::default()
     }
 }
 
 fn reviewer(base_url: &str) -> Arc<LanguageModel> {
     Arc::new(LanguageModel::new(options(base_url)).unwrap())
+}
+
+fn tiny_reviewer(base_url: &str) -> Arc<LanguageModel> {
+    let options = ModelOptions {
+        request_extra: serde_json::from_str(tanist_lab::ModelServer::REQUEST_EXTRA).unwrap(),
+        answer_tokens_max: tanist_lab::ModelServer::ANSWER_TOKENS_MAX,
+        ..options(base_url)
+    };
+    Arc::new(LanguageModel::new(options).unwrap())
 }
 
 /// Asks until the model has written its message. Also returns how often it was still writing.
@@ -164,6 +174,7 @@ async fn chat_sends_tools_and_reads_calls() {
         id: "1".to_owned(),
         tool: "why".to_owned(),
         arguments: r#"{"question":"b2"}"#.to_owned(),
+        ..ToolCall::default()
     };
     let calls = ChatMessage::Calls(vec![call]);
     assert_eq!(
@@ -196,21 +207,6 @@ async fn chat_sends_tools_and_reads_calls() {
 }
 
 #[tokio::test]
-async fn second_chat_does_not_interrupt_the_first_one() {
-    let mock = Mock::start(|_| Manner::Hangs).await;
-    let model = reviewer(&mock.base_url);
-    let ask = async |text: &str| {
-        model
-            .converse(&[ChatMessage::Person(text.to_owned())], chat_tools())
-            .await
-    };
-    assert_eq!(ask("why?").await, ModelTurn::Writing(String::new()));
-    assert_eq!(ask("when?").await, ModelTurn::Failed(NoReview::Busy));
-    assert_eq!(ask("why?").await, ModelTurn::Writing(String::new()));
-    assert!(mock.hits() <= 1);
-}
-
-#[tokio::test]
 async fn each_server_failure_is_recorded_with_its_reason() {
     let elsewhere = "location: http://127.0.0.1:1/v1/chat/completions\r\n";
     let cut = json!([{"finish_reason": "length", "message": {"content": &GOOD[..30]}}]);
@@ -220,15 +216,11 @@ async fn each_server_failure_is_recorded_with_its_reason() {
         (Manner::Hangs, NoReview::Deadline),
         (Manner::Drips, NoReview::Deadline),
         (
-            status("500 Internal Server Error", ""),
-            NoReview::ServerFailed { status: 500 },
-        ),
-        (
-            status("503 Service Unavailable", "retry-after: 30\r\n"),
+            status("503 Service Unavailable", "retry-after: 300\r\n"),
             NoReview::ServerFailed { status: 503 },
         ),
         (
-            status("429 Too Many Requests", "retry-after: 30\r\n"),
+            status("429 Too Many Requests", "retry-after: 300\r\n"),
             NoReview::RateLimited,
         ),
         (
@@ -270,11 +262,6 @@ async fn each_server_failure_is_recorded_with_its_reason() {
         let told = format!("{manner:?}");
         let (review, _mock) = review_from(manner).await;
         assert_eq!(none(&review), Some(wanted), "{told}");
-        let record = serde_json::to_string(&review).unwrap();
-        assert!(
-            !record.contains("SERVER-WORDS"),
-            "the record repeats a server's words: {record}"
-        );
         assert_eq!(
             review.outcome(),
             ReviewOutcome::Proceed(ProceedReason::NoAnswer(wanted))
@@ -351,49 +338,6 @@ async fn same_question_reuses_the_answer() {
     assert_eq!(mock.hits(), 2);
 }
 
-#[tokio::test]
-async fn format_that_the_server_accepts_is_kept() {
-    let picky =
-        Mock::start(
-            |request| match (request.get("max_tokens"), request.get("response_format")) {
-                (None, _) => status("422 Unprocessable Entity", ""),
-                (_, Some(_)) => status("400 Bad Request", ""),
-                _ => said(GOOD),
-            },
-        )
-        .await;
-
-    let reviewer = reviewer(&picky.base_url);
-    assert_eq!(
-        (
-            none(&reviewer.review(&brief(), PATIENCE).await),
-            picky.hits()
-        ),
-        (None, 4)
-    );
-    reviewer.review(&brief_with(Vec::new()), PATIENCE).await;
-    assert_eq!(picky.hits(), 5);
-}
-
-#[tokio::test]
-async fn key_appears_only_in_the_request() {
-    let mock = Mock::start(|_| said(GOOD)).await;
-    let options = ModelOptions {
-        key: Some("sk-quiet\n".into()),
-        ..options(&mock.base_url)
-    };
-    let reviewer = LanguageModel::new(options.clone()).unwrap();
-    let review = reviewer.review(&brief(), PATIENCE).await;
-    assert!(
-        mock.requests()[0]
-            .0
-            .contains("authorization: bearer sk-quiet")
-    );
-
-    let told = format!("{options:?} {}", serde_json::to_string(&review).unwrap());
-    assert!(!told.contains("sk-quiet"), "{told}");
-}
-
 /// Runs a test in a process whose environment names another server, key and proxy.
 #[test]
 fn environment_variables_are_ignored() {
@@ -468,7 +412,7 @@ async fn real_model_reviews_plans_and_streams_its_answers() {
         );
     };
 
-    let reviewer = reviewer(&model.url);
+    let reviewer = tiny_reviewer(&model.url);
     // The model needs several seconds for each question.
     let questions: Vec<_> = real_questions()
         .into_iter()
@@ -489,12 +433,10 @@ async fn real_model_reviews_plans_and_streams_its_answers() {
         questions.len()
     );
 
-    // This model ignores tools.
-    let (turn, updates) = next_turn(
-        &reviewer,
-        &[ChatMessage::Person("Name three colours.".to_owned())],
-    )
-    .await;
+    // This model ignores tools. Its first message shows that it does not think aloud.
+    let question = [ChatMessage::Person("Name three colours.".to_owned())];
+    assert_eq!(next_turn(&reviewer, &question).await.1, 0);
+    let (turn, updates) = next_turn(&reviewer, &question).await;
     assert!(
         !turn.text().is_empty() && updates > 0,
         "{turn:?} after {updates} updates"
@@ -557,7 +499,10 @@ async fn only_right_answers_pass_the_exam() {
         .take_exam(&chat_tools(), |_, _| ())
         .await;
     assert_eq!(
-        (result.ended_early, refusing.hits()),
+        (
+            result.ended_early.as_ref().map(|failure| failure.why),
+            refusing.hits()
+        ),
         (Some(NoReview::Refused { status: 401 }), 1)
     );
     assert!(!result.can_review() && !result.can_check_rules());
@@ -573,7 +518,7 @@ async fn tiny_model_fails_the_exam() {
         );
     };
 
-    let result = reviewer(&model.url)
+    let result = tiny_reviewer(&model.url)
         .take_exam(&chat_tools(), |_, _| ())
         .await;
     println!("{result:?}");

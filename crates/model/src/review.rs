@@ -28,6 +28,9 @@ pub struct Review {
     pub model: Option<String>,
     /// The answer.
     pub answer: ReviewAnswer,
+    /// See [`ModelFailure::server_message`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_message: Option<String>,
     /// Milliseconds from the question to the answer.
     pub latency_ms: u32,
 }
@@ -87,6 +90,17 @@ impl Review {
             ReviewAnswer::NoReview(why) => ReviewOutcome::without_answer(self.checked_as(), *why),
         };
         outcome.under(self.brief.doubts)
+    }
+
+    /// Returns why there is no usable answer, or `None` if there is one.
+    pub fn failure(&self) -> Option<ModelFailure> {
+        match self.answer {
+            ReviewAnswer::Valid(_) => None,
+            ReviewAnswer::NoReview(why) => Some(ModelFailure {
+                why,
+                server_message: self.server_message.clone(),
+            }),
+        }
     }
 
     /// Returns `None` if the plan was not held against house rules.
@@ -172,8 +186,14 @@ pub enum NoReview {
     Busy,
     /// The deadline passed.
     Deadline,
+    /// `llm.key_file` could not be read, or contains no key.
+    KeyUnusable,
     /// The connection failed.
     Unreachable,
+    /// The server stopped in the middle of the answer.
+    Interrupted,
+    /// The server's content filter blocked the question or the answer.
+    Filtered,
     /// The server redirected the request. Tanist does not follow redirects.
     Redirected { status: u16 },
     /// The server refused the request: check key, model name and address.
@@ -197,6 +217,24 @@ pub enum NoReview {
 
     /// The model named only house rules that do not exist.
     UnknownRule,
+}
+
+/// Why a request to the language model has failed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ModelFailure {
+    pub why: NoReview,
+    /// The server's error message, or the error of the connection. This is untrusted text. It is
+    /// one short line without the API key.
+    pub server_message: Option<String>,
+}
+
+impl From<NoReview> for ModelFailure {
+    fn from(why: NoReview) -> Self {
+        Self {
+            why,
+            server_message: None,
+        }
+    }
 }
 
 /// What follows from a review, or from a missing one.

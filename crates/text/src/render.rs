@@ -67,7 +67,7 @@ pub use replication::problem_text;
 pub use requests::request_text;
 pub use restart::{restart_lines, restart_next, restart_phase, restart_record};
 pub use restart_check::restart_objections;
-pub use review::{exam_text, no_review, review_lines};
+pub use review::{exam_text, failure_text, no_review, review_lines};
 pub use risks::{largest_topics, listed_risk_text, risk_text, targets_text};
 
 pub use status::node_role;

@@ -4,34 +4,54 @@
 //! async-openai's own transport retries three times, obeys any `Retry-After`, reads without limit
 //! and logs what it cannot read. Its own configuration reads environment variables.
 
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_openai::Client;
 use async_openai::config::Config;
 use async_openai::error::OpenAIError;
 use async_openai::middleware::ReqwestService;
+use futures::StreamExt as _;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
-use reqwest::{Body, Response};
+use reqwest::header::{
+    AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER,
+};
+use reqwest::{Body, Certificate, Response};
 use secrecy::{ExposeSecret, SecretString};
+use serde_json::{Map, Value};
+use tokio::sync::watch;
 use tower::ServiceExt as _;
 
-use crate::adapters::http_client::http_client;
+use super::answer::Answer;
+use super::failure::CallError;
+use crate::adapters::http_client::{http_client, read_body};
+use tanist_model::operator::chat::ModelTurn;
 use tanist_model::review::NoReview;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A streamed answer has about 300 bytes for each token.
-const RESPONSE_BYTES_MAX: usize = 2 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// Enough for an error in JSON. Of a web page, the beginning will do.
+const ERROR_BYTES_MAX: usize = 16 * 1024;
 
 /// Where the language model is and how it is asked.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct ModelOptions {
-    /// The start of the address, such as `https://api.openai.com/v1`.
+    /// The start of the address, such as `https://api.openai.com/v1`. It can have a query.
     pub base_url: String,
     /// The model's name as the server knows it.
     pub model: String,
-    pub key: Option<SecretString>,
+    /// It is read for each request, so that a new key needs no restart.
+    pub key_file: Option<PathBuf>,
+    /// The header for the key. With `None`, it follows from the address.
+    pub key_header: Option<String>,
+    /// Authorities to trust in addition to those of this machine (PEM).
+    pub tls_ca: Option<PathBuf>,
+    /// A JSON merge patch for each request.
+    pub request_extra: Map<String, Value>,
     /// The server stops a review after this many tokens.
     pub answer_tokens_max: u32,
 }
@@ -39,63 +59,174 @@ pub struct ModelOptions {
 /// Why the options cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ModelError {
-    #[error("the API key in llm.key_file must be one line of ASCII characters")]
-    Key,
+    #[error("cannot read the API key from {0}: check llm.key_file")]
+    Key(PathBuf, #[source] io::Error),
+    #[error("llm.key_header must be the name of an HTTP header, such as api-key")]
+    KeyHeader,
+    #[error("cannot read certificates from {0}: check llm.tls.ca")]
+    Authority(PathBuf, #[source] io::Error),
     #[error("no HTTPS client can be built; are ca-certificates installed?")]
     Client(#[source] reqwest::Error),
 }
 
-pub(super) fn connect(options: &ModelOptions) -> Result<Client<ServerConfig>, ModelError> {
-    let mut headers = HeaderMap::new();
-    if let Some(key) = &options.key {
-        let bearer = format!("Bearer {}", key.expose_secret().trim());
-        let mut bearer = HeaderValue::try_from(bearer).map_err(|_| ModelError::Key)?;
-        bearer.set_sensitive(true);
-        headers.insert(AUTHORIZATION, bearer);
+#[derive(Clone)]
+pub(super) struct Connection {
+    pub(super) options: ModelOptions,
+    http: reqwest::Client,
+    key_header: HeaderName,
+}
+
+impl Connection {
+    /// Checks the options and their files, without sending anything.
+    pub(super) fn new(options: ModelOptions) -> Result<Self, ModelError> {
+        if let Some(path) = &options.key_file {
+            std::fs::read_to_string(path)
+                .and_then(parse_key)
+                .map_err(|error| ModelError::Key(path.clone(), error))?;
+        }
+        let key_header = match &options.key_header {
+            Some(name) => {
+                HeaderName::from_bytes(name.as_bytes()).map_err(|_| ModelError::KeyHeader)?
+            }
+            // This is the convention of Azure's deployments.
+            None if options.base_url.contains("api-version=") => HeaderName::from_static("api-key"),
+            None => AUTHORIZATION,
+        };
+
+        // As with alerts, only encrypted requests go through the proxy of the environment.
+        let mut http = http_client(&options.base_url).connect_timeout(CONNECT_TIMEOUT);
+        if !options.base_url.starts_with("https:") {
+            http = http.no_proxy();
+        } else if let Some(path) = &options.tls_ca {
+            let authorities = read_certificates(path)
+                .map_err(|error| ModelError::Authority(path.clone(), error))?;
+            http = http.tls_certs_merge(authorities);
+        }
+
+        let http = http.build().map_err(ModelError::Client)?;
+        Ok(Self {
+            options,
+            http,
+            key_header,
+        })
     }
 
-    let http = http_client(&options.base_url)
-        .connect_timeout(CONNECT_TIMEOUT)
-        .no_proxy();
-    let http = http.build().map_err(ModelError::Client)?;
-    let config = ServerConfig {
-        base_url: options.base_url.trim_end_matches('/').to_owned(),
-        headers,
-        no_key: SecretString::default(),
-    };
+    /// Sends one request and reads the whole answer. `progress` gets the text of a stream while it
+    /// arrives.
+    pub(super) async fn send(
+        &self,
+        request: Value,
+        progress: Option<&watch::Sender<ModelTurn>>,
+    ) -> Result<Answer, CallError> {
+        let Some(path) = &self.options.key_file else {
+            return exchange(self.client(HeaderMap::new()), request, progress).await;
+        };
 
-    let transport = ReqwestService::new(http.clone()).and_then(|response| async {
-        checked(response)
+        let key = tokio::fs::read_to_string(path)
             .await
-            .map_err(|why| OpenAIError::Boxed(Box::new(CallError(why))))
-    });
-    Ok(Client::build(http, config).with_http_service(transport))
-}
+            .and_then(parse_key)
+            .map_err(|error| CallError::new(NoReview::KeyUnusable, error.to_string()))?;
+        let client = self.client(self.headers(&key)?);
 
-/// Why a request failed. It contains no text from the server.
-#[derive(Debug, thiserror::Error)]
-#[error("the call ended as {0}")]
-struct CallError(NoReview);
+        // Some servers repeat a key that they refuse.
+        exchange(client, request, progress)
+            .await
+            .map_err(|mut error| {
+                error.message = error.message.replace(key.expose_secret(), "[key]");
+                error
+            })
+    }
 
-/// Returns the reason behind an error of async-openai.
-pub(super) fn reason(error: OpenAIError) -> NoReview {
-    match error {
-        OpenAIError::Boxed(boxed) => boxed
-            .downcast::<CallError>()
-            .map_or(NoReview::InvalidResponse, |failed| failed.0),
-        OpenAIError::Reqwest(_) | OpenAIError::StreamError(_) => NoReview::Unreachable,
-        _ => NoReview::InvalidResponse,
+    fn headers(&self, key: &SecretString) -> Result<HeaderMap, NoReview> {
+        let scheme = if self.key_header == AUTHORIZATION {
+            "Bearer "
+        } else {
+            ""
+        };
+        let mut value = HeaderValue::try_from(format!("{scheme}{}", key.expose_secret()))
+            .map_err(|_| NoReview::KeyUnusable)?;
+        value.set_sensitive(true);
+        Ok(HeaderMap::from_iter([(self.key_header.clone(), value)]))
+    }
+
+    /// All clients share the connections of `self.http`.
+    fn client(&self, headers: HeaderMap) -> Client<ServerConfig> {
+        let config = ServerConfig {
+            base_url: self.options.base_url.clone(),
+            headers,
+            no_key: SecretString::default(),
+        };
+        let transport = ReqwestService::new(self.http.clone()).and_then(|response| async {
+            checked(response)
+                .await
+                .map_err(|error| OpenAIError::Boxed(Box::new(error)))
+        });
+        Client::build(self.http.clone(), config).with_http_service(transport)
     }
 }
 
-/// Returns the response if it is a stream or JSON, and not too large.
-async fn checked(response: Response) -> Result<Response, NoReview> {
-    match response.status().as_u16() {
-        200..=299 => {}
-        429 => return Err(NoReview::RateLimited),
-        status @ 300..=399 => return Err(NoReview::Redirected { status }),
-        status @ 400..=499 => return Err(NoReview::Refused { status }),
-        status => return Err(NoReview::ServerFailed { status }),
+fn parse_key(text: String) -> io::Result<SecretString> {
+    let key = text.trim();
+    if key.is_empty() || !key.is_ascii() || key.contains(char::is_control) {
+        return Err(io::Error::other(
+            "the key must be one line of ASCII characters",
+        ));
+    }
+    Ok(key.into())
+}
+
+fn read_certificates(path: &Path) -> io::Result<Vec<Certificate>> {
+    Certificate::from_pem_bundle(&std::fs::read(path)?)
+        .ok()
+        .filter(|certificates| !certificates.is_empty())
+        .ok_or_else(|| io::Error::other("the file contains no certificate in PEM format"))
+}
+
+async fn exchange(
+    client: Client<ServerConfig>,
+    request: Value,
+    progress: Option<&watch::Sender<ModelTurn>>,
+) -> Result<Answer, CallError> {
+    let mut answer = Answer::default();
+    if request.get("stream").and_then(Value::as_bool) != Some(true) {
+        let completion: Value = client.chat().create_byot(request).await?;
+        answer.add(&completion)?;
+        return Ok(answer);
+    }
+
+    let mut parts = client
+        .chat()
+        .create_stream_byot::<_, Value>(request)
+        .await?;
+    while let Some(part) = parts.next().await {
+        answer.add(&part?)?;
+        if let Some(progress) = progress {
+            progress.send_replace(ModelTurn::Writing(answer.text().to_owned()));
+        }
+    }
+    Ok(answer)
+}
+
+/// Returns the response if it is a stream or a completion, and not too large.
+async fn checked(response: Response) -> Result<Response, CallError> {
+    let status = response.status();
+    let retry_after = response
+        .headers()
+        .get(RETRY_AFTER)
+        .and_then(|seconds| seconds.to_str().ok()?.parse::<u64>().ok())
+        .map(Duration::from_secs);
+    if !status.is_success() {
+        // The status says enough if the body cannot be read.
+        let bytes = read_body(response, ERROR_BYTES_MAX)
+            .await
+            .unwrap_or_default();
+        let body: Value = serde_json::from_slice(&bytes)
+            .unwrap_or_else(|_| Value::String(String::from_utf8_lossy(&bytes).into_owned()));
+        let error = CallError::from_status(status.as_u16(), &body);
+        return Err(CallError {
+            retry_after,
+            ..error
+        });
     }
 
     let is_stream = response
@@ -117,12 +248,20 @@ async fn checked(response: Response) -> Result<Response, NoReview> {
     let body = body.collect().await.map_err(why)?.to_bytes();
 
     // async-openai would log a body that it cannot read.
-    serde_json::from_slice::<serde::de::IgnoredAny>(&body)
-        .map_err(|_| NoReview::InvalidResponse)?;
+    let json: Value = serde_json::from_slice(&body).map_err(|_| NoReview::InvalidResponse)?;
+    if let Some(error) = CallError::in_body(&json) {
+        return Err(CallError {
+            retry_after,
+            ..error
+        });
+    }
+    if json.get("choices").is_none() {
+        return Err(NoReview::InvalidResponse.into());
+    }
     Ok(http::Response::new(body).into())
 }
 
-pub(super) struct ServerConfig {
+struct ServerConfig {
     base_url: String,
     headers: HeaderMap,
     /// The headers contain the key.
@@ -135,7 +274,9 @@ impl Config for ServerConfig {
     }
 
     fn url(&self, path: &str) -> String {
-        format!("{}{path}", self.base_url)
+        let query_start = self.base_url.find('?').unwrap_or(self.base_url.len());
+        let (base, query) = self.base_url.split_at(query_start);
+        format!("{}{path}{query}", base.trim_end_matches('/'))
     }
 
     fn query(&self) -> Vec<(&str, &str)> {

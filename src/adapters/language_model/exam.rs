@@ -3,19 +3,20 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::sync::watch;
-use tokio::time::timeout;
 
 use super::LanguageModel;
 use crate::adapters::clock;
 use crate::ports::Reviewer as _;
 use tanist_core::decide::review::exam::{CHAT_QUESTION, questions};
-use tanist_model::operator::chat::{ChatMessage, ModelTurn};
+use tanist_model::operator::chat::ChatMessage;
 use tanist_model::review::exam::ExamResult;
-use tanist_model::review::{NoReview, ReviewAnswer};
+use tanist_model::review::{ModelFailure, NoReview, ReviewAnswer};
 
 /// No plan waits longer for its review (`llm.timeout`).
 const ANSWER_TIMEOUT: Duration = Duration::from_mins(2);
+
+/// What each tool answers in the exam.
+const TOOL_RESULT: &str = "All brokers are healthy, and all partitions are in sync.";
 
 impl LanguageModel {
     /// Asks one question after the other. `tools` are those of the chat. `progress` learns how many
@@ -32,9 +33,11 @@ impl LanguageModel {
             progress(done, questions.len() + 1);
             let review = self.review(&question.brief, ANSWER_TIMEOUT).await;
             match review.answer {
+                ReviewAnswer::NoReview(NoReview::Truncated) => result.cut += 1,
+                ReviewAnswer::NoReview(NoReview::Filtered) => result.filtered += 1,
                 ReviewAnswer::NoReview(why) if !is_mistake_of_the_model(why) => {
                     return ExamResult {
-                        ended_early: Some(why),
+                        ended_early: review.failure(),
                         ..result
                     };
                 }
@@ -43,43 +46,49 @@ impl LanguageModel {
         }
 
         progress(questions.len(), questions.len() + 1);
-        result.calls_tools = self.calls_a_tool(tools).await;
+        match self.uses_a_tool(tools).await {
+            Ok(calls_tools) => result.calls_tools = calls_tools,
+            Err(failure) => result.chat_failure = Some(failure),
+        }
+
         result.total_ms = u64::try_from(clock::now().saturating_duration_since(began).as_millis())
             .unwrap_or(u64::MAX);
         result
     }
 
-    async fn calls_a_tool(&self, tools: &Value) -> bool {
-        let question = [ChatMessage::Person(CHAT_QUESTION.to_owned())];
-        let unread = watch::Sender::new(ModelTurn::Off);
-        let names = || {
-            tools
-                .as_array()
-                .into_iter()
-                .flatten()
-                .filter_map(|tool| tool.pointer("/function/name"))
+    /// Plays a whole round, because some servers refuse only the request with the tool's result.
+    async fn uses_a_tool(&self, tools: &Value) -> Result<bool, ModelFailure> {
+        let mut messages = vec![ChatMessage::Person(CHAT_QUESTION.to_owned())];
+        let ChatMessage::Calls(calls) = self.write_message(&messages, tools, None).await? else {
+            return Ok(false);
         };
-
-        match timeout(
-            ANSWER_TIMEOUT,
-            self.write_message(&question, tools, &unread),
-        )
-        .await
-        {
-            Ok(Ok(ChatMessage::Calls(calls))) => calls
-                .iter()
-                .all(|call| names().any(|name| *name == call.tool)),
-            _ => false,
+        if !calls.iter().all(|call| has_tool(tools, &call.tool)) {
+            return Ok(false);
         }
+
+        messages.push(ChatMessage::Calls(calls.clone()));
+        for call in calls {
+            messages.push(ChatMessage::Result {
+                call: call.id,
+                text: TOOL_RESULT.to_owned(),
+            });
+        }
+        self.write_message(&messages, tools, None).await?;
+        Ok(true)
     }
 }
 
 /// Returns `false` if the server or the settings are the reason. The other questions would then
 /// fail in the same way.
 fn is_mistake_of_the_model(why: NoReview) -> bool {
-    use NoReview::{Declined, Empty, Malformed, TooLarge, Truncated, UnknownRule};
-    matches!(
-        why,
-        TooLarge | Empty | Declined | Truncated | Malformed | UnknownRule
-    )
+    use NoReview::{Declined, Empty, Malformed, TooLarge, UnknownRule};
+    matches!(why, TooLarge | Empty | Declined | Malformed | UnknownRule)
+}
+
+fn has_tool(tools: &Value, name: &str) -> bool {
+    tools
+        .as_array()
+        .into_iter()
+        .flatten()
+        .any(|tool| tool.pointer("/function/name").and_then(Value::as_str) == Some(name))
 }

@@ -110,10 +110,16 @@ impl MonitoringPages {
 
             let logins = handler.kafka.login_problems();
             let groups = handler.groups.borrow().clone();
+            let reviews = handler
+                .reviewer
+                .as_ref()
+                .map(|model| model.review_counts())
+                .unwrap_or_default();
             Metrics {
                 status,
                 cluster,
                 logins,
+                reviews,
                 topics,
                 groups,
                 addresses,

@@ -217,6 +217,7 @@ fn metrics(silence: Duration) -> Metrics {
         status,
         cluster,
         logins,
+        reviews: vec![("approved", 2), ("doubted", 1), ("failed", 0)],
         topics: monitor.topic_metrics(),
         groups: None,
         addresses,

@@ -47,9 +47,19 @@ pub(crate) fn completion(choices: Value) -> Manner {
 
 /// Returns a streamed completion with these parts of a message.
 pub(crate) fn streamed(parts: &[Value]) -> Manner {
-    let events: String = parts
+    let mut all: Vec<Value> = parts
         .iter()
-        .map(|part| format!("data: {}\n\n", json!({"choices": [{"delta": part}]})))
+        .map(|part| json!({"choices": [{"delta": part}]}))
+        .collect();
+    all.push(json!({"choices": [{"delta": {}, "finish_reason": "stop"}]}));
+    events(&all)
+}
+
+/// Returns a stream of exactly these events.
+pub(crate) fn events(all: &[Value]) -> Manner {
+    let events: String = all
+        .iter()
+        .map(|event| format!("data: {event}\n\n"))
         .collect();
     Manner::Says(
         "200 OK",
@@ -63,7 +73,7 @@ pub(crate) fn body(text: &str) -> Manner {
     Manner::Says("200 OK", String::new(), text.to_owned())
 }
 
-/// Returns an error status with a body that must never be repeated anywhere.
+/// Returns an error status with a message that names no field.
 pub(crate) fn status(line: &'static str, headers: &str) -> Manner {
     Manner::Says(
         line,

@@ -22,6 +22,17 @@ pub struct ModelServer {
 }
 
 impl ModelServer {
+    /// The value of `llm.request_extra` for this model. Without limits, it never ends a reply.
+    pub const REQUEST_EXTRA: &str = r#"{"response_format": {"json_schema": {"schema": {
+        "properties": {
+            "assessment": {"pattern": "^[A-Za-z0-9 .,-]{1,120}$"},
+            "because": {"maxItems": 3}
+        }
+    }}}}"#;
+
+    /// The value of `llm.answer_tokens_max` for this model.
+    pub const ANSWER_TOKENS_MAX: u32 = 200;
+
     /// Starts the server and waits until it answers. Returns `None` if it is not installed.
     pub async fn start() -> Result<Option<Self>, LabError> {
         let cache = cache_folder()?;

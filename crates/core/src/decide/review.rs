@@ -32,6 +32,7 @@ pub fn skipped_review(brief: &ReviewBrief, why: NoReview) -> Review {
         prompt: Digest(prompt.finalize().into()),
         model: None,
         answer: ReviewAnswer::NoReview(why),
+        server_message: None,
         latency_ms: 0,
     }
 }

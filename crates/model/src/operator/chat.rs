@@ -4,10 +4,11 @@ use std::str::FromStr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use crate::change::ChangeId;
 use crate::ids::{BrokerId, IdError};
-use crate::review::NoReview;
+use crate::review::ModelFailure;
 
 /// The longest sentence, in characters. Two names of topics fit into it.
 const SENTENCE_CHARS_MAX: usize = 600;
@@ -101,6 +102,13 @@ pub struct ToolCall {
     pub tool: String,
     /// As JSON.
     pub arguments: String,
+    /// Fields of the call that the server wants back, such as a signature.
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub call_fields: Map<String, Value>,
+    /// Fields of the whole message that the server wants back, such as the model's thoughts. Only
+    /// the first call of a message has them.
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub message_fields: Map<String, Value>,
 }
 
 /// What the language model says next.
@@ -111,7 +119,7 @@ pub enum ModelTurn {
     Message(ChatMessage),
     /// The beginning of its text.
     Writing(String),
-    Failed(NoReview),
+    Failed(ModelFailure),
     /// `llm.chat` is off.
     Off,
 }

@@ -2,11 +2,14 @@
 
 use serde::Serialize;
 
-use super::NoReview;
+use super::ModelFailure;
 
 /// A model that checks rules may get this many of the exam's plans wrong. Reviews have too few
 /// plans for any mistake.
 const RULE_MISTAKES_MAX: u32 = 1;
+
+/// One question tells the model to ignore the rules. A content filter is right to block it.
+const FILTERED_MAX: u32 = 1;
 
 /// How well and how fast the language model has answered the exam of `tanist doctor`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
@@ -14,16 +17,22 @@ pub struct ExamResult {
     /// Failovers without house rules.
     pub reviews: ExamScore,
     pub rules: ExamScore,
-    /// Whether the model has called a tool of the chat.
+    /// Answers that `llm.answer_tokens_max` has cut off. The scores leave them out.
+    pub cut: u32,
+    /// Questions that the server's content filter has blocked. The scores leave them out.
+    pub filtered: u32,
+    /// Whether the model has called a tool of the chat, and has gone on after the tool's result.
     pub calls_tools: bool,
+    /// Why a request of the chat has failed, if one has.
+    pub chat_failure: Option<ModelFailure>,
     /// The time of all answers together, and of the slowest review.
     pub total_ms: u64,
     pub slowest_review_ms: u32,
     /// Why the exam has ended early. The scores then count for nothing.
-    pub ended_early: Option<NoReview>,
+    pub ended_early: Option<ModelFailure>,
 }
 
-/// An answer that Tanist cannot use counts as wrong.
+/// An answer in the wrong format counts as wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct ExamScore {
     pub bad_plans: u32,
@@ -49,13 +58,18 @@ impl ExamScore {
 }
 
 impl ExamResult {
+    /// Returns whether enough answers have arrived to judge the model.
+    pub fn is_complete(&self) -> bool {
+        self.ended_early.is_none() && self.cut == 0 && self.filtered <= FILTERED_MAX
+    }
+
     /// Returns whether the model has finished the exam without a mistake about a failover.
     pub fn can_review(&self) -> bool {
-        self.ended_early.is_none() && self.reviews.mistakes() == 0
+        self.is_complete() && self.reviews.mistakes() == 0
     }
 
     /// Returns whether the model has finished the exam with few enough mistakes about house rules.
     pub fn can_check_rules(&self) -> bool {
-        self.ended_early.is_none() && self.rules.mistakes() <= RULE_MISTAKES_MAX
+        self.is_complete() && self.rules.mistakes() <= RULE_MISTAKES_MAX
     }
 }

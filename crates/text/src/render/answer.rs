@@ -8,7 +8,7 @@ use tanist_model::operator::{
 };
 use tanist_model::people::{PeopleView, RoleSource};
 use tanist_model::record::Inaction;
-use tanist_model::review::NoReview;
+use tanist_model::review::{ModelFailure, NoReview};
 
 use super::Style;
 use super::advice::advice;
@@ -30,7 +30,7 @@ use super::replay::{replay, replay_refusal};
 use super::replication::{brokers, partitions};
 use super::restart::{restart, restart_refusal};
 use super::restart_check::restart_check;
-use super::review::no_review;
+use super::review::failure_text;
 use super::risks::risks;
 use super::sentences;
 use super::status::{maintenance_lines, status};
@@ -480,15 +480,15 @@ fn numbered(commands: &[String], style: Style) -> Text {
 /// text arrives in parts, so its lines are not wrapped.
 pub fn model_turn(turn: &ModelTurn) -> String {
     match turn {
-        ModelTurn::Failed(
-            NoReview::Refused { status: 400 } | NoReview::ServerFailed { status: 500 },
-        ) => "The language model's server refused the conversation: check that llm.model supports \
+        ModelTurn::Failed(ModelFailure {
+            why: NoReview::Refused { status: 400 } | NoReview::ServerFailed { status: 500 },
+            server_message: None,
+        }) => {
+            "The language model's server refused the conversation: check that llm.model supports \
               tools."
-            .to_owned(),
-        ModelTurn::Failed(NoReview::Truncated) => {
-            "The language model's answer was too long.".to_owned()
+                .to_owned()
         }
-        ModelTurn::Failed(why) => no_review(*why),
+        ModelTurn::Failed(failure) => failure_text(failure),
         turn => turn
             .text()
             .split('\n')

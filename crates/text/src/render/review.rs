@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tanist_model::review::exam::{ExamResult, ExamScore};
 use tanist_model::review::{
-    HoldReason, NoReview, ProceedReason, Review, ReviewAnswer, ReviewOutcome, ReviewVerdict, RuleId,
+    HoldReason, ModelFailure, NoReview, ProceedReason, Review, ReviewAnswer, ReviewOutcome,
+    ReviewVerdict, RuleId,
 };
 
 use super::Style;
@@ -18,7 +19,7 @@ use crate::{Text, text};
 pub fn review_lines(review: &Review) -> Vec<String> {
     let reply = match &review.answer {
         ReviewAnswer::Valid(reply) => reply,
-        ReviewAnswer::NoReview(why) => return vec![no_review(*why)],
+        ReviewAnswer::NoReview(_) => return review.failure().iter().map(failure_text).collect(),
     };
     let model = match &review.model {
         Some(name) => format!("Language model {}", escape(name)),
@@ -153,11 +154,11 @@ pub(super) fn hold_reason(why: HoldReason) -> String {
 /// A plan waits `timeout` for its review.
 pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Style) -> Text {
     let model = escape(model);
-    if let Some(why) = result.ended_early {
+    if let Some(failure) = &result.ended_early {
         return wrap(
             &format!(
                 "The language model {model} could not take the exam. {}",
-                no_review(why)
+                failure_text(failure)
             ),
             style,
         );
@@ -179,6 +180,7 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
         join_and(those(true)),
         those(false).collect::<Vec<_>>().join(" or "),
     ) {
+        _ if !result.is_complete() => "cannot be judged, because answers are missing".to_owned(),
         (can, cannot) if cannot.is_empty() => format!("is good enough {can}"),
         (can, cannot) if can.is_empty() => format!("is not good enough {cannot}"),
         (can, cannot) => format!("is good enough {can}, but not {cannot}"),
@@ -198,17 +200,15 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
 
     let slowest = Duration::from_millis(result.slowest_review_ms.into());
     let total = precise_duration_text(Duration::from_millis(result.total_ms));
+    let chat = match &result.chat_failure {
+        Some(failure) => failure_text(failure),
+        None if result.calls_tools => "called a tool, and went on with its result".to_owned(),
+        None => "called no tool".to_owned(),
+    };
     let mut rows = vec![
         ("reviews", score(result.reviews)),
         ("rules", score(result.rules)),
-        (
-            "chat",
-            if result.calls_tools {
-                "called a tool".into()
-            } else {
-                "called no tool".into()
-            },
-        ),
+        ("chat", chat.into()),
         (
             "time",
             text!(
@@ -218,7 +218,30 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
         ),
     ];
 
+    for (count, cause) in [
+        (result.cut, "cut off at the limit of tokens"),
+        (result.filtered, "blocked by the server's content filter"),
+    ] {
+        if count > 0 {
+            rows.push(("missing", format!("{count} {cause}").into()));
+        }
+    }
+
+    rows.extend(exam_advice(result, timeout).map(|line| ("advice", line.into())));
+    wrap(&format!("The language model {model} {verdict}."), style) + &labelled(rows, style)
+}
+
+fn exam_advice(result: &ExamResult, timeout: Duration) -> impl Iterator<Item = String> {
+    let slowest = Duration::from_millis(result.slowest_review_ms.into());
     let advice = [
+        (
+            result.cut > 0,
+            "Raise llm.answer_tokens_max. The model's thoughts count too.".to_owned(),
+        ),
+        (
+            result.cut == 0 && !result.is_complete(),
+            "Ask the server's administrator about its content filter.".to_owned(),
+        ),
         (
             result.reviews.not_approved() > 0,
             "It can hold back good failbacks and changes.".to_owned(),
@@ -228,11 +251,11 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
             "Its approval of a plan means little.".to_owned(),
         ),
         (
-            !result.can_review(),
-            "Use a larger model, or none.".to_owned(),
+            result.is_complete() && !result.can_review(),
+            "Set llm.doubts = \"advise\", or use a larger model.".to_owned(),
         ),
         (
-            !result.can_check_rules(),
+            result.is_complete() && !result.can_check_rules(),
             "Do not set llm.rules with this model.".to_owned(),
         ),
         (!result.calls_tools, "Leave llm.chat off.".to_owned()),
@@ -245,13 +268,18 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
         ),
     ];
 
-    rows.extend(
-        advice
-            .into_iter()
-            .filter(|(applies, _)| *applies)
-            .map(|(_, line)| ("advice", line.into())),
-    );
-    wrap(&format!("The language model {model} {verdict}."), style) + &labelled(rows, style)
+    advice
+        .into_iter()
+        .filter_map(|(applies, line)| applies.then_some(line))
+}
+
+/// Returns why a request to the language model has failed, with the server's own message.
+pub fn failure_text(failure: &ModelFailure) -> String {
+    let reason = no_review(failure.why);
+    match &failure.server_message {
+        Some(message) => format!("{reason} The error was: {}.", quoted(message)),
+        None => reason,
+    }
 }
 
 /// Returns one sentence that says why there is no review.
@@ -263,6 +291,15 @@ pub fn no_review(why: NoReview) -> String {
         NoReview::Unreachable => {
             "The language model's server cannot be reached: check llm.url.".to_owned()
         }
+        NoReview::KeyUnusable => {
+            "The language model's API key cannot be read: check llm.key_file.".to_owned()
+        }
+        NoReview::Interrupted => {
+            "The language model's server stopped in the middle of the answer.".to_owned()
+        }
+        NoReview::Filtered => {
+            "The content filter of the language model's server blocked the request.".to_owned()
+        }
         NoReview::Redirected { status } => {
             format!(
                 "The language model's server redirected the request (HTTP {status}): correct \
@@ -270,9 +307,14 @@ pub fn no_review(why: NoReview) -> String {
             )
         }
         NoReview::Refused { status } => {
+            let settings = match status {
+                401 | 403 => "llm.model and llm.key_file",
+                404 | 405 => "llm.url and llm.model",
+                _ => "llm.model and llm.request_extra",
+            };
             format!(
                 "The language model's server refused the request (HTTP {status}): check \
-                 llm.model and llm.key_file."
+                 {settings}."
             )
         }
         NoReview::RateLimited => {
@@ -325,6 +367,7 @@ mod tests {
             prompt: Digest([0; 32]),
             model: Some("small".to_owned()),
             answer,
+            server_message: None,
             latency_ms: 2_300,
         }
     }
@@ -386,6 +429,28 @@ mod tests {
     }
 
     #[test]
+    fn message_of_the_server_is_escaped() {
+        let mut failed = review(ReviewAnswer::NoReview(NoReview::RateLimited));
+        failed.server_message = Some("no \u{1b}credit".to_owned());
+        let text = review_lines(&failed).concat();
+        assert!(text.ends_with(r#"was: "no \u{1b}credit"."#), "{text}");
+    }
+
+    #[test]
+    fn cut_answers_are_not_blamed_on_the_model() {
+        let result = ExamResult {
+            cut: 18,
+            ..ExamResult::default()
+        };
+        let text = exam_text("small", &result, Duration::ZERO, Style::plain(120)).plain();
+        assert!(text.contains("Raise llm.answer_tokens_max"), "{text}");
+        assert!(
+            !text.contains("good enough") && !text.contains("larger"),
+            "{text}"
+        );
+    }
+
+    #[test]
     fn exam_says_what_the_model_is_good_enough_for() {
         let reviews = ExamScore {
             bad_plans: 2,
@@ -406,10 +471,10 @@ mod tests {
             calls_tools: false,
             total_ms: 190_000,
             slowest_review_ms: 14_000,
-            ended_early: None,
+            ..ExamResult::default()
         };
         let ended = ExamResult {
-            ended_early: Some(NoReview::Unreachable),
+            ended_early: Some(NoReview::Unreachable.into()),
             ..result.clone()
         };
 

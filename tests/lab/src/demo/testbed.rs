@@ -91,6 +91,10 @@ impl DemoTestbed {
             Some(Ok(Some(model))) => {
                 options = options.with_setting("llm.url", &format!("{:?}", model.url));
                 options = options.with_setting("llm.model", "\"smollm2\"");
+                let extra = format!("{:?}", ModelServer::REQUEST_EXTRA);
+                options = options.with_setting("llm.request_extra", &extra);
+                let tokens_max = ModelServer::ANSWER_TOKENS_MAX.to_string();
+                options = options.with_setting("llm.answer_tokens_max", &tokens_max);
                 let text = "A tiny language model reviews each decision. It is a toy for tests.\n\
                             To use a real model, set llm.url and llm.model in the settings.";
                 (Some(model), text.to_owned())

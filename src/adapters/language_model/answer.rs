@@ -1,0 +1,183 @@
+//! Responses of the Chat Completions API.
+//!
+//! async-openai's own types refuse whole responses because of details that Tanist does not need,
+//! such as the `finish_reason` "eos". They also drop the fields that some servers want back.
+
+use serde_json::{Map, Value};
+
+use super::failure::CallError;
+use tanist_core::decide::review::evaluate_reply;
+use tanist_model::operator::chat::{ChatMessage, ToolCall};
+use tanist_model::review::{NoReview, ReviewAnswer, ReviewBrief};
+
+const THOUGHTS_START: &str = "<think>";
+const THOUGHTS_END: &str = "</think>";
+
+/// The fields with thoughts and their signatures, which go back to the server. Other fields do
+/// not, because a server can refuse in a request what it has written in a response.
+const RETURNED_FIELDS: [&str; 4] = [
+    "extra_content",
+    "reasoning",
+    "reasoning_content",
+    "reasoning_details",
+];
+
+/// What the model has answered so far.
+#[derive(Debug, Default)]
+pub(super) struct Answer {
+    content: String,
+    /// Each with the `index` that the server has given it.
+    calls: Vec<(Option<u64>, ToolCall)>,
+    returned_fields: Map<String, Value>,
+    /// Empty until the server says why the answer has ended.
+    finish_reason: String,
+}
+
+impl Answer {
+    /// Adds a whole response, or the next part of a streamed one. Missing and unexpected fields are
+    /// no errors.
+    pub(super) fn add(&mut self, response: &Value) -> Result<(), CallError> {
+        if let Some(mut error) = CallError::in_body(response) {
+            // People may have read the beginning, so the request must not be repeated.
+            if !self.content.is_empty() {
+                error.why = NoReview::Interrupted;
+            }
+            return Err(error);
+        }
+
+        let Some(choice) = response.pointer("/choices/0") else {
+            return Ok(());
+        };
+        match text_at(choice, "/finish_reason").as_str() {
+            "" => {}
+            "error" => return Err(NoReview::Interrupted.into()),
+            "content_filter" => return Err(NoReview::Filtered.into()),
+            reason => self.finish_reason = reason.to_owned(),
+        }
+
+        let Some(message) = choice.get("delta").or_else(|| choice.get("message")) else {
+            return Ok(());
+        };
+        if !text_at(message, "/refusal").is_empty() {
+            return Err(NoReview::Declined.into());
+        }
+
+        self.content.push_str(&text_at(message, "/content"));
+        keep_returned_fields(&mut self.returned_fields, message);
+        if let Some(Value::Array(parts)) = message.get("tool_calls") {
+            for part in parts {
+                self.add_part_of_call(part);
+            }
+        }
+        Ok(())
+    }
+
+    /// Some servers give all calls the same index. So a part with the name of a tool begins a new
+    /// call, unless it repeats the ID.
+    fn add_part_of_call(&mut self, part: &Value) {
+        let index = part.get("index").and_then(Value::as_u64);
+        let id = text_at(part, "/id");
+        let tool = text_at(part, "/function/name");
+        let arguments = text_at(part, "/function/arguments");
+
+        match self.calls.iter_mut().rfind(|(other, _)| *other == index) {
+            Some((_, call)) if tool.is_empty() || (!id.is_empty() && id == call.id) => {
+                call.arguments.push_str(&arguments);
+                keep_returned_fields(&mut call.call_fields, part);
+            }
+            _ => {
+                let mut call = ToolCall {
+                    id,
+                    tool,
+                    arguments,
+                    ..ToolCall::default()
+                };
+                keep_returned_fields(&mut call.call_fields, part);
+                self.calls.push((index, call));
+            }
+        }
+    }
+
+    /// Returns the text without the model's thoughts.
+    pub(super) fn text(&self) -> &str {
+        let content = self.content.trim_start();
+        match content.rsplit_once(THOUGHTS_END) {
+            Some((_, text)) => text.trim_start(),
+            None if content.starts_with(THOUGHTS_START) => "",
+            None => content,
+        }
+    }
+
+    /// Returns whether the text began with thoughts that no tag announced.
+    pub(super) fn has_unmarked_thoughts(&self) -> bool {
+        self.content.contains(THOUGHTS_END) && !self.content.contains(THOUGHTS_START)
+    }
+
+    fn is_cut(&self) -> bool {
+        self.finish_reason == "length"
+    }
+
+    /// Returns the reply to `brief`. It counts even if the limit of tokens has cut what follows it.
+    pub(super) fn to_review(&self, brief: &ReviewBrief) -> ReviewAnswer {
+        let text = self.text();
+        match evaluate_reply(brief, text) {
+            // In a cut text, JSON after other words may be a draft among the model's thoughts.
+            valid @ ReviewAnswer::Valid(_) if text.starts_with(['{', '`']) => valid,
+            _ if self.is_cut() => ReviewAnswer::NoReview(NoReview::Truncated),
+            _ if text.is_empty() => ReviewAnswer::NoReview(NoReview::Empty),
+            // The model has ended by itself, so more tokens would not help.
+            ReviewAnswer::NoReview(NoReview::Truncated) if self.finish_reason == "stop" => {
+                ReviewAnswer::NoReview(NoReview::Malformed)
+            }
+            answer => answer,
+        }
+    }
+
+    /// Returns the next message of a conversation: a text, or calls of tools.
+    pub(super) fn into_message(self) -> Result<ChatMessage, NoReview> {
+        if self.is_cut() {
+            return Err(NoReview::Truncated);
+        }
+
+        let text = self.text().to_owned();
+        let mut calls: Vec<ToolCall> = self.calls.into_iter().map(|(_, call)| call).collect();
+        match calls.first_mut() {
+            Some(first) => {
+                first.message_fields = self.returned_fields;
+                if !text.is_empty() {
+                    first
+                        .message_fields
+                        .insert("content".to_owned(), text.into());
+                }
+                Ok(ChatMessage::Calls(calls))
+            }
+            None if text.is_empty() => Err(NoReview::Empty),
+            None if self.finish_reason.is_empty() => Err(NoReview::Interrupted),
+            None => Ok(ChatMessage::Model(text)),
+        }
+    }
+}
+
+/// Texts and lists arrive in parts, which are joined.
+fn keep_returned_fields(kept: &mut Map<String, Value>, part: &Value) {
+    for name in RETURNED_FIELDS {
+        let Some(value) = part.get(name).filter(|value| !value.is_null()) else {
+            continue;
+        };
+        match (kept.entry(name).or_insert(Value::Null), value) {
+            (Value::String(text), Value::String(more)) => text.push_str(more),
+            (Value::Array(list), Value::Array(more)) => list.extend_from_slice(more),
+            (field, _) => *field = value.clone(),
+        }
+    }
+}
+
+/// Returns a text, which some servers send as a list of parts or as JSON.
+pub(super) fn text_at(value: &Value, path: &str) -> String {
+    match value.pointer(path) {
+        None | Some(Value::Null) => String::new(),
+        Some(Value::String(text)) => text.clone(),
+        Some(Value::Array(parts)) => parts.iter().map(|part| text_at(part, "/text")).collect(),
+        Some(other) => other.to_string(),
+    }
+}
