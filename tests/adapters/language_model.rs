@@ -14,11 +14,8 @@ use tanist::command_language::assistant::chat_tools;
 use tanist::ports::Reviewer as _;
 use tanist_core::decide::review::exam::{RightAnswer, questions};
 use tanist_core::decide::review::{ProceedReason, ReviewOutcome, system_message, user_message};
-use tanist_model::ids::BrokerId;
 use tanist_model::operator::chat::{ChatMessage, ModelTurn, ToolCall};
-use tanist_model::review::{
-    NoReview, PlannedChange, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, RuleId, Statement,
-};
+use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, RuleId};
 
 use crate::skip;
 
@@ -31,34 +28,17 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// How much longer a busy machine may take.
 const SLACK: Duration = Duration::from_secs(3);
 
-const GOOD: &str = r#"{"because":["S2"],"verdict":"veto","comment":"B2 is not ready"}"#;
-
-const FAILED: BrokerId = BrokerId(1);
-const CANDIDATE: BrokerId = BrokerId(2);
+const GOOD: &str = r#"{"because":["S2"],"verdict":"veto","assessment":"B2 is not ready"}"#;
 
 /// Returns a question about a crashed broker whose successor is not in sync.
 fn brief() -> ReviewBrief {
-    brief_with(vec![
-        Statement::Unreachable {
-            broker: FAILED,
-            nodes: 3,
-            voters: 3,
-        },
-        Statement::NotInSync {
-            brokers: vec![CANDIDATE],
-        },
-    ])
-}
-
-fn brief_with(statements: Vec<Statement>) -> ReviewBrief {
     ReviewBrief {
-        changes: vec![PlannedChange::ReplaceLeader {
-            from: FAILED,
-            to: vec![CANDIDATE],
-        }],
-        statements,
-        brokers: vec![FAILED, CANDIDATE],
-        rule_check: None,
+        plan: "replace leader b1 with b2".to_owned(),
+        statements: vec![
+            "3 of 3 nodes see that b1 has crashed.".to_owned(),
+            "b2 is not in sync.".to_owned(),
+        ],
+        ..ReviewBrief::default()
     }
 }
 
@@ -127,7 +107,7 @@ async fn good_answer_becomes_a_review_with_its_details() {
     };
 
     assert_eq!(
-        (reply.verdict, reply.comment.as_str()),
+        (reply.verdict, reply.assessment.as_str()),
         (ReviewVerdict::Veto, "B2 is not ready")
     );
     assert_eq!(review.model.as_deref(), Some("small"));
@@ -251,13 +231,8 @@ async fn each_server_failure_is_recorded_with_its_reason() {
         ),
         (completion(cut), NoReview::Truncated),
         (said("I approve."), NoReview::Malformed),
-        (said(r#"{"verdict":"approve"}"#), NoReview::Malformed),
+        (said(r#"{"verdict":"maybe"}"#), NoReview::Malformed),
         (said(&"{".repeat(9000)), NoReview::Malformed),
-        (said(&GOOD.replace("S2", "S1")), NoReview::Unsupported),
-        (
-            said(&GOOD.replace("\"verdict\"", "\"execute\":\"unregister\",\"verdict\"")),
-            NoReview::Malformed,
-        ),
     ] {
         let told = format!("{manner:?}");
         let (review, _mock) = review_from(manner).await;
@@ -329,11 +304,10 @@ async fn same_question_reuses_the_answer() {
     let first = reviewer.review(&brief(), PATIENCE).await;
     assert_eq!(reviewer.review(&brief(), PATIENCE).await, first);
     assert_eq!(mock.hits(), 1);
-    let other = brief_with(vec![Statement::Unreachable {
-        broker: FAILED,
-        nodes: 2,
-        voters: 3,
-    }]);
+    let other = ReviewBrief {
+        plan: "replace leader b1 with b3".to_owned(),
+        ..brief()
+    };
     reviewer.review(&other, PATIENCE).await;
     assert_eq!(mock.hits(), 2);
 }
@@ -414,8 +388,10 @@ async fn real_model_reviews_plans_and_streams_its_answers() {
 
     let reviewer = tiny_reviewer(&model.url);
     // The model needs several seconds for each question.
-    let questions: Vec<_> = real_questions()
+    let questions: Vec<_> = questions()
         .into_iter()
+        .map(|question| question.brief)
+        .filter(|brief| brief.rule_check.is_none())
         .step_by(if cfg!(feature = "soak") { 1 } else { 3 })
         .collect();
     let mut usable = 0;
@@ -526,156 +502,4 @@ async fn tiny_model_fails_the_exam() {
         result.ended_early.is_none() && !result.can_check_rules() && !result.calls_tools,
         "{result:?}"
     );
-}
-
-/// Returns questions that are typical for failovers, failbacks and unregistrations.
-fn real_questions() -> Vec<ReviewBrief> {
-    let mut briefs = failover_questions();
-    briefs.extend(unregistration_questions());
-    briefs.push(failback_question());
-    briefs
-}
-
-fn unreachable(nodes: u32) -> Statement {
-    Statement::Unreachable {
-        broker: FAILED,
-        nodes,
-        voters: 3,
-    }
-}
-
-fn failover_questions() -> Vec<ReviewBrief> {
-    let in_sync = |records_behind_max| Statement::InSync {
-        brokers: vec![CANDIDATE],
-        records_behind_max,
-    };
-
-    let moves = |partitions| Statement::MovesPartitions { partitions };
-    let lags = Statement::LagsInMetadata { broker: FAILED };
-    let waiting = Statement::WritesWait {
-        broker: FAILED,
-        partitions: 12,
-    };
-    let writes_unknown = Statement::ClientWritesUnknown { broker: FAILED };
-    let lag_unknown = Statement::MetadataLagUnknown { broker: FAILED };
-
-    vec![
-        brief_with(vec![
-            unreachable(3),
-            lag_unknown.clone(),
-            waiting.clone(),
-            writes_unknown.clone(),
-            in_sync(0),
-            moves(2),
-        ]),
-        brief_with(vec![
-            unreachable(2),
-            lag_unknown.clone(),
-            waiting.clone(),
-            writes_unknown.clone(),
-            in_sync(7),
-            moves(40),
-        ]),
-        brief_with(vec![
-            unreachable(3),
-            lags.clone(),
-            waiting.clone(),
-            in_sync(0),
-            moves(206),
-        ]),
-        brief_with(vec![
-            unreachable(3),
-            lags.clone(),
-            waiting.clone(),
-            in_sync(3),
-            Statement::SameRack {
-                brokers: vec![CANDIDATE],
-                failed: FAILED,
-            },
-            Statement::RecordsAtRisk { records: 3 },
-            moves(12),
-        ]),
-        brief_with(vec![
-            unreachable(2),
-            Statement::StillReachable {
-                broker: FAILED,
-                nodes: 1,
-                voters: 3,
-            },
-            Statement::FollowsMetadata { broker: FAILED },
-            Statement::ClientsWrite { broker: FAILED },
-            in_sync(0),
-            moves(9),
-        ]),
-        brief_with(vec![
-            unreachable(3),
-            lags.clone(),
-            Statement::NotInSync {
-                brokers: vec![CANDIDATE],
-            },
-            moves(1),
-        ]),
-        brief_with(vec![
-            unreachable(3),
-            lag_unknown,
-            Statement::SeveralUnreachable { brokers: 4 },
-            in_sync(0),
-            moves(80),
-        ]),
-    ]
-}
-
-fn unregistration_questions() -> Vec<ReviewBrief> {
-    let lags = Statement::LagsInMetadata { broker: FAILED };
-    let waiting = Statement::WritesWait {
-        broker: FAILED,
-        partitions: 12,
-    };
-    let writes_unknown = Statement::ClientWritesUnknown { broker: FAILED };
-    let unregister = |statements| ReviewBrief {
-        changes: vec![PlannedChange::Unregister { broker: FAILED }],
-        ..brief_with(statements)
-    };
-
-    let restart = Statement::NeedsRestart { broker: FAILED };
-    vec![
-        unregister(vec![
-            unreachable(3),
-            lags.clone(),
-            waiting.clone(),
-            writes_unknown.clone(),
-            restart.clone(),
-        ]),
-        unregister(vec![
-            unreachable(2),
-            lags,
-            waiting,
-            Statement::Reassigning { partitions: 3 },
-            restart.clone(),
-        ]),
-        unregister(vec![
-            unreachable(3),
-            Statement::FollowsMetadata { broker: FAILED },
-            writes_unknown,
-            restart,
-        ]),
-    ]
-}
-
-fn failback_question() -> ReviewBrief {
-    ReviewBrief {
-        changes: vec![PlannedChange::RestoreLeaders { to: vec![FAILED] }],
-        ..brief_with(vec![
-            Statement::ReachableAgain {
-                broker: FAILED,
-                nodes: 3,
-                voters: 3,
-            },
-            Statement::InSync {
-                brokers: vec![FAILED],
-                records_behind_max: 0,
-            },
-            Statement::MovesPartitions { partitions: 2 },
-        ])
-    }
 }
