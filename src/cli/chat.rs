@@ -208,7 +208,7 @@ mod tests {
         let endless = "> status\n".repeat(20);
         let thorough = "> status\n".repeat(CALLS_MAX) + "Now I know.";
         // What the model does, what the chat must show, and how many requests the node gets.
-        let cases: [(&str, &str, usize); 25] = [
+        let cases: [(&str, &str, usize); 27] = [
             (
                 "> status\nAll 12 partitions work.",
                 "All 12 partitions work.",

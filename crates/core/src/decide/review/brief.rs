@@ -284,10 +284,16 @@ fn isr_afterwards(plan: &Plan, snapshot: &Snapshot) -> Option<String> {
 }
 
 pub(super) fn isr_statement(in_sync: usize, minimum: Option<usize>) -> String {
+    let effect = match minimum {
+        Some(minimum) if in_sync >= minimum => {
+            format!("That is enough for min.insync.replicas={minimum}")
+        }
+        Some(minimum) => format!("That is below min.insync.replicas={minimum}, so acks=all fails"),
+        None => "Its min.insync.replicas is not known".to_owned(),
+    };
     format!(
-        "Afterwards, the weakest partition has {} in the ISR, and its min.insync.replicas is {}.",
-        count_text(in_sync, "working replica"),
-        minimum.map_or("not known".to_owned(), |minimum| minimum.to_string())
+        "Afterwards, the weakest partition has {} in the ISR. {effect}.",
+        count_text(in_sync, "working replica")
     )
 }
 

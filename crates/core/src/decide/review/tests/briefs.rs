@@ -194,7 +194,7 @@ fn prompt_for_a_crash_states_what_tanist_measured() {
             S6 Cost of waiting: b1 leads 2 partitions with no known traffic, and is in 0 ISRs. Kafka alone elects later, by default after 9 s.
             S7 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: in sync, up to 10 records behind, in another rack, leads 0 partitions.
             S8 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions.
-            S9 Afterwards, the weakest partition has 1 working replica in the ISR, and its min.insync.replicas is 2.
+            S9 Afterwards, the weakest partition has 1 working replica in the ISR. That is below min.insync.replicas=2, so acks=all fails.
             S10 b1 must restart before it can serve again.
             S11 The new leaders still lack up to 17 records. Those written with acks=1 can be lost."#]],
     );
@@ -225,7 +225,7 @@ fn prompt_states_facts_against_the_plan() {
             S7 Cost of waiting: b1 leads 2 partitions with no known traffic, and is in 0 ISRs. Kafka alone elects later, by default after 9 s.
             S8 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: not in sync, in another rack, leads 0 partitions.
             S9 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions.
-            S10 Afterwards, the weakest partition has 0 working replicas in the ISR, and its min.insync.replicas is 2.
+            S10 Afterwards, the weakest partition has 0 working replicas in the ISR. That is below min.insync.replicas=2, so acks=all fails.
             S11 b1 must restart before it can serve again.
             S12 The new leaders still lack up to 17 records. Those written with acks=1 can be lost."#]],
     );
@@ -251,7 +251,7 @@ fn prompt_says_which_facts_are_unknown() {
             S6 Cost of waiting: b1 leads 2 partitions with no known traffic, and is in 0 ISRs. Kafka alone elects later, by default after 9 s.
             S7 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: in sync, lag not known, in another rack, leads 0 partitions.
             S8 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, lag not known, in the same rack as b1, leads 0 partitions.
-            S9 Afterwards, the weakest partition has 1 working replica in the ISR, and its min.insync.replicas is 2.
+            S9 Afterwards, the weakest partition has 1 working replica in the ISR. That is below min.insync.replicas=2, so acks=all fails.
             S10 b1 must restart before it can serve again.
             S11 The new leaders still lack up to 17 records. Those written with acks=1 can be lost."#]],
     );
@@ -288,7 +288,7 @@ fn failback_is_described_without_a_finding() {
         S5 For 1 partition, the plan chooses b1, and Kafka would choose b3. b1: in sync, 0 records behind, leads 4 partitions. b3: in sync, up to 10 records behind, leads 0 partitions.
         S6 For 1 partition, the plan chooses b1, and Kafka would choose b2. b1: in sync, 0 records behind, leads 4 partitions. b2: in sync, up to 10 records behind, leads 0 partitions.
         S7 For 1 partition, the plan chooses b1, and Kafka would choose b3. b1: in sync, 0 records behind, leads 4 partitions. b3: in sync, up to 10 records behind, leads 0 partitions.
-        S8 Afterwards, the weakest partition has 2 working replicas in the ISR, and its min.insync.replicas is 2."#]]
+        S8 Afterwards, the weakest partition has 2 working replicas in the ISR. That is enough for min.insync.replicas=2."#]]
     .assert_eq(&prompt(None, &plan, &snapshot));
 }
 
@@ -311,7 +311,7 @@ fn prompt_shows_the_candidates_of_a_real_plan() {
         S5 No earlier outage of b1 is known in the last 24 h.
         S6 Cost of waiting: b1 leads 1 partition with no known traffic, and is in 1 ISR. Kafka alone elects only if its heartbeats stop.
         S7 For 1 partition, the plan chooses b3, and Kafka would choose b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, score 0. b2: in sync, up to 5000 records behind, in the same rack as b1, leads 0 partitions, score 90. b4: not in sync, in another rack, leads 0 partitions, not eligible because it was not in the ISR.
-        S8 Afterwards, the weakest partition has 2 working replicas in the ISR, and its min.insync.replicas is 2.
+        S8 Afterwards, the weakest partition has 2 working replicas in the ISR. That is enough for min.insync.replicas=2.
         S9 For some partitions, the possible loss of acks=1 records is not known."#]].assert_eq(&prompt(Some(&evaluated.finding), plan, &snapshot));
 }
 
