@@ -502,8 +502,28 @@ impl State {
         }
     }
 
+    /// Notes the wait of a failover, or the doubt that has ended it, for each of its brokers. Both
+    /// still count if these brokers later get separate plans.
+    fn note_review_wait(&mut self, decision: &Decision, at: LogTime) {
+        let Some(plan) = &decision.plan else { return };
+
+        for id in self.incidents_without_plan(plan) {
+            self.update_incident(Some(id), |incident| {
+                if decision.verdict == DecidedAction::DoNothing(Inaction::AwaitsReview) {
+                    incident.awaits_review_since.get_or_insert(at);
+                } else if let Some(ReviewOutcome::Hold(doubt)) = decision.review
+                    && incident.awaits_review_since.is_some()
+                    && incident.failover_doubt().is_none()
+                {
+                    incident.doubt = Some(doubt);
+                }
+            });
+        }
+    }
+
     fn apply_decision(&mut self, record: &Record, decision: &Decision) {
         self.note_finding_of(decision, record.at);
+        self.note_review_wait(decision, record.at);
         if matches!(
             decision.verdict,
             DecidedAction::Act { .. } | DecidedAction::AwaitApproval { .. }
@@ -556,9 +576,6 @@ impl State {
             }),
             DecidedAction::DoNothing(why) => self.update_incident(record.incident, |incident| {
                 incident.inaction = Some(why.clone());
-                if *why == Inaction::AwaitsReview {
-                    incident.awaits_review_since.get_or_insert(record.at);
-                }
             }),
         }
     }

@@ -1,16 +1,15 @@
 //! What the Raft leader remembers about an incident. The next leader starts without it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::review::WaitingFailover;
 use crate::decide::change::ThrottleWatch;
 use crate::decide::timing::PERSISTENT_AFTER;
-use tanist_model::ids::IncidentId;
-use tanist_model::plan::{Origin, PlanDigest};
+use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::plan::{Origin, PlanDigest, Risk};
 use tanist_model::record::{Body, Inaction, Outcome, OutcomeStatus};
 use tanist_model::review::Review;
-use tanist_model::time::Timestamp;
+use tanist_model::time::{LogTime, Timestamp};
 
 /// The first and the longest pause after a plan that changed nothing. The pause doubles each time.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
@@ -65,10 +64,21 @@ pub(crate) struct IncidentMemory {
 #[derive(Debug, Clone)]
 pub(crate) struct ReviewRequest {
     pub(crate) requested_at: Timestamp,
-    /// Only for a failover that waits for this review.
-    pub(super) failover: Option<WaitingFailover>,
+    /// `None` for other plans, which get one review for each digest.
+    pub(super) failover: Option<FailoverChoice>,
     /// The answer, once it has arrived.
     pub(crate) review: Option<Review>,
+}
+
+/// What the review of a failover depends on. The plan itself is made anew in each round, and gets
+/// another digest with each new diagnosis. The model would never catch up with that.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct FailoverChoice {
+    /// Tells the failures of an incident apart.
+    pub(super) failed_at: LogTime,
+    pub(super) failed: BTreeSet<BrokerId>,
+    pub(super) new_leaders: BTreeSet<BrokerId>,
+    pub(super) risk: Risk,
 }
 
 impl IncidentMemory {

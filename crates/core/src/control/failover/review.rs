@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::incident::{IncidentMemories, ReviewRequest};
+use super::incident::{FailoverChoice, IncidentMemories, ReviewRequest};
 use crate::control::context::{LlmReview, StepContext};
 use crate::control::event::Effect;
+use crate::control::state::Incident;
 use crate::decide::review::{
     build_brief, build_change_brief, change_checked_as, new_leaders, plan_checked_as,
 };
@@ -19,8 +20,7 @@ use tanist_model::review::{NoReview, ProceedReason, Review, ReviewBrief, ReviewO
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::LogTime;
 
-/// How many questions are remembered. In observe mode, a long incident leads to a new one every ten
-/// seconds.
+/// How many questions are remembered. In observe mode, the best leaders can change all the time.
 const REVIEWS_MAX: usize = 64;
 
 /// A plan that waits is checked several times a second.
@@ -39,35 +39,6 @@ pub(crate) struct PlanContext<'a> {
     pub(crate) snapshot: &'a Snapshot,
     /// The change of which it is the first step.
     pub(crate) change: Option<&'a Change>,
-}
-
-/// What the answer about a failover depends on. The plan itself is made anew in each round, and
-/// gets another digest with each new diagnosis. The model would never catch up with that.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct WaitingFailover {
-    /// Tells the failures of an incident apart.
-    since: LogTime,
-    failed: BTreeSet<BrokerId>,
-    new_leaders: BTreeSet<BrokerId>,
-}
-
-impl WaitingFailover {
-    fn of(context: &StepContext<'_>, subject: PlanContext<'_>) -> Option<Self> {
-        if subject.finding.is_none() || subject.plan.isolated_broker().is_some() {
-            return None;
-        }
-
-        let incident = context.state.incidents.get(&subject.incident?)?;
-        Some(Self {
-            since: incident.awaits_review_since?,
-            failed: subject
-                .plan
-                .failed_brokers()
-                .map(|(broker, _)| broker)
-                .collect(),
-            new_leaders: new_leaders(subject.plan),
-        })
-    }
 }
 
 /// How far a plan is with the wait for its review.
@@ -129,7 +100,7 @@ pub(crate) fn request_review_once(
         subject.digest,
         ReviewRequest {
             requested_at: context.now.at,
-            failover: WaitingFailover::of(context, subject),
+            failover: failover_choice(context, subject),
             review: None,
         },
     );
@@ -161,13 +132,27 @@ fn without_answer(
     ReviewOutcome::without_answer(checked_as, why).under(policy.llm.doubts)
 }
 
+fn failover_choice(context: &StepContext<'_>, subject: PlanContext<'_>) -> Option<FailoverChoice> {
+    let plan = subject.plan;
+    if plan.isolated_broker().is_some() {
+        return None;
+    }
+
+    Some(FailoverChoice {
+        failed_at: context.state.outage(subject.finding?.broker)?.failed_at,
+        failed: plan.failed_brokers().map(|(broker, _)| broker).collect(),
+        new_leaders: new_leaders(plan),
+        risk: plan.risk,
+    })
+}
+
 fn request_for<'a>(
     context: &StepContext<'_>,
     incidents: &'a IncidentMemories,
     subject: PlanContext<'_>,
 ) -> Option<&'a ReviewRequest> {
     let reviews = &incidents.get(&subject.incident?)?.reviews;
-    match WaitingFailover::of(context, subject) {
+    match failover_choice(context, subject) {
         Some(failover) => reviews
             .values()
             .find(|request| request.failover.as_ref() == Some(&failover)),
@@ -264,6 +249,9 @@ pub(super) fn failovers_wait(context: &StepContext<'_>) -> bool {
 /// failure has lasted for half of `replica.lag.time.max.ms`: after the whole time, a leader that is
 /// cut off has dropped its followers from the ISR, and nobody can take over any more.
 ///
+/// If brokers share a plan, a doubt about any of them holds it, and the oldest failure sets the
+/// limits.
+///
 /// All other urgent plans run whatever the model says. The guard has allowed them, and safety does
 /// not depend on the model (invariant 4). A doubt holds back the failback instead.
 pub(super) fn urgent_plan_wait(
@@ -272,28 +260,30 @@ pub(super) fn urgent_plan_wait(
     subject: PlanContext<'_>,
 ) -> ReviewWait {
     let state = context.state;
-    let finding = match subject.finding {
-        Some(finding)
-            if failovers_wait(context)
-                && state
-                    .outage(finding.broker)
-                    .is_none_or(|outage| !outage.has_had_plan()) =>
-        {
-            finding
-        }
-        _ => {
-            return ReviewWait::Ended(match review_outcome(context, incidents, subject) {
-                ReviewOutcome::Hold(_) => ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview),
-                proceed @ ReviewOutcome::Proceed(_) => proceed,
-            });
-        }
-    };
+    let waiting: Vec<&Incident> = state
+        .incidents_without_plan(subject.plan)
+        .iter()
+        .filter_map(|id| state.incidents.get(id))
+        .collect();
+    let is_being_opened = subject.incident.is_none();
+    if !failovers_wait(context) || (waiting.is_empty() && !is_being_opened) {
+        return ReviewWait::Ended(match review_outcome(context, incidents, subject) {
+            ReviewOutcome::Hold(_) => ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview),
+            proceed @ ReviewOutcome::Proceed(_) => proceed,
+        });
+    }
 
-    let incident = subject.incident.and_then(|id| state.incidents.get(&id));
-    let Some(since) = incident.and_then(|incident| incident.awaits_review_since) else {
+    if is_being_opened
+        || waiting
+            .iter()
+            .any(|incident| incident.awaits_review_since.is_none())
+    {
         return ReviewWait::Begins;
-    };
-    if let Some(doubt) = incident.and_then(|incident| incident.failover_doubt()) {
+    }
+    if let Some(doubt) = waiting
+        .iter()
+        .find_map(|incident| incident.failover_doubt())
+    {
         return ReviewWait::Ended(
             ReviewOutcome::Hold(doubt).under(context.options.policy.llm.doubts),
         );
@@ -304,16 +294,29 @@ pub(super) fn urgent_plan_wait(
         return ReviewWait::Ended(review.outcome());
     }
 
-    let next_round = context.log_time.plus(ROUND_INTERVAL);
-    let lag_time_max = context
-        .observations
-        .tracker
-        .readings()
-        .replica_lag_time_max();
-    if next_round.since(since) >= context.options.policy.llm.failover_waits
-        || finding.unreachable_for >= lag_time_max / 2
+    if waiting
+        .iter()
+        .any(|incident| must_stop_waiting(context, incident))
     {
         return ReviewWait::Ended(without_answer(context, subject, NoReview::Deadline));
     }
     ReviewWait::Continues
+}
+
+/// Returns whether the next decision round would be too late.
+fn must_stop_waiting(context: &StepContext<'_>, incident: &Incident) -> bool {
+    let next_round = context.log_time.plus(ROUND_INTERVAL);
+    let waited = incident
+        .awaits_review_since
+        .map_or(Duration::ZERO, |since| next_round.since(since));
+
+    // The failure began before Tanist recorded it.
+    let failed_at = context.state.failed_at(incident.finding.broker);
+    let lasted = next_round
+        .since(failed_at)
+        .saturating_add(incident.finding.unreachable_for);
+    let readings = context.observations.tracker.readings();
+
+    waited >= context.options.policy.llm.failover_waits
+        || lasted >= readings.replica_lag_time_max() / 2
 }

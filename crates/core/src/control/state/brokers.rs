@@ -32,6 +32,15 @@ impl State {
             .map(|incident| incident.finding.broker)
     }
 
+    /// Returns the incidents of the failures for which this failover is the first plan.
+    pub(in crate::control) fn incidents_without_plan(&self, plan: &Plan) -> Vec<IncidentId> {
+        plan.failed_brokers()
+            .filter_map(|(broker, _)| self.outage(broker))
+            .filter(|outage| !outage.has_had_plan())
+            .map(|outage| outage.incident)
+            .collect()
+    }
+
     /// Returns when a broker with an open incident last failed.
     pub(in crate::control) fn failed_at(&self, broker: BrokerId) -> LogTime {
         self.outage(broker)

@@ -138,19 +138,15 @@ fn record_says_if_no_language_model_is_configured() {
 #[test]
 fn plan_that_is_not_sent_gets_a_review_too() {
     // An approval is requested when the failure is classified. Mode `observe` records both
-    // diagnoses.
-    for (mode, verdict, plans) in [(Mode::Approve, "approval", 1), (Mode::Observe, "would", 2)] {
+    // diagnoses, but asks only once.
+    for (mode, verdict) in [(Mode::Approve, "approval"), (Mode::Observe, "would")] {
         let mut world = World::leading_of(PLAIN, policy(mode), ON);
         world.kill();
         world.peers_say(GONE);
         world.metadata_lag();
         world.commit();
         assert_eq!(newest(&world).0, verdict, "{mode:?}");
-        assert_eq!(
-            (world.briefs.len(), world.sent.len()),
-            (plans, 0),
-            "{mode:?}"
-        );
+        assert_eq!((world.briefs.len(), world.sent.len()), (1, 0), "{mode:?}");
     }
 }
 
