@@ -158,7 +158,8 @@ pub enum Response<'a> {
         plan: PlanDigest,
         doubt: HoldReason,
         /// When `replica.lag.time.max.ms` has passed, in milliseconds since 1970 UTC.
-        deadline_wall_ms: u64,
+        /// `None` if the followers stay in sync after this kind of failure.
+        deadline_wall_ms: Option<u64>,
     },
     DoesNotAct(&'a Inaction),
     PlanFailed,
@@ -749,7 +750,16 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
         Response::Doubted {
             plan,
             doubt,
-            deadline_wall_ms,
+            deadline_wall_ms: None,
+        } => text!(
+            "The failover waits for your approval, because {}. Read its reasons: {}",
+            super::review::hold_reason(*doubt),
+            actions::show_plan(plan)
+        ),
+        Response::Doubted {
+            plan,
+            doubt,
+            deadline_wall_ms: Some(deadline_wall_ms),
         } => text!(
             "The failover waits for your approval, because {}. The deadline is {} UTC \
              (replica.lag.time.max.ms): followers that cannot copy then leave the ISR, and can no \

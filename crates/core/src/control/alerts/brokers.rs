@@ -370,10 +370,15 @@ fn response<'a>(
             && acks_one_records == 0
         {
             let lag_time_max = millis(situation.readings.replica_lag_time_max());
+            let deadline = incident.began_wall_ms.saturating_add(lag_time_max);
+            let drops_followers = matches!(
+                incident.finding.kind,
+                FindingKind::FollowersCutOff | FindingKind::DiskStalled
+            );
             return Response::Doubted {
                 plan: *plan,
                 doubt,
-                deadline_wall_ms: incident.began_wall_ms.saturating_add(lag_time_max),
+                deadline_wall_ms: drops_followers.then_some(deadline),
             };
         }
         return Response::AwaitsApproval(*plan, acks_one_records);
