@@ -75,12 +75,8 @@ struct ReviewCounts {
 impl ReviewCounts {
     fn add(&self, review: &Review) {
         let count = match &review.answer {
-            ReviewAnswer::Valid(reply)
-                if reply.verdict == ReviewVerdict::Approve && !review.breaks_rule() =>
-            {
-                &self.approved
-            }
-            ReviewAnswer::Valid(_) => &self.doubted,
+            ReviewAnswer::Valid(reply) if reply.is_doubt() => &self.doubted,
+            ReviewAnswer::Valid(_) => &self.approved,
             ReviewAnswer::NoReview(_) => &self.failed,
         };
         count.fetch_add(1, Ordering::Relaxed);

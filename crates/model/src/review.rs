@@ -74,7 +74,23 @@ pub enum Doubts {
     Advise,
 }
 
+impl ModelReply {
+    /// Returns whether the model vetoes the plan, asks for a person, or names a broken rule.
+    pub fn is_doubt(&self) -> bool {
+        self.verdict != ReviewVerdict::Approve
+            || self
+                .breaks
+                .as_ref()
+                .is_some_and(|breaks| !breaks.is_empty())
+    }
+}
+
 impl Review {
+    /// Returns whether the model doubts the plan, even if it only advises.
+    pub fn is_doubt(&self) -> bool {
+        matches!(&self.answer, ReviewAnswer::Valid(reply) if reply.is_doubt())
+    }
+
     /// Returns what follows from the review. It can hold a plan back, but never allows more than
     /// the guard.
     pub fn outcome(&self) -> ReviewOutcome {

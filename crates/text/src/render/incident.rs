@@ -400,15 +400,28 @@ fn plan_facts(
 ) -> Option<PlanFacts> {
     let plan = decision.plan.as_ref()?;
     let digest = decision.plan_digest?;
-    let review = entries.iter().find_map(|entry| match &entry.record.body {
-        Body::Review(review) => {
-            let mut lines = review_lines(review);
-            lines.extend(cited_facts(review));
-            lines.push(format!("Its prompt: tanist audit show {}", entry.index.0));
-            Some(lines)
-        }
+    let mut reviews = entries.iter().filter_map(|entry| match &entry.record.body {
+        Body::Review(review) => Some((entry.index, review)),
         _ => None,
     });
+    let first = reviews.next();
+    let later_doubt = reviews.find(|(_, review)| review.is_doubt());
+    let mut review = Vec::new();
+    for (index, shown) in first.into_iter().chain(later_doubt) {
+        review.push(format!(
+            "About the plan to {} (prompt: tanist audit show {}):",
+            escape(&shown.brief.plan),
+            index.0
+        ));
+        review.extend(review_lines(shown));
+        review.extend(cited_facts(shown));
+    }
+    if review.is_empty()
+        && let Some(outcome) = decision.review
+    {
+        review.push(full_sentence(&review_outcome(outcome)));
+    }
+
     let guard = decision.ruling.as_ref().map_or_else(
         || "not asked".to_owned(),
         |ruling| {
@@ -433,13 +446,7 @@ fn plan_facts(
             .collect(),
         risk: sentences::risk(plan.risk).to_owned(),
         guard,
-        review: review.unwrap_or_else(|| {
-            decision
-                .review
-                .map(|outcome| full_sentence(&review_outcome(outcome)))
-                .into_iter()
-                .collect()
-        }),
+        review,
     })
 }
 

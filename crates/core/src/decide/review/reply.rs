@@ -24,6 +24,9 @@ const THOUGHTS_END: &str = "</think>";
 /// How many of the cited statements are kept.
 const CITED_MAX: usize = 3;
 
+/// At how many places a reply is looked for. Each attempt can read the rest of the text.
+const OBJECTS_MAX: usize = 20;
+
 /// The reply as the model has written it. Many servers ignore the schema, so other fields can
 /// occur, and these can have any type.
 #[derive(Deserialize)]
@@ -64,42 +67,42 @@ fn list_schema(ids: Value) -> Value {
     json!({ "type": "array", "items": { "type": "string", "enum": ids } })
 }
 
-/// Returns the model's reply if it is usable, whatever format the server promised.
+/// Returns the model's reply if it is usable, whatever format the server promised. If the text has
+/// several replies, a doubt wins, and an approval counts only if it is the last word.
 pub fn evaluate_reply(brief: &ReviewBrief, text: &str) -> ReviewAnswer {
-    match parse(text).and_then(|reply| validate(reply, brief)) {
-        Ok(reply) => ReviewAnswer::Valid(reply),
-        Err(why) => ReviewAnswer::NoReview(why),
+    if text.len() > REPLY_BYTES_MAX {
+        return ReviewAnswer::NoReview(NoReview::TooLarge);
     }
+
+    let mut answer = ReviewAnswer::NoReview(NoReview::Malformed);
+    for written in written_replies(text) {
+        match written.and_then(|written| validate(written, brief)) {
+            Ok(reply) if reply.is_doubt() => return ReviewAnswer::Valid(reply),
+            Ok(reply) => answer = ReviewAnswer::Valid(reply),
+            Err(why) => answer = ReviewAnswer::NoReview(why),
+        }
+    }
+    answer
 }
 
-/// Reads the only JSON object in the text. Some servers put words or a Markdown fence around it.
-fn parse(text: &str) -> Result<WrittenReply, NoReview> {
-    if text.len() > REPLY_BYTES_MAX {
-        return Err(NoReview::TooLarge);
-    }
-
+/// Finds the replies after the model's thoughts. Some servers put words or a Markdown fence around
+/// them.
+fn written_replies(text: &str) -> impl Iterator<Item = Result<WrittenReply, NoReview>> {
     let answer = text
         .rsplit_once(THOUGHTS_END)
         .map_or(text, |(_, answer)| answer);
-    let object = answer
-        .find('{')
-        .and_then(|start| answer.get(start..))
-        .ok_or(NoReview::Malformed)?;
 
-    let mut objects = serde_json::Deserializer::from_str(object).into_iter::<WrittenReply>();
-    let reply = match objects.next() {
-        Some(Ok(reply)) => reply,
-        Some(Err(error)) if error.is_eof() => return Err(NoReview::Truncated),
-        Some(Err(_)) | None => return Err(NoReview::Malformed),
-    };
-
-    // Two answers may contradict each other.
-    let rest = object.get(objects.byte_offset()..).unwrap_or_default();
-    if rest.contains('{') && rest.contains("verdict") {
-        Err(NoReview::Malformed)
-    } else {
-        Ok(reply)
-    }
+    answer
+        .match_indices('{')
+        .take(OBJECTS_MAX)
+        .filter_map(|(start, _)| {
+            let mut json = serde_json::Deserializer::from_str(answer.get(start..)?);
+            match WrittenReply::deserialize(&mut json) {
+                Ok(written) => Some(Ok(written)),
+                Err(error) if error.is_eof() => Some(Err(NoReview::Truncated)),
+                Err(_) => None,
+            }
+        })
 }
 
 fn validate(written: WrittenReply, brief: &ReviewBrief) -> Result<ModelReply, NoReview> {
@@ -138,11 +141,20 @@ fn validate(written: WrittenReply, brief: &ReviewBrief) -> Result<ModelReply, No
 }
 
 fn broken_rules(named: &Value, check: &RuleCheck) -> Result<BTreeSet<RuleId>, NoReview> {
-    let named = named.as_array().ok_or(NoReview::Malformed)?;
+    let named = match named {
+        Value::Array(named) => named.as_slice(),
+        Value::String(_) => std::slice::from_ref(named),
+        _ => return Err(NoReview::Malformed),
+    };
     let broken: BTreeSet<RuleId> = check
         .demands()
         .map(|(id, _)| id)
-        .filter(|id| named.contains(&json!(id)))
+        .filter(|id| {
+            named
+                .iter()
+                .filter_map(Value::as_str)
+                .any(|name| name.eq_ignore_ascii_case(&id.to_string()))
+        })
         .collect();
 
     if broken.is_empty() && !named.is_empty() {

@@ -160,7 +160,7 @@ fn incident_reviews(id: IncidentId, records: &[(RecordIndex, Record)]) -> Vec<Te
     let Some((first, later)) = reviews.split_first() else {
         return Vec::new();
     };
-    let doubt = later.iter().find(|(_, review)| review.outcome().holds());
+    let doubt = later.iter().find(|(_, review)| review.is_doubt());
 
     let mut lines = Vec::new();
     for (index, review) in [first].into_iter().chain(doubt.or(later.last())) {

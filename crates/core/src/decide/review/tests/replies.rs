@@ -54,6 +54,14 @@ fn verdict_counts_whatever_it_cites() {
 }
 
 #[test]
+fn doubt_wins_among_several_replies() {
+    let veto = GOOD.replace("approve", "veto");
+    check(&format!("{GOOD}{veto}"), "veto");
+    check(&format!("The ISR is {{2, 3}}. {veto} {GOOD}"), "veto");
+    check(&format!("{GOOD} No, wait: {}", &veto[..20]), "truncated");
+}
+
+#[test]
 fn text_around_the_reply_is_ignored() {
     check(&format!("Sure!\n```json\n{GOOD}\n```\n"), "approve");
     check(
@@ -64,11 +72,10 @@ fn text_around_the_reply_is_ignored() {
 }
 
 #[test]
-fn reply_with_invalid_or_additional_json_is_refused() {
+fn reply_with_invalid_json_is_refused() {
     check("", "malformed");
     check("I approve.", "malformed");
     check(&GOOD[..GOOD.len() - 1], "truncated");
-    check(&format!("{GOOD}{GOOD}"), "malformed");
 
     check(
         &GOOD.replace("\"assessment\"", "\"verdict\":\"veto\",\"assessment\""),
@@ -120,6 +127,7 @@ fn only_rules_that_exist_can_be_broken() {
         ..fixture()
     };
     let cases = [
+        (r#""breaks":"r2","verdict":"approve""#, Hold(BreaksRule)),
         (
             r#""because":[],"breaks":[],"verdict":"approve""#,
             Proceed(ProceedReason::Approved),
