@@ -874,7 +874,20 @@ fn push_section(text: &mut String, title: &str, head: &[&str], rows: Vec<Vec<Str
         " --- |".repeat(head.len())
     ));
     for row in rows {
-        let cells: Vec<String> = row.iter().map(|cell| cell.replace('|', "\\|")).collect();
+        let cells: Vec<String> = row.iter().map(|cell| markdown_cell(cell)).collect();
         text.push_str(&format!("| {} |\n", cells.join(" | ")));
     }
+}
+
+/// Cells contain words of a language model and names from the cluster. These must not become links,
+/// images or HTML where the report is pasted.
+fn markdown_cell(text: &str) -> String {
+    let mut cell = String::new();
+    for letter in text.chars() {
+        if matches!(letter, '\\' | '|' | '[' | ']' | '<') {
+            cell.push('\\');
+        }
+        cell.push(letter);
+    }
+    cell
 }

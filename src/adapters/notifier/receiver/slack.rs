@@ -174,10 +174,11 @@ fn content<const N: usize>(message: &Message<'_>, fields: [(&str, &str); N]) -> 
         .iter()
         .map(|detail| format!("• {}", escape(detail)))
         .collect();
+    // Without `verbatim`, "@channel" in the words of a language model would notify everybody.
     let section = |text: String| {
         json!({
             "type": "section",
-            "text": { "type": "mrkdwn", "text": shorten(&text, BLOCK_CHARS_MAX) },
+            "text": { "type": "mrkdwn", "text": shorten(&text, BLOCK_CHARS_MAX), "verbatim": true },
         })
     };
     let mut blocks = vec![section(format!("{symbol} *{}*", escape(&message.title())))];
