@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -41,7 +41,11 @@ const CHAT_UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 /// If a chat has not asked for the rest of its message for this long, its reader has gone.
 const CHAT_ABANDONED_AFTER: Duration = Duration::from_secs(5);
 
-/// In mode `observe`, the same question comes every few seconds.
+/// How many reviews are asked for at once. A request that hangs must not use up the time of a
+/// failover that waits, but each further one slows a small server down.
+const REVIEWS_MAX: usize = 3;
+
+/// People often repeat the preview of a change.
 const REUSE_REVIEW_FOR: Duration = Duration::from_secs(60);
 
 /// Enough for the people on one incident. Each message costs money, or slows down the reviews.
@@ -59,7 +63,7 @@ pub struct LanguageModel {
     /// Some servers begin the text with the model's thoughts, and mark only their end. So the chat
     /// gets unfinished text only if the previous message had no such thoughts.
     shows_unfinished_text: AtomicBool,
-    /// The lock allows one review at a time, because a second one would slow down both.
+    review_slots: Semaphore,
     last_review: Mutex<Option<(Instant, Review)>>,
     counts: Arc<ReviewCounts>,
     writing: Mutex<Vec<Writing>>,
@@ -112,6 +116,7 @@ impl LanguageModel {
             chat_workarounds: Mutex::default(),
             shows_unfinished_text: AtomicBool::new(false),
             last_review: Mutex::default(),
+            review_slots: Semaphore::new(REVIEWS_MAX),
             counts,
             writing: Mutex::default(),
         }
@@ -261,13 +266,16 @@ impl Reviewer for LanguageModel {
     async fn review(&self, brief: &ReviewBrief, deadline: Duration) -> Review {
         let asked_at = clock::now();
         let age = |at: Instant| clock::now().saturating_duration_since(at);
-        let Ok(mut last) = timeout(deadline, self.last_review.lock()).await else {
+        let Ok(_slot) = timeout(deadline, self.review_slots.acquire()).await else {
             let review = skipped_review(brief, NoReview::Busy);
             self.counts.add(&review);
             return review;
         };
 
-        if let Some((_, review)) = last
+        if let Some((_, review)) = self
+            .last_review
+            .lock()
+            .await
             .as_ref()
             .filter(|(at, last)| last.brief == *brief && age(*at) < REUSE_REVIEW_FOR)
         {
@@ -295,7 +303,9 @@ impl Reviewer for LanguageModel {
 
         self.counts.add(&review);
         match review.answer {
-            ReviewAnswer::Valid(_) => *last = Some((clock::now(), review.clone())),
+            ReviewAnswer::Valid(_) => {
+                *self.last_review.lock().await = Some((clock::now(), review.clone()))
+            }
             ReviewAnswer::NoReview(reason) => {
                 let error = review.server_message.as_deref();
                 tracing::warn!(%reason, error, "the language model gave no review")

@@ -282,19 +282,21 @@ async fn redirect_is_not_followed() {
 }
 
 #[tokio::test]
-async fn second_review_is_not_sent_while_the_first_one_waits() {
+async fn fourth_review_is_not_sent_while_three_wait() {
     let mock = Mock::start(|_| Manner::Hangs).await;
     let reviewer = reviewer(&mock.base_url);
     let brief = brief();
-    let (first, second) = tokio::join!(
+    let (first, _, _, fourth) = tokio::join!(
+        reviewer.review(&brief, DEADLINE),
+        reviewer.review(&brief, DEADLINE),
         reviewer.review(&brief, DEADLINE),
         reviewer.review(&brief, DEADLINE / 4),
     );
     assert_eq!(
-        (none(&first), none(&second)),
+        (none(&first), none(&fourth)),
         (Some(NoReview::Deadline), Some(NoReview::Busy))
     );
-    assert_eq!(mock.hits(), 1);
+    assert_eq!(mock.hits(), 3);
 }
 
 #[tokio::test]
