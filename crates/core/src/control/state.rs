@@ -431,7 +431,7 @@ impl State {
             Body::AuditLogRebuilt { node } => {
                 self.rebuilt_audit_logs.insert(*node, record.at);
             }
-            Body::Review(review) => self.apply_review(record.incident, review),
+            Body::Review(review) => self.apply_review(record, review),
             Body::IncidentClosed { resolution } => {
                 self.close_incident(record.incident, *resolution)
             }
@@ -452,12 +452,16 @@ impl State {
         self.drop_empty_broker_records(now);
     }
 
-    fn apply_review(&mut self, incident: Option<IncidentId>, review: &Review) {
+    fn apply_review(&mut self, record: &Record, review: &Review) {
+        let incident = record.incident;
         let change = incident.and_then(|id| self.changes.get_mut(&ChangeId(id)));
         if let Some(change) = change
             && change.steps_done == 0
         {
             change.review = Some(Box::new(review.clone()));
+            if change.approved_at.is_none() {
+                change.reviewed_at = Some(record.at);
+            }
         }
 
         self.update_incident(incident, |incident| {

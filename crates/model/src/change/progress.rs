@@ -33,6 +33,9 @@ pub struct Change {
     /// When it last got all its approvals.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approved_at: Option<LogTime>,
+    /// When the review was recorded that its approvers see.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reviewed_at: Option<LogTime>,
     /// The texts of the house rules against which people have approved it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub waived_rules: BTreeSet<String>,
@@ -398,6 +401,7 @@ impl Change {
             approvals: BTreeSet::new(),
             approvals_needed,
             approved_at: None,
+            reviewed_at: None,
             waived_rules: BTreeSet::new(),
             steps_done: 0,
             needs_cleanup: false,

@@ -546,8 +546,8 @@ fn send(
 
 /// Returns whether the language model lets a change start, or `None` while its answer is awaited.
 ///
-/// A change that people have approved is reviewed only if it starts much later. Then only house
-/// rules can hold it, and none that these people have waived.
+/// A change that people have approved is reviewed again only under house rules, and if it starts
+/// much later than its review. A rule that these people have waived does not hold it again.
 fn review_before_start(
     round: &mut DecisionContext<'_, '_>,
     id: ChangeId,
@@ -567,7 +567,8 @@ fn review_before_start(
         return awaited_outcome(round.step, round.incidents, subject);
     };
     let proceed = ReviewOutcome::Proceed(ProceedReason::RequestedByPerson);
-    if !rules_apply || round.snapshot.taken_at.since(approved_at) < RULE_CHECK_LASTS {
+    let checked_at = change.reviewed_at.unwrap_or(approved_at);
+    if !rules_apply || round.snapshot.taken_at.since(checked_at) < RULE_CHECK_LASTS {
         return Some(proceed);
     }
 
@@ -590,8 +591,7 @@ fn review_before_start(
                 .broken()
                 .any(|(_, rule)| !change.waived_rules.contains(rule))
         }
-        ReviewOutcome::Hold(HoldReason::RulesUnchecked(_)) => true,
-        ReviewOutcome::Hold(_) | ReviewOutcome::Proceed(_) => false,
+        other => other.holds(),
     };
     Some(if holds { outcome } else { proceed })
 }

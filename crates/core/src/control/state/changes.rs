@@ -241,6 +241,7 @@ impl State {
                     // The language model has doubts that no person has seen.
                     if matches!(status, ChangeStatus::AwaitingApproval { .. }) {
                         change.approvals_needed = change.approvals_needed.max(1);
+                        change.reviewed_at = Some(record.at);
                         change.approvals.clear();
                     }
 

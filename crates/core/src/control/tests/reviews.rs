@@ -308,6 +308,7 @@ fn change_that_starts_late_waits_if_it_breaks_a_new_rule() {
     for (first, second, waits) in [
         (approves(), approves(), false),
         (approves(), breaks_rule(), true),
+        (approves(), says(ReviewVerdict::Veto), true),
         (approves(), ReviewAnswer::NoReview(NoReview::Empty), true),
         (breaks_rule(), breaks_rule(), false),
     ] {
