@@ -51,7 +51,7 @@ pub(super) async fn check_model(
         && failure.why != NoReview::Off
     {
         let until = "Until it answers, plans go on without a review. With house rules, changes \
-                     wait for a person.";
+                     wait for a person, unless the model only advises.";
         problem.send_replace(Some(format!("{} {until}", failure_text(&failure))));
         tokio::time::sleep(CHECK_INTERVAL).await;
     }

@@ -39,6 +39,14 @@ pub fn build_brief(
         statements.extend(about_failure(finding, snapshot));
         statements.push(last_day(finding.broker, snapshot));
         statements.push(cost_of_waiting(finding, snapshot));
+        for (other, kind) in plan.also_failed.iter().take(BROKERS_NAMED_MAX) {
+            let problem = kind.problem(&other.to_string());
+            statements.push(format!(
+                "A majority also sees that {problem}. {} {}",
+                probes(*other, snapshot),
+                last_day(*other, snapshot)
+            ));
+        }
     } else if let Origin::Failback { broker, .. } = plan.origin {
         statements.extend(about_recovery(broker, snapshot));
         statements.push(last_day(broker, snapshot));
@@ -189,6 +197,11 @@ fn about_recovery(broker: BrokerId, snapshot: &Snapshot) -> Vec<String> {
         ));
     }
 
+    statements.push(probes(broker, snapshot));
+    statements
+}
+
+fn probes(broker: BrokerId, snapshot: &Snapshot) -> String {
     let mut probes = Vec::new();
     for node in &snapshot.voters {
         let received = snapshot.reports.get(node);
@@ -203,11 +216,7 @@ fn about_recovery(broker: BrokerId, snapshot: &Snapshot) -> Vec<String> {
             },
         );
     }
-    statements.push(format!(
-        "The nodes' probes of {broker}: {}.",
-        probes.join("; ")
-    ));
-    statements
+    format!("The nodes' probes of {broker}: {}.", probes.join("; "))
 }
 
 fn last_day(broker: BrokerId, snapshot: &Snapshot) -> String {

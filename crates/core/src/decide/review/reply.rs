@@ -163,14 +163,17 @@ fn broken_rules(named: &Value, check: &RuleCheck) -> Result<BTreeSet<RuleId>, No
     Ok(broken)
 }
 
-/// Keeps the model's words, but not its layout, so that they cannot pose as lines of Tanist. A cut
-/// is marked, because the end of a sentence can turn its meaning.
+/// Keeps the model's words, but not its layout, so that they cannot pose as lines of Tanist.
 fn one_line(text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
-    let mut line = words.join(" ");
-    if let Some((end, _)) = line.char_indices().nth(ASSESSMENT_CHARS_MAX) {
-        line.truncate(end);
-        line.push_str(" [cut]");
+    cut(words.join(" "), ASSESSMENT_CHARS_MAX)
+}
+
+/// Shortens a text. The cut is marked, because the end of a sentence can turn its meaning.
+pub(super) fn cut(mut text: String, chars_max: usize) -> String {
+    if let Some((end, _)) = text.char_indices().nth(chars_max) {
+        text.truncate(end);
+        text.push_str(" [cut]");
     }
-    line
+    text
 }

@@ -1,6 +1,7 @@
 //! Decides which plans are held against the house rules, and what the language model learns about
 //! them for that.
 
+use super::reply::cut;
 use crate::decide::policy::Policy;
 use tanist_model::change::{Change, ChangeRequest};
 use tanist_model::ids::Actor;
@@ -9,6 +10,10 @@ use tanist_model::review::{CheckedPlan, RuleCheck};
 use tanist_model::topology::Topology;
 use tanist_text::render::MINUTE_MS;
 use tanist_text::render::house_rules::{change_description, leader_moves_description};
+
+/// The limits of the description of a plan.
+const PLAN_LINES_MAX: usize = 40;
+const LINE_CHARS_MAX: usize = 5_000;
 
 /// Returns how a plan that belongs to no change is held against the house rules. `None` if it is
 /// not.
@@ -89,8 +94,20 @@ fn rule_check(subject: CheckedPlan, plan: Vec<String>, policy: &Policy, wall_ms:
     RuleCheck {
         rules: policy.llm.rules.clone(),
         subject,
-        plan,
+        plan: limited(plan),
         wall_ms,
         reason: None,
     }
+}
+
+/// Lists of brokers and their racks have no limit of their own. The model is told of each cut.
+fn limited(mut lines: Vec<String>) -> Vec<String> {
+    if lines.len() > PLAN_LINES_MAX {
+        lines.truncate(PLAN_LINES_MAX);
+        lines.push("[cut]".to_owned());
+    }
+    lines
+        .into_iter()
+        .map(|line| cut(line, LINE_CHARS_MAX))
+        .collect()
 }
