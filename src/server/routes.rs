@@ -55,7 +55,7 @@ pub(crate) fn secure(routes: Router, access: Access) -> Router {
 fn body_bytes_max(access: &Access, visitor: &Visitor, path: &str) -> usize {
     match path {
         _ if access.has_signed_in(visitor) => KNOWN_BODY_BYTES_MAX,
-        "/chat" | "/mcp" | command_line::PATH => CONVERSATION_BYTES_MAX,
+        "/chat" | "/api/v1/converse" | "/mcp" | command_line::PATH => CONVERSATION_BYTES_MAX,
         _ => BODY_BYTES_MAX,
     }
 }
@@ -73,7 +73,8 @@ async fn identify(
         .any(|start| path.starts_with(start));
     match access.visitor(&client, request.headers()) {
         Ok(visitor) => {
-            match with_whole_body(request, body_bytes_max(&access, &visitor, &path)).await {
+            let bytes_max = body_bytes_max(&access, &visitor, &path);
+            match with_whole_body(request, bytes_max).await {
                 Ok(mut request) => {
                     request.extensions_mut().insert(visitor.clone());
                     let headers = request.headers().clone();
@@ -82,6 +83,11 @@ async fn identify(
                     next.run(request)
                         .await
                         .map(|body| while_allowed(body, is_unchanged))
+                }
+                Err(refused) if is_program => {
+                    let detail =
+                        format!("Send the whole request at once, with at most {bytes_max} bytes.");
+                    rest::problem(refused.status(), &detail, None)
                 }
                 Err(refused) => refused,
             }
