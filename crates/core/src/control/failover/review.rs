@@ -1,7 +1,6 @@
 //! Asks the language model for reviews. Plans that can wait do so for some seconds, and a doubt
 //! leaves them to a person. A failover waits only if the operator has set `llm.failover_waits`.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::incident::{FailoverChoice, IncidentMemories, ReviewRequest};
@@ -14,11 +13,10 @@ use crate::decide::review::{
 use crate::decide::timing::ROUND_INTERVAL;
 use tanist_model::change::Change;
 use tanist_model::finding::Finding;
-use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::ids::IncidentId;
 use tanist_model::plan::{Plan, PlanDigest};
 use tanist_model::review::{NoReview, ProceedReason, Review, ReviewBrief, ReviewOutcome};
 use tanist_model::snapshot::Snapshot;
-use tanist_model::time::LogTime;
 
 /// How many questions are remembered. In observe mode, the best leaders can change all the time.
 const REVIEWS_MAX: usize = 64;
