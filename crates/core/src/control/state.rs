@@ -69,6 +69,9 @@ pub struct State {
     pub applied: RaftIndex,
     /// The log time of the newest record.
     pub last_record_at: LogTime,
+    /// When the present leader recorded its election.
+    #[serde(default)]
+    pub leader_elected_at: LogTime,
     /// The newest version of a record so far.
     pub record_version: u16,
     /// The Kafka cluster that the trio watches.
@@ -438,9 +441,8 @@ impl State {
             Body::InactionRepeated { why, .. } => self.hold_change(record.incident, Some(why)),
             Body::Change(change) => self.apply_change(record, change),
             Body::Restart { event, by, .. } => self.apply_restart(record, event, by),
-            Body::LeaderElected
-            | Body::LeadershipTransferred { .. }
-            | Body::IntentExtended { .. } => {}
+            Body::LeaderElected => self.leader_elected_at = record.at,
+            Body::LeadershipTransferred { .. } | Body::IntentExtended { .. } => {}
         }
     }
 

@@ -303,10 +303,14 @@ pub(super) fn urgent_plan_wait(
 
 /// Returns whether the next decision round would be too late.
 fn must_stop_waiting(context: &StepContext<'_>, incident: &Incident) -> bool {
+    // Log time stands still from a leader's last record until the next one's election. So a new
+    // leader does not know for how long clients have waited, and must not add to that.
+    let since = match incident.awaits_review_since {
+        Some(since) if since > context.state.leader_elected_at => since,
+        _ => return true,
+    };
     let next_round = context.log_time.plus(ROUND_INTERVAL);
-    let waited = incident
-        .awaits_review_since
-        .map_or(Duration::ZERO, |since| next_round.since(since));
+    let waited = next_round.since(since);
 
     // The failure began before Tanist recorded it.
     let failed_at = context.state.failed_at(incident.finding.broker);
