@@ -270,9 +270,13 @@ impl DecisionContext<'_, '_> {
         let state = self.step.state;
         let snapshot = self.snapshot;
         let proposed = proposal.plan().map(|(_, digest)| digest);
-        self.records.withdraw_superseded(state, incident, proposed);
+        let executable = proposal.executable_plan();
+        // For a part of a joint plan, `record_waiting` does this.
+        if !matches!(executable, Err(Inaction::InPlanFor(_))) {
+            self.records.withdraw_superseded(state, incident, proposed);
+        }
 
-        let (plan, digest, ruling) = match proposal.executable_plan() {
+        let (plan, digest, ruling) = match executable {
             Ok(executable) => executable,
             Err(why) => return self.record_inaction(incident, proposal, why),
         };
