@@ -18,9 +18,9 @@ use tanist_model::record::{Body, DecidedAction, Record};
 use tanist_model::ruling::GuardRuling;
 use tanist_model::time::Timestamp;
 
-/// A partition may refuse writes for this long after each new leader epoch. A follower that asks its leader too
-/// early waits for this long (`replica.fetch.backoff.ms`). While brokers apply metadata late, their
-/// delay is added.
+/// A partition may refuse writes for this long after each new leader epoch. A follower that asks
+/// its leader too early waits for this long (`replica.fetch.backoff.ms`). While brokers apply
+/// metadata late, their delay is added.
 const LEADER_CHANGE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Smaller differences are not clear. The two runs draw other random numbers, so a broker is fenced
@@ -351,15 +351,18 @@ fn refused_times(
             .interventions
             .cluster_changed_at
             .is_some_and(|changed_at| changed_at <= at);
+        // Kafka elects by itself whatever the throttles are.
+        let is_elected_by_kafka = led_since.since(elected_at) > AFTEREFFECTS_MAX;
         match bad_luck {
             _ if other.refuses_writes => {}
             Some(Verdict::WorseByLaterFault) => times.later_fault += span,
             Some(Verdict::WorseByIsolation) => times.isolation += span,
             Some(_) => times.hidden_fault += span,
             None if is_changed => times.after_person += span,
-            None if own.waits_for_throttled_replica
-                || own.has_throttled_follower
-                    && with_tanist.interventions.has_missed_throttle(id, at) =>
+            None if own.waits_for_throttled_replica => times.throttle += span,
+            None if own.has_throttled_follower
+                && (is_elected_by_kafka
+                    || with_tanist.interventions.has_missed_throttle(id, at)) =>
             {
                 times.throttle += span
             }
