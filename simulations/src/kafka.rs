@@ -94,9 +94,6 @@ pub struct Kafka {
     /// The removals that fast failovers have begun, until they end or are cancelled.
     late_failovers: BTreeMap<PartitionId, fast_failover::LateFailover>,
     recent_states: recent_state::RecentStates,
-    /// Records that only the leader had acknowledged (`acks=1`) and that were lost when another
-    /// broker became leader.
-    lost_unreplicated: u64,
 
     /// The metadata as clients see it. The next two fields say what is not yet included.
     topology: Arc<Topology>,

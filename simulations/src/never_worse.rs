@@ -42,7 +42,7 @@ pub(crate) struct Experience<'a> {
     pub(crate) faults: &'a [BrokerFault],
     pub(crate) interventions: &'a Interventions,
     pub(crate) lost_acks_all: u64,
-    pub(crate) lost_acks_one: u64,
+    pub(crate) kafka: &'a Kafka,
 }
 
 /// What Tanist has done. The run with Kafka alone has nothing like it.
@@ -157,9 +157,9 @@ pub struct OutageComparison {
     pub refused_with_tanist: Duration,
     pub refused_with_kafka_alone: Duration,
     /// The acks=1 records that only the run with Tanist has lost. More than the guard's limit need
-    /// a person who has approved that loss or has changed the cluster.
+    /// a later fault, or a person who has approved that loss or has changed the cluster.
     pub acks_one_lost_within_limit: u64,
-    pub acks_one_lost_with_approval: u64,
+    pub acks_one_lost_beyond_limit: u64,
 }
 
 /// For how long one partition has refused writes.
@@ -175,10 +175,13 @@ struct RefusedTimes {
     isolation: Duration,
     throttle: Duration,
     after_person: Duration,
+    /// Whether a later fault has hit it, even if it refused writes with Kafka alone too.
+    had_later_fault: bool,
 }
 
 pub(crate) fn judge(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) -> OutageComparison {
     let mut judgement = OutageComparison::default();
+    let mut lost_by_later_faults = 0;
     for id in with_tanist
         .history
         .keys()
@@ -188,6 +191,11 @@ pub(crate) fn judge(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) ->
         judgement.refused_with_tanist += times.with_tanist;
         judgement.refused_with_kafka_alone += times.kafka_alone;
         judgement.verdict = judgement.verdict.max(times.verdict());
+        if times.had_later_fault {
+            let [own, other] =
+                [with_tanist, kafka_alone].map(|run| run.kafka.truth().lost_unreplicated_of(*id));
+            lost_by_later_faults += own.saturating_sub(other);
+        }
         if times.verdict() == Verdict::Worse {
             let RefusedTimes {
                 with_tanist,
@@ -203,16 +211,18 @@ pub(crate) fn judge(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) ->
         }
     }
 
-    let acks_one = with_tanist
-        .lost_acks_one
-        .saturating_sub(kafka_alone.lost_acks_one);
+    let [own, other] = [with_tanist, kafka_alone].map(|run| run.kafka.truth().lost_unreplicated());
+    let acks_one = own.saturating_sub(other);
     let interventions = with_tanist.interventions;
     if acks_one <= ACKS_ONE_LOSS_MAX {
         judgement.acks_one_lost_within_limit = acks_one;
     } else if acks_one <= ACKS_ONE_LOSS_MAX.saturating_add(interventions.approved_loss) {
-        judgement.acks_one_lost_with_approval = acks_one;
+        judgement.acks_one_lost_beyond_limit = acks_one;
+    } else if acks_one <= ACKS_ONE_LOSS_MAX + lost_by_later_faults {
+        judgement.acks_one_lost_beyond_limit = acks_one;
+        judgement.verdict = judgement.verdict.max(Verdict::WorseByLaterFault);
     } else if interventions.cluster_changed_at.is_some() {
-        judgement.acks_one_lost_with_approval = acks_one;
+        judgement.acks_one_lost_beyond_limit = acks_one;
         judgement.verdict = judgement.verdict.max(Verdict::WorseAfterPerson);
     } else {
         judgement.harm = Some(format!(
@@ -341,6 +351,7 @@ fn refused_times(
 
         if is_cured_by_chance || faults.clone().any(|fault| fault.began_at >= elected_at) {
             bad_luck = Some(Verdict::WorseByLaterFault);
+            times.had_later_fault = true;
         } else if faults.any(|fault| was_hidden_at(fault, elected_at)) {
             bad_luck = bad_luck.or(Some(Verdict::WorseByHiddenFault));
         } else if !other.refuses_writes && restarts_isolated_replica(id, with_tanist, at) {

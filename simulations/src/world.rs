@@ -430,7 +430,7 @@ impl World {
             faults: self.broker_faults(),
             interventions: &self.interventions,
             lost_acks_all: truth.lost_records(),
-            lost_acks_one: truth.lost_unreplicated(),
+            kafka: &self.kafka,
         })
     }
 

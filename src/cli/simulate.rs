@@ -467,7 +467,7 @@ fn json(seed: u64, ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyho
             "refused_with_tanist_s": comparison.refused_with_tanist.as_secs(),
             "refused_with_kafka_alone_s": comparison.refused_with_kafka_alone.as_secs(),
             "acks_one_lost_within_limit": comparison.acks_one_lost_within_limit,
-            "acks_one_lost_with_approval": comparison.acks_one_lost_with_approval,
+            "acks_one_lost_beyond_limit": comparison.acks_one_lost_beyond_limit,
         })),
         "probes": ran.check_counts,
         "violation": ran.violation.as_ref().map(ToString::to_string),

@@ -71,7 +71,7 @@ rows = [
     ("seconds in which partitions refused writes, with Tanist", summed("refused_with_tanist_s")),
     ("the same with Kafka alone", summed("refused_with_kafka_alone_s")),
     ("further `acks=1` records lost within the guard's limit", summed("acks_one_lost_within_limit")),
-    ("further `acks=1` records lost in worlds beyond that limit, after an approval or a change", summed("acks_one_lost_with_approval")),
+    ("further `acks=1` records lost in worlds beyond that limit, after a later fault, an approval or a change", summed("acks_one_lost_beyond_limit")),
     ("fast failovers that lost a replica in the known race", sum(run["unavoidable_losses"] for run in runs)),
 ]
 table = f"| {len(runs):,} worlds with {minutes} min of faults | number |\n| --- | ---: |\n"

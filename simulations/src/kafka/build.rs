@@ -75,7 +75,7 @@ impl Kafka {
             removed_replicas: Vec::new(),
             late_failovers: BTreeMap::new(),
             recent_states: super::recent_state::RecentStates::default(),
-            lost_unreplicated: 0,
+
             topology: Arc::clone(&empty),
             changed_partitions: BTreeSet::new(),
             brokers_or_topics_changed: true,
@@ -256,6 +256,7 @@ impl Kafka {
                 replicas: Vec::with_capacity(replicas.len()),
                 acknowledged_log: Log::default(),
                 unreplicated: Vec::new(),
+                lost_unreplicated: 0,
                 records: BTreeMap::new(),
                 write_rate: super::spec::WriteRate::default(),
                 written_until: self.now,

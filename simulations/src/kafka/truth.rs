@@ -404,7 +404,17 @@ impl Truth<'_> {
     ///
     /// Records below the high watermark are not counted. Only an unclean election can lose them.
     pub fn lost_unreplicated(&self) -> u64 {
-        self.kafka.lost_unreplicated
+        self.kafka
+            .partitions
+            .iter()
+            .map(|partition| partition.lost_unreplicated)
+            .sum()
+    }
+
+    /// Returns the same for one partition.
+    pub(crate) fn lost_unreplicated_of(&self, id: PartitionId) -> u64 {
+        self.find(id)
+            .map_or(0, |partition| partition.lost_unreplicated)
     }
 
     /// Returns offset and epoch of the newest record known to be acknowledged with `acks=all`.
