@@ -345,12 +345,12 @@ impl AlertTracker {
         Some(new)
     }
 
-    /// Returns whether a level of the problem is about to be justified. The alert would begin again
-    /// soon after its end.
+    /// Returns whether a level of the problem is about to be justified, even if it is missing at
+    /// this check. The alert would begin again soon after its end.
     fn returns_soon(&self, now: Timestamp, problem: &AlertProblem) -> bool {
-        problem.levels.iter().any(|&(level, after)| {
-            self.first_seen_at(&LevelKey::new(problem, level, after))
-                .is_some_and(|first| after.saturating_sub(now.since(first)) <= END_AFTER)
+        self.lasting.iter().any(|(key, times)| {
+            let missing = key.after.saturating_sub(now.since(times.first_seen_at));
+            key.problem == problem.key && missing <= END_AFTER
         })
     }
 
