@@ -15,6 +15,7 @@ use crate::decide::evaluate::{EvaluatedFinding, GuardedPlan, prune, prune_to_pla
 use crate::decide::guard::guard;
 use crate::decide::plan::plan_digest;
 use crate::decide::policy::{ATTEMPTS_MAX, Mode, PLAN_VALID_FOR, Policy};
+use crate::decide::timing::PERSISTENT_AFTER;
 use tanist_model::change::{ChangeStep, ReplicaChange};
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId};
@@ -24,7 +25,7 @@ use tanist_model::plan::{
     StepCondition,
 };
 use tanist_model::record::{
-    Body, DecidedAction, Decision, Inaction, NoPlan, Resolution, Withdrawal,
+    Body, DecidedAction, Decision, Inaction, NoPlan, OutcomeStatus, Resolution, Withdrawal,
 };
 use tanist_model::review::ReviewOutcome;
 use tanist_model::ruling::{GuardRuling, Objection};
@@ -362,6 +363,9 @@ impl DecisionContext<'_, '_> {
         if self.is_rejected(subject) {
             return None;
         }
+        if self.repeats_last_failover(subject) {
+            return None;
+        }
 
         let memory = subject.incident.and_then(|id| self.incidents.get(&id));
         if memory.is_some_and(|memory| memory.is_backing_off(self.step.now.at)) {
@@ -396,6 +400,23 @@ impl DecisionContext<'_, '_> {
             ReviewOutcome::Proceed(_) => act_verdict(policy, self.snapshot.taken_at),
         };
         Some((action, Some(outcome)))
+    }
+
+    /// Returns whether exactly this failover has just been done. So the brokers' metadata is late,
+    /// however recently it was read. The same request would meet a state that Tanist does not know,
+    /// and use up an attempt. Newer metadata gives another plan, which does not wait.
+    fn repeats_last_failover(&self, subject: PlanContext<'_>) -> bool {
+        let last_plan = self
+            .recorded_incident(subject)
+            .and_then(|incident| incident.last_plan);
+
+        let has_just_ended = self
+            .plan_ended_at
+            .is_some_and(|at| self.step.now.at.since(at) < PERSISTENT_AFTER);
+
+        subject.finding.is_some()
+            && has_just_ended
+            && last_plan == Some((subject.digest, Some(OutcomeStatus::Done)))
     }
 
     fn recorded_incident(&self, subject: PlanContext<'_>) -> Option<&Incident> {
