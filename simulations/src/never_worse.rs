@@ -31,6 +31,9 @@ const CLEAR_DIFFERENCE: Duration = Duration::from_secs(5);
 /// throttle.
 const THROTTLE_KNOWN_AFTER: Duration = Duration::from_secs(60);
 
+/// For how long a plan is held responsible for partitions that it does not name.
+const SIDE_EFFECTS_MAX: Duration = Duration::from_secs(90);
+
 /// The guard lets a plan lose this many acks=1 records of a topic.
 const ACKS_ONE_LOSS_MAX: u64 = 10_000;
 
@@ -112,6 +115,20 @@ impl Interventions {
                 .iter()
                 .any(|set_at| *set_at <= at && planned_at < set_at.plus(THROTTLE_KNOWN_AFTER))
         })
+    }
+
+    /// Returns `false` if the two runs can differ for a partition only by chance: no plan has
+    /// touched
+    /// it, nobody has changed the cluster, and the side effects of other plans are over.
+    fn may_affect(&self, id: &PartitionId, at: Timestamp) -> bool {
+        let Some(last) = self.effective_plans.iter().rfind(|began| **began <= at) else {
+            return false;
+        };
+
+        at.since(*last) < SIDE_EFFECTS_MAX
+            || self.last_plan_for(id, at).is_some()
+            || self.isolations.contains_key(id)
+            || self.cluster_changed_at.is_some_and(|changed| changed <= at)
     }
 
     fn last_plan_for(&self, id: &PartitionId, until: Timestamp) -> Option<Timestamp> {
@@ -311,13 +328,9 @@ fn refused_times(
 
         previous = Some(own);
 
-        // Before Tanist has done anything, it gets neither credit nor blame.
-        let has_acted = with_tanist
-            .interventions
-            .effective_plans
-            .first()
-            .is_some_and(|first| *first <= at);
-        let other = if has_acted { other } else { own };
+        // What Tanist cannot have caused gives it neither credit nor blame.
+        let may_be_caused = with_tanist.interventions.may_affect(id, at);
+        let other = if may_be_caused { other } else { own };
 
         let span = until.since(at);
         if own.refuses_writes {
