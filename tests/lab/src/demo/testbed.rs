@@ -91,6 +91,7 @@ impl DemoTestbed {
             Some(Ok(Some(model))) => {
                 options = options.with_setting("llm.url", &format!("{:?}", model.url));
                 options = options.with_setting("llm.model", "\"smollm2\"");
+                options = options.with_setting("llm.doubts", "\"advise\"");
                 let extra = format!("{:?}", ModelServer::REQUEST_EXTRA);
                 options = options.with_setting("llm.request_extra", &extra);
                 let tokens_max = ModelServer::ANSWER_TOKENS_MAX.to_string();
@@ -286,9 +287,7 @@ impl DemoTestbed {
             return Ok(());
         }
 
-        println!(
-            "   Tanist did not wait for the language model, whose answer usually takes up to 10 s."
-        );
+        println!("   Tanist did not wait for the language model, whose answer can take a minute.");
         let deadline = clock::now() + REVIEW_TIMEOUT;
         let incident = incident.to_string();
         while clock::now() < deadline {
