@@ -68,7 +68,8 @@ pub struct Incident {
     /// Why the language model doubts one of its plans. A person then decides about the failback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub doubt: Option<HoldReason>,
-    /// When the failover of this failure began to wait for its review. A new leader does not wait anew.
+    /// When the failover of this failure began to wait for its review. A new leader does not wait
+    /// anew.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub awaits_review_since: Option<LogTime>,
     /// The review according to which its failover breaks a house rule.
