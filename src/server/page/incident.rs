@@ -417,11 +417,15 @@ fn details(story: &IncidentStory) -> Markup {
                         dt { "Steps" } dd { @for step in &plan.steps { p { (step) } } }
                         dt { "Risk" } dd { (plan.risk) }
                         dt { "Guard" } dd { (with_code(&plan.guard)) }
-                        @if !plan.review.is_empty() {
-                            dt { "Review" }
-                            dd { @for line in &plan.review { p { (line) } } }
-                        }
                     }
+                }
+            }
+        }
+        @if let Some(plan) = &story.plan {
+            @if !plan.review.is_empty() {
+                section.part {
+                    header { h2 { "Review" } }
+                    @for line in &plan.review { p { (line) } }
                 }
             }
         }
