@@ -7,6 +7,7 @@ With PAGE, it writes the comparison with Kafka alone into that file.
 """
 
 import collections
+import concurrent.futures
 import json
 import os
 import subprocess
@@ -24,22 +25,21 @@ WORLDS_PER_LOSS_MIN = 100
 tanist, seeds, minutes = sys.argv[1], int(sys.argv[2]), (sys.argv[3:] or ["10"])[0]
 cores = len(os.sched_getaffinity(0))
 begun = time.time()
-share = -(-seeds // cores)
-with tempfile.TemporaryDirectory() as folder:
-    workers = []
-    for first in range(1, seeds + 1, share):
-        count = min(share, seeds + 1 - first)
-        command = [tanist, "simulate", "--random", "--seed", str(first), "--seeds", str(count), "--minutes", minutes]
-        command += ["-o", "json", "--save", f"{folder}/{first}.scn"]
-        workers.append(subprocess.Popen(command, stdout=open(f"{folder}/{first}.ndjson", "w", encoding="utf-8")))
-    failed = any([worker.wait() for worker in workers])
-    runs = []
-    for name in sorted(os.listdir(folder)):
-        with open(f"{folder}/{name}", encoding="utf-8") as file:
-            if name.endswith(".ndjson"):
-                runs += map(json.loads, file)
-            else:
-                print(file.read())
+
+
+def play(seed):
+    """Each seed has a process of its own, because the simulator stops at the first one that fails."""
+    with tempfile.NamedTemporaryFile("r", suffix=".scn", encoding="utf-8") as scenario:
+        command = [tanist, "simulate", "--random", "--seed", str(seed), "--minutes", minutes, "-o", "json", "--save", scenario.name]
+        result = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+        print(scenario.read(), end="")
+    return result
+
+
+with concurrent.futures.ThreadPoolExecutor(cores) as pool:
+    results = list(pool.map(play, range(1, seeds + 1)))
+failed = any(result.returncode for result in results)
+runs = [json.loads(line) for result in results for line in result.stdout.splitlines()]
 
 total = lambda key: sum((collections.Counter(run[key]) for run in runs), collections.Counter())
 print(f"{len(runs)} random worlds, {sum(run['simulated_s'] for run in runs) / 3600:.0f} simulated hours, {time.time() - begun:.0f} s")
@@ -55,7 +55,8 @@ for what, counts, limit in [
     print(f"{what}: {sum(counts.values())}, at most {limit} may occur; seeds: {[seed for seed in counts if counts[seed]]}")
     failed |= limit < sum(counts.values())
 
-compared = [run["comparison"] for run in runs if run["comparison"]]
+# A world also fails if it is worse when it is played again without people's changes.
+compared = [run["comparison"] | ({"verdict": "worse"} if run["violation"] else {}) for run in runs if run["comparison"]]
 verdicts = collections.Counter(comparison["verdict"] for comparison in compared)
 summed = lambda key: sum(comparison[key] for comparison in compared)
 rows = [
