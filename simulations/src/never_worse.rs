@@ -119,7 +119,7 @@ impl Interventions {
 
     /// Returns `false` if the two runs can differ for a partition only by chance: no plan has
     /// touched
-    /// it, nobody has changed the cluster, and the side effects of other plans are over.
+    /// it, the two clusters are the same, and the side effects of other plans are over.
     fn may_affect(&self, id: &PartitionId, at: Timestamp) -> bool {
         let Some(last) = self.effective_plans.iter().rfind(|began| **began <= at) else {
             return false;

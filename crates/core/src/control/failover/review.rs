@@ -245,7 +245,7 @@ pub(super) fn failovers_wait(context: &StepContext<'_>) -> bool {
 /// Clients cannot write meanwhile, so the wait has two limits. `llm.failover_waits` counts from a
 /// committed record, so neither a new plan nor a new Raft leader prolongs it. And it ends when the
 /// failure has lasted for half of `replica.lag.time.max.ms`: after the whole time, a leader that is
-/// cut off has dropped its followers from the ISR, and nobody can take over any more.
+/// cut off has dropped its followers from the ISR, so they cannot be elected any more.
 ///
 /// If brokers share a plan, a doubt about any of them holds it, and the oldest failure sets the
 /// limits.
