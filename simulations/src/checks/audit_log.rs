@@ -10,7 +10,6 @@ use tanist_model::broker_record::Transition;
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{Actor, BrokerId, NodeId, PartitionId};
 use tanist_model::plan::{ExpectedState, Origin, Plan};
-use tanist_model::record::StepRefusal;
 use tanist_model::record::{
     Body, DecidedAction, FailoverStage, Outcome, OutcomeStatus, Record, Resolution, StepStatus,
 };
@@ -262,7 +261,7 @@ impl Checks {
             Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
         };
         for (id, step) in done_partitions(outcome, &plan) {
-            if step == ExpectedState::ReplicaOrderAndLeader && !was_stale(outcome, id) {
+            if step == ExpectedState::ReplicaOrderAndLeader {
                 self.count_move(scene, incident, &plan.origin, id)?;
             }
             if gives_back && matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial)
@@ -346,15 +345,4 @@ fn done_partitions(outcome: &Outcome, plan: &Plan) -> BTreeMap<PartitionId, Expe
         }
     }
     done
-}
-
-/// Returns whether a step has left a partition out because the cluster had changed. The step that
-/// restores its order then finds nothing to do, and counts as done although nothing has moved.
-fn was_stale(outcome: &Outcome, id: PartitionId) -> bool {
-    outcome.steps.iter().any(|result| match &result.status {
-        StepStatus::Done { refused, .. } => refused
-            .iter()
-            .any(|(why, partitions)| *why == StepRefusal::Stale && partitions.contains(&id)),
-        _ => false,
-    })
 }
