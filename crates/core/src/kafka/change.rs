@@ -102,10 +102,18 @@ impl<N: Network> StepSender<N> {
             let refused = self
                 .send_for_partitions(request, &preference, lease)
                 .await?;
-            done.extend(accepted(
-                ready.iter().map(|change| change.partition),
-                &refused,
-            ));
+            let accepted: BTreeSet<PartitionId> =
+                accepted(ready.iter().map(|change| change.partition), &refused)
+                    .into_iter()
+                    .collect();
+            for change in ready {
+                if accepted.contains(&change.partition) {
+                    self.client
+                        .known
+                        .learn_accepted(change, self.client.network.now());
+                }
+            }
+            done.extend(accepted);
             skipped.extend(refused);
         }
 

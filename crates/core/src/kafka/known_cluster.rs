@@ -13,6 +13,7 @@ use futures::task::AtomicWaker;
 use super::peer_selector;
 use super::rate_limiter::RateLimiter;
 use super::timing::{METADATA_DELAY_MAX, PollIntervals, TakeoverPause};
+use tanist_model::change::ReplicaChange;
 use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::time::Timestamp;
@@ -29,8 +30,9 @@ struct Known {
     /// The topics without `min.insync.replicas` whose settings this node has asked for.
     asked_topics: BTreeSet<TopicId>,
     reassigning: Arc<BTreeSet<PartitionId>>,
-    /// The reassignments that add replicas, and when Kafka last listed them.
-    adding: BTreeMap<PartitionId, (OngoingReassignment, Timestamp)>,
+    /// The reassignments whose end late metadata may not show yet, and when Kafka last listed or
+    /// accepted them.
+    recent_reassignments: BTreeMap<PartitionId, (OngoingReassignment, Timestamp)>,
     takeover: TakeoverPause,
 }
 
@@ -269,12 +271,35 @@ impl KnownCluster {
         known.reassigning = Arc::new(ongoing.keys().copied().collect());
 
         known
-            .adding
+            .recent_reassignments
             .retain(|id, (_, at)| !ongoing.contains_key(id) && now.since(*at) < METADATA_DELAY_MAX);
         for (id, reassignment) in ongoing {
             if !reassignment.adding.is_empty() {
-                known.adding.insert(*id, (reassignment.clone(), now));
+                known
+                    .recent_reassignments
+                    .insert(*id, (reassignment.clone(), now));
             }
+        }
+    }
+
+    /// Notes a reassignment of this node that Kafka has accepted.
+    ///
+    /// If it only removes replicas, it ends at once, and Kafka never lists it. A failover that is
+    /// planned with late metadata would name the removed replicas, and so add them again.
+    pub(super) fn learn_accepted(&self, change: &ReplicaChange, now: Timestamp) {
+        let mut known = self.known();
+        known.recent_reassignments.remove(&change.partition);
+
+        let only_removes = change.moves_replicas() && !change.copies_data();
+        if only_removes {
+            let reassignment = OngoingReassignment {
+                replicas: change.from.clone(),
+                adding: Vec::new(),
+                removing: change.removed().collect(),
+            };
+            known
+                .recent_reassignments
+                .insert(change.partition, (reassignment, now));
         }
     }
 
@@ -290,7 +315,7 @@ impl KnownCluster {
     ) -> Arc<BTreeSet<PartitionId>> {
         let known = self.known();
         let mut reassigning = Arc::clone(&known.reassigning);
-        for (id, (listed, listed_at)) in &known.adding {
+        for (id, (listed, listed_at)) in &known.recent_reassignments {
             if known.reassigning.contains(id) {
                 continue;
             }

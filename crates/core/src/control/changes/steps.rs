@@ -365,6 +365,8 @@ fn next_part_of_stop(
         .plan
         .replica_changes()
         .filter(|moved| is_being_copied(&moved.partition, snapshot))
+        // A removal that Kafka does not list has ended, whatever late metadata shows.
+        .filter(|moved| moved.copies_data() || snapshot.reassigning.contains(&moved.partition))
         .filter(|moved| stops_all || has_replica_on(&moved.partition, &dead, topology))
         .filter(|moved| keeps_enough_replicas(moved, topology, &dead))
         .map(|moved| moved.partition)
