@@ -30,9 +30,11 @@ test check: export CLIPPY_ARGS := --deny=warnings
 # Compiles the program and all tests at once, which keeps all cores busy. Later steps only run them.
 COMPILE_TESTS := cargo test --locked --workspace --tests --bench core --bench balance --no-run
 
-test: setup ## runs every check and test, with a few cases on real Kafka clusters
+# The compiler needs only a few packages. The others, and the language model, are downloaded while it works.
+test: ## runs every check and test, with a few cases on real Kafka clusters
+	@LLM=off tests/setup/setup.sh demo
 	cargo fmt --all --check
-	$(COMPILE_TESTS)
+	tests/setup/setup.sh test & trap wait EXIT; $(COMPILE_TESTS); wait $$!
 	@mkdir -p $(TARGET)/tmp && : >$(SKIPPED) && : >$(TEST_LOG)
 	$(MAKE) --no-print-directory --keep-going --jobs="$$(nproc)" test-programs test-simulations
 	@sort $(SKIPPED) | uniq -c | sed 's/^/skipped on this machine: /'
