@@ -310,6 +310,8 @@ impl BrokerConnection {
         self.refusals = self.refusals.saturating_add(1);
         if self.refusals >= REFUSALS_MAX {
             self.set_unreachable(Reachability::Refused, at);
+            // People restart a broker to end its pauses. The next process has not paused yet.
+            self.long_pauses.clear();
         }
     }
 

@@ -458,6 +458,17 @@ fn long_pause_extends_the_timeout_for_a_day() {
 }
 
 #[test]
+fn restart_ends_the_long_pauses() {
+    let mut story = Story::healthy();
+    story.pauses(20_000, 2200);
+    assert_eq!(story.sees(25_000).long_pauses, 1);
+
+    refused_twice_after(&mut story, 25_000);
+    story.answers(40_000);
+    assert_eq!(story.sees(40_000).long_pauses, 0);
+}
+
+#[test]
 fn long_pauses_count_for_ten_minutes() {
     let mut story = Story::healthy();
     story.pauses(10_000, 1900);
