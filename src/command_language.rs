@@ -15,5 +15,4 @@ pub mod people;
 pub mod respondent;
 pub mod restart;
 pub mod simulate;
-mod since;
 pub mod terminal;

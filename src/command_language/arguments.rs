@@ -18,7 +18,6 @@ use super::output::OutputFormat;
 use super::people::{PersonName, role_request, token_request};
 use super::restart::{RestartArguments, RestartCall};
 use super::simulate::{DemoArguments, SimulateArguments, Simulation};
-use super::since::Since;
 use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest};
 use tanist_model::ids::{BrokerId, IdError, IncidentId, Person, RecordIndex};
 use tanist_model::maintenance::MAINTENANCE_MAX;
@@ -28,9 +27,8 @@ use tanist_model::operator::chat::Sentence;
 use tanist_model::operator::dry_run::{Replay, WhatIf};
 use tanist_model::operator::event::{EventFilter, PastPartition};
 use tanist_model::operator::group::GroupQuery;
-use tanist_model::operator::question::{
-    Detail, Moment, NamedPartition, QuestionError, WhyQuestion,
-};
+use tanist_model::operator::moment::{Day, Moment};
+use tanist_model::operator::question::{Detail, NamedPartition, QuestionError, WhyQuestion};
 use tanist_model::operator::replication::{
     PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
 };
@@ -234,7 +232,9 @@ enum CommandArguments {
     Events {
         /// Go back this far, for example 30m, 2d or 02:44 (UTC)
         #[arg(long, value_name = "TIME", default_value = "1h")]
-        since: Since,
+        since: Moment,
+        #[command(flatten)]
+        period: PeriodArguments,
         /// Show only changes of this topic
         #[arg(long)]
         topic: Option<TopicName>,
@@ -250,7 +250,8 @@ enum CommandArguments {
             long,
             value_name = "TIME",
             requires = "partition",
-            conflicts_with_all = ["since", "topic", "broker"]
+            conflicts_with_all = ["since", "until", "on", "topic", "broker"],
+            value_parser = exact_time
         )]
         at: Option<Moment>,
     },
@@ -258,7 +259,9 @@ enum CommandArguments {
     Report {
         /// Go back this far, for example 30d or 12h
         #[arg(long, value_name = "TIME", default_value = "30d")]
-        since: Since,
+        since: Moment,
+        #[command(flatten)]
+        period: PeriodArguments,
     },
     /// Show the few changes that would help most, each with its effect, its cost and its command
     Advise,
@@ -429,6 +432,26 @@ struct WatchArguments {
     watch: bool,
 }
 
+#[derive(Debug, Clone, Copy, Args)]
+struct PeriodArguments {
+    /// End at this time, or with this day (UTC)
+    #[arg(long, value_name = "TIME", requires = "since")]
+    until: Option<Moment>,
+    /// Show only this day (UTC), for example yesterday, tuesday or 2026-11-22
+    #[arg(long, value_name = "DAY", conflicts_with_all = ["since", "until"])]
+    on: Option<Day>,
+}
+
+impl PeriodArguments {
+    fn start(self) -> Option<Moment> {
+        self.on.map(Moment::WholeDay)
+    }
+
+    fn end(self) -> Option<Moment> {
+        self.until.or(self.start())
+    }
+}
+
 #[derive(Debug, Args)]
 struct PartitionArguments {
     /// List only the partitions of this topic
@@ -570,6 +593,13 @@ enum MaintenanceArguments {
 pub(crate) fn incident_or_change(text: &str) -> Result<IncidentId, IdError> {
     text.parse()
         .or_else(|error| text.parse().map(|ChangeId(id)| id).map_err(|_| error))
+}
+
+fn exact_time(text: &str) -> Result<Moment, String> {
+    match text.parse::<Moment>() {
+        Ok(Moment::WholeDay(day)) => Err(format!("add the time of day, as in \"{day} 03:12\"")),
+        parsed => parsed.map_err(|error| error.to_string()),
+    }
 }
 
 fn maintenance_time(text: &str) -> Result<Duration, String> {
@@ -907,20 +937,21 @@ impl CommandArguments {
                 partition: Some(partition),
                 ..
             } => Query::Single(RequestBody::PastPartition(PastPartition { partition, at })),
-            Self::Report {
-                since: Since(since),
-            } => Query::Single(RequestBody::Incidents {
-                since,
+            Self::Report { since, period } => Query::Single(RequestBody::Incidents {
+                since: period.start().unwrap_or(since),
+                until: period.end(),
                 limit: LIST_RECORDS_MAX,
             }),
             Self::Events {
-                since: Since(since),
+                since,
+                period,
                 topic,
                 partition,
                 broker,
                 at: _,
             } => Query::Single(RequestBody::Events(EventFilter {
-                since,
+                since: period.start().unwrap_or(since),
+                until: period.end(),
                 topic,
                 partition,
                 broker,
@@ -1232,7 +1263,8 @@ mod tests {
         );
 
         let filter = EventFilter {
-            since: Duration::from_secs(7200),
+            since: Moment::Ago(Duration::from_secs(7200)),
+            until: None,
             topic: None,
             partition: Some("orders-7".parse().unwrap()),
             broker: Some(BrokerId(3)),
@@ -1256,6 +1288,16 @@ mod tests {
                 incident: IncidentId(17)
             }
         );
+    }
+
+    #[test]
+    fn one_day_is_both_ends_of_a_period() {
+        for command in ["report", "events"] {
+            assert_eq!(
+                request(&format!("{command} --on tuesday")),
+                request(&format!("{command} --since tuesday --until tuesday"))
+            );
+        }
     }
 
     #[test]

@@ -12,6 +12,7 @@ pub mod impact;
 pub mod incident;
 mod input;
 pub mod leadership;
+pub mod moment;
 pub mod question;
 pub mod replication;
 pub mod restart_check;
@@ -49,6 +50,7 @@ use group::{GroupQuery, GroupsView};
 use impact::Impact;
 use incident::IncidentsView;
 pub use input::{DigestPrefix, REASON_CHARS_MAX, Reason, TopicName};
+use moment::Moment;
 use question::{NamedPartition, WhyQuestion};
 use replication::{BrokersView, PartitionQuery, PartitionsView};
 use restart_check::{RestartCheck, RestartCheckView};
@@ -112,8 +114,8 @@ pub enum RequestBody {
     },
     /// Returns the incidents that began in this period, newest first.
     Incidents {
-        #[serde(with = "Millis", rename = "since_ms")]
-        since: Duration,
+        since: Moment,
+        until: Option<Moment>,
         limit: u32,
     },
     Why {

@@ -356,10 +356,11 @@ mod tests {
             question
         );
 
-        let since = std::time::Duration::from_secs(7200);
+        let since = "2h".parse().unwrap();
         let broker = Some(BrokerId(3));
         let events = RequestBody::Events(EventFilter {
             since,
+            until: None,
             topic: None,
             partition: None,
             broker,

@@ -33,6 +33,7 @@ use tanist_model::operator::event::{PastPartition, PastState};
 use tanist_model::operator::group::GroupQuery;
 use tanist_model::operator::impact::Impact;
 use tanist_model::operator::incident::affected_topics;
+use tanist_model::operator::moment::Period;
 use tanist_model::operator::view::{PlanSummary, PlanView, StatusView};
 use tanist_model::operator::{
     AnswerFound, AnsweredBy, NotFound, OperatorRequest, OperatorResponse, RequestBody,
@@ -161,13 +162,16 @@ impl RequestHandler {
                 Some(model) => model.converse(messages, chat_tools()).await,
                 None => ModelTurn::Off,
             }),
-            RequestBody::Incidents { since, limit } => {
-                let incidents = self.history_reader.incidents(
-                    *since,
-                    *limit,
-                    self.clock.wall_ms(),
-                    session_timeout,
-                );
+            RequestBody::Incidents {
+                since,
+                until,
+                limit,
+            } => {
+                let now_ms = self.clock.wall_ms();
+                let period = Period::between(Some(*since), *until, now_ms);
+                let incidents =
+                    self.history_reader
+                        .incidents(period, *limit, now_ms, session_timeout);
                 incidents.await.unwrap_or_else(history_unavailable)
             }
             RequestBody::ConsumerGroups { incident } => {

@@ -17,6 +17,7 @@ use tanist_model::operator::event::{
     ClusterChange, ClusterEvent, EventFilter, EventsView, PastPartition, PastPartitionView,
     PastState,
 };
+use tanist_model::operator::moment::{Moment, Period};
 use tanist_model::operator::{OperatorResponse, RequestRefusal};
 use tanist_text::render::moment_ms;
 
@@ -129,14 +130,15 @@ pub(crate) async fn list_events(
     filter: EventFilter,
     now_wall_ms: u64,
 ) -> OperatorResponse {
-    let since_ms = u64::try_from(filter.since.as_millis()).unwrap_or(u64::MAX);
-    let from_ms = now_wall_ms.saturating_sub(since_ms);
+    let period = Period::between(Some(filter.since), filter.until, now_wall_ms);
     let files = files.clone();
     let mut events = VecDeque::new();
     let mut left_out = 0;
     let read = tokio::task::spawn_blocking(move || {
-        let recorded_since_wall_ms = files.read(from_ms, |event| {
-            events.extend(select(event, &filter));
+        let recorded_since_wall_ms = files.read(period.from_ms, |event| {
+            if !period.ends_before(event.wall_ms) {
+                events.extend(select(event, &filter));
+            }
             if events.len() > EVENTS_MAX {
                 events.pop_front();
                 left_out += 1;
@@ -178,12 +180,13 @@ pub(crate) async fn find_past_partition(
     now_ms: u64,
 ) -> OperatorResponse {
     // Times are given and shown in seconds, so a time means the end of its second.
-    let at_wall_ms = moment_ms(at, now_ms).map_or(now_ms, |at| now_ms.min(at.saturating_add(999)));
+    let at_wall_ms = now_ms.min(moment_ms(at, now_ms).saturating_add(999));
     let now = monitor.with(|monitor| monitor.partition(&partition).cloned());
     let files = files.clone();
     let read = tokio::task::spawn_blocking(move || {
         let filter = EventFilter {
-            since: Duration::MAX,
+            since: Moment::Ago(Duration::MAX),
+            until: None,
             topic: None,
             partition: Some(partition.clone()),
             broker: None,

@@ -17,10 +17,10 @@ use super::parts::{self, Sign};
 use super::site::{Page, PageError, Site, parameter};
 use crate::command_language::arguments::incident_or_change;
 use tanist_model::ids::{BrokerId, IncidentId, RecordIndex};
-use tanist_model::operator::question::Moment;
+use tanist_model::operator::moment::Moment;
 use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{AuditEntry, OperatorResponse, RequestBody};
-use tanist_text::render::{self, RecordText, moment_ms};
+use tanist_text::render::{self, RecordText};
 
 const RECORDS_MAX: u32 = 100;
 
@@ -175,7 +175,7 @@ async fn first_record(
     search: &Search,
 ) -> Result<Option<RecordIndex>, PageError> {
     let moment = search.from.parse::<Moment>().ok();
-    let Some(from_ms) = moment.and_then(|moment| moment_ms(moment, status.now_wall_ms)) else {
+    let Some(from_ms) = moment.map(|moment| moment.first_ms(status.now_wall_ms)) else {
         return Ok(search.first.parse().ok().map(RecordIndex));
     };
 

@@ -16,6 +16,7 @@ use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::event::EventFilter;
+use tanist_model::operator::moment::Moment;
 use tanist_model::operator::replication::{BrokerReplicasView, BrokersView, PartitionQuery};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck, RestartCheckView};
 use tanist_model::operator::risk::FailureTarget;
@@ -45,7 +46,8 @@ pub(super) async fn page(
         interruption: Interruption::Forbidden,
     };
     let filter = EventFilter {
-        since: HISTORY,
+        since: Moment::Ago(HISTORY),
+        until: None,
         topic: None,
         partition: None,
         broker: Some(id),

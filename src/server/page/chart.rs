@@ -6,6 +6,7 @@ use super::parts;
 use super::site::Site;
 use tanist_model::change::{ChangeCommand, ChangeStatus};
 use tanist_model::operator::event::{ClusterChange, EventFilter};
+use tanist_model::operator::moment::Moment;
 use tanist_model::operator::trend::{
     KEPT_FOR, Measure, POINTS, STEP_MS, Trend, TrendQuery, TrendsView,
 };
@@ -100,12 +101,14 @@ async fn marks(site: &Site, query: &TrendQuery) -> Vec<Mark> {
     let has_subject = broker.is_some() || topic.is_some();
     let (incidents, changes, events) = tokio::join!(
         site.ask(RequestBody::Incidents {
-            since: KEPT_FOR,
+            since: Moment::Ago(KEPT_FOR),
+            until: None,
             limit: INCIDENTS_MAX
         }),
         site.ask(RequestBody::Change(ChangeCommand::List)),
         site.ask(RequestBody::Events(EventFilter {
-            since: KEPT_FOR,
+            since: Moment::Ago(KEPT_FOR),
+            until: None,
             topic,
             partition: None,
             broker

@@ -207,12 +207,13 @@ mod tests {
             })
         );
 
-        let incidents = "request={\"incidents\":{\"since_ms\":1,\"limit\":2}}";
+        let incidents = "request={\"incidents\":{\"since\":\"7d\",\"limit\":2}}";
         let read = read_request(&format!("{incidents}&/incidents/limit=7"));
         assert_eq!(
             read,
             Ok(RequestBody::Incidents {
-                since: std::time::Duration::from_millis(1),
+                since: "7d".parse().unwrap(),
+                until: None,
                 limit: 7
             })
         );

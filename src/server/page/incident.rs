@@ -14,6 +14,7 @@ use crate::server::access::Visitor;
 use tanist_model::checkup::{BrokerFailure, Outage};
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::{IncidentReport, IncidentResponse, IncidentsView};
+use tanist_model::operator::moment::Moment;
 use tanist_model::operator::view::{IncidentView, Mode, StatusView};
 use tanist_model::operator::{AuditEntry, NotFound, OperatorResponse, RequestBody};
 use tanist_text::render::{
@@ -79,7 +80,8 @@ pub(super) async fn page(
 pub(super) async fn list(site: &Site) -> Result<Box<IncidentsView>, PageError> {
     match site
         .ask(RequestBody::Incidents {
-            since: LISTED_SINCE,
+            since: Moment::Ago(LISTED_SINCE),
+            until: None,
             limit: LISTED_MAX,
         })
         .await

@@ -11,6 +11,7 @@ use crate::server::access::Visitor;
 use tanist_model::change::{ChangeCommand, ChangeRequest, PartitionCount};
 use tanist_model::operator::capacity::{TopicSize, Traffic};
 use tanist_model::operator::event::EventFilter;
+use tanist_model::operator::moment::Moment;
 use tanist_model::operator::replication::{PartitionQuery, PartitionsView};
 use tanist_model::operator::trend::TrendQuery;
 use tanist_model::operator::view::StatusView;
@@ -29,7 +30,8 @@ pub(super) async fn page(
         ..partitions::all()
     };
     let filter = EventFilter {
-        since: HISTORY,
+        since: Moment::Ago(HISTORY),
+        until: None,
         topic: Some(name.clone()),
         partition: None,
         broker: None,

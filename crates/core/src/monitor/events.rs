@@ -431,6 +431,7 @@ fn setting_changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterCh
 pub fn select(mut event: ClusterEvent, filter: &EventFilter) -> Option<ClusterEvent> {
     let EventFilter {
         since: _,
+        until: _,
         topic,
         partition,
         broker,
@@ -740,7 +741,8 @@ mod tests {
             partitions,
         });
         let all = EventFilter {
-            since: std::time::Duration::ZERO,
+            since: "1h".parse().unwrap(),
+            until: None,
             topic: None,
             partition: None,
             broker: None,
@@ -821,7 +823,7 @@ mod tests {
             for number in 0..4 {
                 let name = format!("t1-{number}").parse().unwrap();
                 let filter = EventFilter {
-                    since: std::time::Duration::ZERO,
+                    since: "1h".parse().unwrap(), until: None,
                     topic: None,
                     partition: Some(name),
                     broker: None,

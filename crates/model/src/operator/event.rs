@@ -2,15 +2,14 @@
 //! format.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::input::TopicName;
-use super::question::{Moment, NamedPartition};
+use super::moment::Moment;
+use super::question::NamedPartition;
 use crate::ids::{BrokerId, ControllerId};
-use crate::time::Millis;
 use crate::topology::{BrokerState, PartitionRange};
 
 /// Partitions by topic name. The numbers of each topic are sorted.
@@ -93,8 +92,8 @@ pub enum ClusterChange {
 /// Which events to return. Every field that is set must match.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EventFilter {
-    #[serde(with = "Millis", rename = "since_ms")]
-    pub since: Duration,
+    pub since: Moment,
+    pub until: Option<Moment>,
     pub topic: Option<TopicName>,
     pub partition: Option<NamedPartition>,
     pub broker: Option<BrokerId>,

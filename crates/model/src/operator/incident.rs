@@ -29,6 +29,8 @@ pub struct IncidentsView {
     /// How far back the answer goes.
     #[serde(with = "Millis", rename = "since_ms")]
     pub since: Duration,
+    /// The end of the period, if the question named one.
+    pub until_wall_ms: Option<u64>,
     /// Kafka's `broker.session.timeout.ms`, or its default if Tanist may not read it.
     #[serde(with = "Millis", rename = "session_timeout_ms")]
     pub session_timeout: Duration,

@@ -5,11 +5,9 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::time::Duration;
-
-use jiff::civil::{Date, DateTime, Time};
 
 use super::TopicName;
+use super::moment::{Day, Moment};
 use crate::ids::{BrokerId, IncidentId};
 use crate::json::serde_as_text;
 
@@ -19,7 +17,7 @@ const QUESTION_BYTES_MAX: usize = 512;
 /// Words that the parser ignores, so that people can type whole sentences.
 const FILLER: &str = "why who did does do was is were has have been the a an of for on over by \
     at take took taken lead leads led leader leading get got chosen become became become nothing \
-    happen happened act acted moved move partition topic case incident about from to in";
+    happen happened act acted moved move partition topic case incident about from to in last";
 
 /// The parsed question. At least one of the optional fields is set.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -57,26 +55,6 @@ pub struct NamedPartition {
     pub number: i32,
 }
 
-/// The time that a question names.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Moment {
-    DateTime(DateTime),
-    /// The most recent time of this kind that the records cover.
-    TimeOfDay(Time),
-    /// So long before the question.
-    Ago(Duration),
-}
-
-impl Moment {
-    /// Replaces "5 min ago" by the time that it means.
-    pub fn at(self, now: DateTime) -> Self {
-        match self {
-            Self::Ago(span) => Self::DateTime(now.saturating_sub(span)),
-            other => other,
-        }
-    }
-}
-
 /// Why a question of `tanist why` cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum QuestionError {
@@ -112,7 +90,7 @@ impl FromStr for WhyQuestion {
         }
 
         let mut question = Self::default();
-        let mut date: Option<Date> = None;
+        let mut date: Option<Day> = None;
         let text = question.take_time_ago(text)?;
         let mut words = text
             .split_whitespace()
@@ -187,7 +165,7 @@ impl WhyQuestion {
     }
 
     /// Parses one word that is not a filler word.
-    fn read_word(&mut self, word: &str, date: &mut Option<Date>) -> Result<(), QuestionError> {
+    fn read_word(&mut self, word: &str, date: &mut Option<Day>) -> Result<(), QuestionError> {
         let small = word.to_lowercase();
         if let Some(digits) = small.strip_prefix('b')
             && let Ok(id) = digits.parse()
@@ -204,30 +182,22 @@ impl WhyQuestion {
             return set_once(&mut self.incident, Some(IncidentId(id)), word);
         }
 
-        let bare = word.trim_end_matches(['Z', 'z']);
-        if let Some(moment) = time(bare)
-            .map(Moment::TimeOfDay)
-            .or_else(|| date_time(bare).map(Moment::DateTime))
-        {
-            return set_once(&mut self.moment, Some(moment), word);
+        match word.parse::<Moment>() {
+            Ok(Moment::WholeDay(day)) => set_once(date, Some(day), word),
+            Ok(moment) => set_once(&mut self.moment, Some(moment), word),
+            Err(_) => set_once(&mut self.partition, word.parse().ok(), word),
         }
-
-        if let Ok(found) = bare.parse::<Date>() {
-            return set_once(date, Some(found), word);
-        }
-
-        set_once(&mut self.partition, word.parse().ok(), word)
     }
 
-    /// Combines a separate date with the time. A date alone means midnight.
-    fn add_date(&mut self, date: Option<Date>) -> Result<(), QuestionError> {
+    /// Combines a separate date with the time. A date alone means the whole day.
+    fn add_date(&mut self, date: Option<Day>) -> Result<(), QuestionError> {
         let Some(date) = date else { return Ok(()) };
         self.moment = match self.moment {
-            Some(Moment::DateTime(_) | Moment::Ago(_)) => {
+            Some(Moment::At(..) | Moment::WholeDay(_) | Moment::Ago(_)) => {
                 return Err(QuestionError::Duplicate(date.to_string()));
             }
-            Some(Moment::TimeOfDay(time)) => Some(Moment::DateTime(date.to_datetime(time))),
-            None => Some(Moment::DateTime(date.to_datetime(Time::midnight()))),
+            Some(Moment::TimeOfDay(time)) => Some(Moment::At(date, time)),
+            None => Some(Moment::WholeDay(date)),
         };
         Ok(())
     }
@@ -240,18 +210,6 @@ fn set_once<T>(slot: &mut Option<T>, value: Option<T>, word: &str) -> Result<(),
         None => Ok(()),
         Some(_) => Err(QuestionError::Duplicate(word.to_owned())),
     }
-}
-
-/// Parses `03:12` or `03:12:07`.
-fn time(word: &str) -> Option<Time> {
-    (word.contains(':') && !word.contains(['-', 'T', 't']))
-        .then(|| word.parse().ok())
-        .flatten()
-}
-
-/// Parses `2026-11-22T03:12`, also with seconds.
-fn date_time(word: &str) -> Option<DateTime> {
-    word.contains(':').then(|| word.parse().ok()).flatten()
 }
 
 impl FromStr for NamedPartition {
@@ -274,32 +232,6 @@ impl FromStr for NamedPartition {
 impl fmt::Display for NamedPartition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.number)
-    }
-}
-
-impl FromStr for Moment {
-    type Err = QuestionError;
-
-    fn from_str(text: &str) -> Result<Self, QuestionError> {
-        let span = text.trim().strip_suffix("ago").unwrap_or(text).trim();
-        if let Ok(span) = humantime::parse_duration(span) {
-            return Ok(Self::Ago(span));
-        }
-        let bare = text.trim_end_matches(['Z', 'z']).replace(' ', "T");
-        let moment = time(&bare)
-            .map(Self::TimeOfDay)
-            .or_else(|| date_time(&bare).map(Self::DateTime));
-        moment.ok_or_else(|| QuestionError::NoTime(text.to_owned()))
-    }
-}
-
-impl fmt::Display for Moment {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::DateTime(at) => write!(f, "{at}"),
-            Self::TimeOfDay(at) => write!(f, "{at}"),
-            Self::Ago(span) => write!(f, "{} ago", humantime::format_duration(*span)),
-        }
     }
 }
 
@@ -329,7 +261,7 @@ impl fmt::Display for WhyQuestion {
     }
 }
 
-serde_as_text!(WhyQuestion, NamedPartition, Moment);
+serde_as_text!(WhyQuestion, NamedPartition);
 
 #[cfg(test)]
 mod tests {
@@ -353,6 +285,8 @@ mod tests {
         check("2026-11-22T03:12:09Z", "why 2026-11-22T03:12:09");
         check("2026-11-22 03:12", "why 2026-11-22T03:12:00");
         check("INC-17", "why inc-17");
+        check("b2 last Tuesday", "why b2 tuesday");
+        check("yesterday at 03:12", "why yesterday 03:12:00");
         check("chg-31", "why inc-31");
         check("partition inc-17", "why partition inc-17");
         check("b2-0", "why partition b2-0");
@@ -361,22 +295,6 @@ mod tests {
             "who led orders-7 5 min ago?",
             "why partition orders-7 5m ago",
         );
-    }
-
-    #[test]
-    fn times_are_parsed_with_and_without_a_date() {
-        for (text, display) in [
-            ("03:12", "03:12:00"),
-            ("2026-11-22 03:12", "2026-11-22T03:12:00"),
-            ("2026-11-22T03:12:09Z", "2026-11-22T03:12:09"),
-            ("5m", "5m ago"),
-            ("5 min ago", "5m ago"),
-        ] {
-            assert_eq!(text.parse::<Moment>().unwrap().to_string(), display);
-        }
-        for text in ["", "yesterday", "2026-11-22", "25:00"] {
-            assert!(text.parse::<Moment>().is_err(), "{text}");
-        }
     }
 
     #[test]

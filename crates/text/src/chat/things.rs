@@ -1,12 +1,13 @@
 //! Finds the names, numbers and times in a sentence.
 
 use jiff::ToSpan;
-use jiff::civil::{Date, DateTime, Time, Weekday};
+use jiff::civil::{Date, DateTime, Time};
 
 use super::Context;
 use super::memory::Memory;
 use tanist_model::broker_setting::BROKER_SETTINGS;
 use tanist_model::operator::TopicName;
+use tanist_model::operator::moment::Day;
 use tanist_model::operator::question::NamedPartition;
 use tanist_model::tanist_setting::TANIST_SETTINGS;
 use tanist_model::topic_setting::TOPIC_SETTINGS;
@@ -485,16 +486,6 @@ fn size_unit(unit: &str) -> Option<&str> {
 /// Reads times of day and days: `03:12`, `3pm`, `3 pm`, `noon`, `yesterday`, `Monday`,
 /// `2026-11-22`.
 fn time(word: &str, next: &str, today: Date) -> Option<(usize, Kind, String)> {
-    const WEEKDAYS: [(&str, Weekday); 7] = [
-        ("monday", Weekday::Monday),
-        ("tuesday", Weekday::Tuesday),
-        ("wednesday", Weekday::Wednesday),
-        ("thursday", Weekday::Thursday),
-        ("friday", Weekday::Friday),
-        ("saturday", Weekday::Saturday),
-        ("sunday", Weekday::Sunday),
-    ];
-
     let clock = |length, hour: i8| {
         Some((
             length,
@@ -518,15 +509,11 @@ fn time(word: &str, next: &str, today: Date) -> Option<(usize, Kind, String)> {
         )
     };
 
-    let weekday = WEEKDAYS
-        .iter()
-        .find(|(name, _)| *name == word)
-        .map(|(_, weekday)| *weekday);
-    let day = match word {
-        "yesterday" => today.yesterday().ok(),
-        _ => weekday
-            .and_then(|weekday| today.nth_weekday(-1, weekday).ok())
-            .or_else(|| word.parse().ok()),
+    let day: Option<Date> = match word.parse::<Day>() {
+        // The known sentences contain "today" as an ordinary word.
+        Ok(Day::Today) => None,
+        Ok(day) => Some(day.date(today)),
+        Err(_) => word.parse().ok(),
     };
 
     match word {

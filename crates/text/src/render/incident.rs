@@ -687,12 +687,14 @@ pub fn totals(view: &IncidentsView) -> String {
     } else {
         None
     };
-    let period = match (oldest, view.since.as_secs() / 86_400) {
-        (None, days @ 2..) => format!("In the last {days} days"),
-        _ => format!(
-            "Since {}",
-            time_text(oldest.unwrap_or(asked), view.now_wall_ms)
-        ),
+    let from = time_text(oldest.unwrap_or(asked), view.now_wall_ms);
+    let seconds = view.since.as_secs();
+    let period = match (view.until_wall_ms, oldest, seconds / 86_400) {
+        (Some(until), ..) => format!("From {from} to {}", time_text(until, view.now_wall_ms)),
+        (None, None, days @ 2..) if seconds.is_multiple_of(86_400) => {
+            format!("In the last {days} days")
+        }
+        _ => format!("Since {from}"),
     };
 
     let failures: Vec<&IncidentReport> = view

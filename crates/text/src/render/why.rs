@@ -8,13 +8,10 @@ mod story;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use jiff::Timestamp;
-use jiff::civil::Date;
-use jiff::tz::TimeZone;
-
 use tanist_model::ids::{BrokerId, IncidentId, RecordIndex};
 use tanist_model::operator::incident::finding_of;
-use tanist_model::operator::question::{Detail, Moment, Negated, WhyQuestion};
+use tanist_model::operator::moment::Moment;
+use tanist_model::operator::question::{Detail, Negated, WhyQuestion};
 use tanist_model::operator::{AnswerFound, Explanation};
 use tanist_model::record::{Body, Record};
 
@@ -270,40 +267,17 @@ fn mentions_broker(record: &Record, broker: BrokerId) -> bool {
 fn resolve_moment(moment: Moment, records: &[(RecordIndex, Record)]) -> Option<u64> {
     let newest = records.iter().map(|(_, record)| record.wall_ms).max()?;
     let oldest = records.iter().map(|(_, record)| record.wall_ms).min()?;
-    let at = moment_ms(moment, newest)?;
+    let at = moment_ms(moment, newest);
     (oldest <= at.saturating_add(MINUTE_MS)).then_some(at)
 }
 
 /// Returns the wall-clock time in milliseconds that a person means if the newest record is from
-/// `newest_ms`.
-pub fn moment_ms(moment: Moment, newest_ms: u64) -> Option<u64> {
+/// `newest_ms`. A whole day stands for its last minute, so that the answer covers the day.
+pub fn moment_ms(moment: Moment, newest_ms: u64) -> u64 {
     match moment {
-        Moment::DateTime(at) => utc_ms(at),
-        Moment::Ago(span) => {
-            Some(newest_ms.saturating_sub(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
+        Moment::WholeDay(day) => {
+            Moment::At(day, jiff::civil::time(23, 59, 0, 0)).first_ms(newest_ms)
         }
-        Moment::TimeOfDay(time) => {
-            let last: Date = Timestamp::from_millisecond(i64::try_from(newest_ms).ok()?)
-                .ok()?
-                .to_zoned_datetime(TimeZone::UTC)
-                .date();
-            // People mean the last time that it was this time of day: today, or else yesterday.
-            let today = utc_ms(last.to_datetime(time))?;
-            if today <= newest_ms {
-                Some(today)
-            } else {
-                utc_ms(last.yesterday().ok()?.to_datetime(time))
-            }
-        }
+        _ => moment.first_ms(newest_ms),
     }
-}
-
-fn utc_ms(at: jiff::civil::DateTime) -> Option<u64> {
-    u64::try_from(
-        at.to_zoned_datetime(TimeZone::UTC)
-            .ok()?
-            .timestamp()
-            .as_millisecond(),
-    )
-    .ok()
 }

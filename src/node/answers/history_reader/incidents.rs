@@ -9,6 +9,7 @@ use super::{HistoryReader, decode_entry, oldest_first};
 use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter};
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::{IncidentReport, IncidentsView, PageReport};
+use tanist_model::operator::moment::Period;
 use tanist_model::operator::{AuditEntry, OperatorResponse};
 use tanist_model::record::{Body, Record};
 
@@ -19,13 +20,12 @@ const INCIDENT_RECORDS_MAX: usize = 100;
 impl HistoryReader {
     pub(crate) async fn incidents(
         &self,
-        since: Duration,
+        period: Period,
         limit: u32,
         now_wall_ms: u64,
         session_timeout: Duration,
     ) -> Result<OperatorResponse, AuditError> {
-        let began =
-            now_wall_ms.saturating_sub(u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
+        let began = period.from_ms;
         let kinds =
             ["alert", "alert_ended", "failed_again"].map(|kind| format!("\"body\":{{\"{kind}\":"));
         let scan = self
@@ -33,9 +33,10 @@ impl HistoryReader {
             .await?;
         let mut pages = PageReport::all_in(scan.entries.iter().rev().map(|entry| &entry.record));
         pages.retain(|page| page.ended_wall_ms.is_none_or(|ended| began <= ended));
+        pages.retain(|page| !period.ends_before(page.began_wall_ms));
         let incidents_max = usize::try_from(limit).unwrap_or(usize::MAX);
         let mut ids = self
-            .opened_since(began, incidents_max.saturating_add(1))
+            .opened_in(period, incidents_max.saturating_add(1))
             .await?;
 
         // An incident from before can have failed again in the period.
@@ -45,7 +46,7 @@ impl HistoryReader {
             .filter(|entry| matches!(entry.record.body, Body::FailedAgain(_)));
         ids.extend(
             again
-                .filter(|entry| began <= entry.record.wall_ms)
+                .filter(|entry| period.contains(entry.record.wall_ms))
                 .filter_map(|entry| entry.record.incident),
         );
 
@@ -57,12 +58,14 @@ impl HistoryReader {
         }
 
         incidents.retain(|failure| failure.end.is_none_or(|end| began <= end.wall_ms));
+        incidents.retain(|failure| !period.ends_before(failure.began_wall_ms));
         incidents.sort_by_key(|failure| Reverse(failure.began_wall_ms));
         let has_more = ids.len() > incidents_max || pages.len() > incidents_max;
         pages.truncate(incidents_max);
         let view = IncidentsView {
             now_wall_ms,
-            since,
+            since: Duration::from_millis(now_wall_ms.saturating_sub(began)),
+            until_wall_ms: period.to_ms,
             session_timeout,
             incidents,
             pages,
@@ -72,10 +75,10 @@ impl HistoryReader {
         Ok(OperatorResponse::Incidents(Box::new(view)))
     }
 
-    /// Returns the newest incidents that were opened after a time.
-    async fn opened_since(
+    /// Returns the newest incidents that were opened in a period.
+    async fn opened_in(
         &self,
-        wall_ms: u64,
+        period: Period,
         count_max: usize,
     ) -> Result<BTreeSet<IncidentId>, AuditError> {
         let mut ids = BTreeSet::new();
@@ -85,11 +88,13 @@ impl HistoryReader {
             let page = self.store.find(query).await?;
             let oldest = page.links.last().map(|link| link.index);
             for opening in page.links.into_iter().filter_map(decode_entry) {
-                if opening.record.wall_ms < wall_ms || ids.len() >= count_max {
+                if opening.record.wall_ms < period.from_ms || ids.len() >= count_max {
                     return Ok(ids);
                 }
                 // Changes have IDs of the same kind.
-                if matches!(opening.record.body, Body::IncidentOpened(_)) {
+                if matches!(opening.record.body, Body::IncidentOpened(_))
+                    && period.contains(opening.record.wall_ms)
+                {
                     ids.insert(IncidentId(opening.index.0));
                 }
             }

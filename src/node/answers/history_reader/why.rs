@@ -8,7 +8,8 @@ use super::{HistoryReader, RECENT_RECORDS_MAX, decode_entry, oldest_first};
 use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
 use tanist_model::ids::{IncidentId, PartitionId, RecordIndex};
 use tanist_model::operator::OperatorResponse;
-use tanist_model::operator::question::{Moment, NamedPartition, WhyQuestion};
+use tanist_model::operator::moment::Moment;
+use tanist_model::operator::question::{NamedPartition, WhyQuestion};
 use tanist_model::record::{Body, Record};
 use tanist_text::render::{self, ReadFrom};
 
@@ -111,7 +112,7 @@ impl HistoryReader {
         found: &mut RecordsByIndex,
     ) -> Result<ReadFrom, AuditError> {
         let newest = found.values().map(|record| record.wall_ms).max();
-        let Some(at) = newest.and_then(|newest| render::moment_ms(moment, newest)) else {
+        let Some(at) = newest.map(|newest| render::moment_ms(moment, newest)) else {
             return Ok(ReadFrom::START);
         };
 
