@@ -145,6 +145,9 @@ enum CommandArguments {
     Approve {
         /// Its ID, for example 50a4345521fd or chg-31
         id: ApprovalId,
+        /// Say why, for the audit log
+        #[arg(long)]
+        reason: Option<Reason>,
     },
     /// Reject a plan or a change, or end a running change (moved partitions stay where they are)
     Reject {
@@ -882,7 +885,7 @@ impl CommandArguments {
                 return Ok(Command::Simulate(arguments.into_simulation()));
             }
             Self::Audit(command) => command.into_query(),
-            Self::Approve { id } => Query::Single(id.approve()),
+            Self::Approve { id, reason } => Query::Single(id.approve(reason)),
             Self::Reject { id, reason } => Query::Single(id.reject(reason)),
             Self::Plan(PlanArguments::List) => Query::Single(RequestBody::PlanList),
             Self::Plan(PlanArguments::Show { digest }) => {
@@ -1011,10 +1014,10 @@ impl ConfigArguments {
 }
 
 impl ApprovalId {
-    fn approve(self) -> RequestBody {
+    fn approve(self, reason: Option<Reason>) -> RequestBody {
         match self {
-            Self::Plan(digest) => RequestBody::Approve { digest },
-            Self::Change(change) => RequestBody::Change(ChangeCommand::Approve { change }),
+            Self::Plan(digest) => RequestBody::Approve { digest, reason },
+            Self::Change(change) => RequestBody::Change(ChangeCommand::Approve { change, reason }),
         }
     }
 
@@ -1203,14 +1206,18 @@ mod tests {
         assert_eq!(
             request("approve 0123456789ab"),
             RequestBody::Approve {
-                digest: digest.clone()
+                digest: digest.clone(),
+                reason: None
             }
         );
 
         let change = ChangeId(IncidentId(31));
         assert_eq!(
-            request("approve chg-31"),
-            RequestBody::Change(ChangeCommand::Approve { change })
+            request("approve chg-31 --reason OPS-7"),
+            RequestBody::Change(ChangeCommand::Approve {
+                change,
+                reason: Some("OPS-7".parse().unwrap())
+            })
         );
         let reason: Reason = "not-now".parse().unwrap();
         assert_eq!(

@@ -93,6 +93,8 @@ pub enum RequestBody {
     },
     Approve {
         digest: DigestPrefix,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<Reason>,
     },
     Reject {
         digest: DigestPrefix,

@@ -320,3 +320,14 @@ impl Action {
         }
     }
 }
+
+impl Origin {
+    /// Returns the person who has asked for this very plan. Tanist plans the steps of a change.
+    pub fn requester(&self) -> Option<&Person> {
+        match self {
+            Self::Undo { by, .. } => by.person(),
+            Self::Isolation { by, .. } => Some(by),
+            Self::Finding { .. } | Self::Failback { .. } | Self::Change { .. } => None,
+        }
+    }
+}

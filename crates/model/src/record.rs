@@ -16,6 +16,7 @@ use super::fast_failover::{OpenRequest, RequestEnd};
 use super::finding::{Finding, FindingKind};
 use super::ids::{Actor, BrokerId, ClusterId, Digest, IncidentId, NodeId, Person, RequestId, Term};
 use super::notification::Notification;
+use super::operator::Reason;
 use super::plan::PlanDigest;
 use super::restart::RestartEvent;
 use super::review::Review;
@@ -113,6 +114,8 @@ pub enum Body {
     Approved {
         plan: PlanDigest,
         by: Person,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<Reason>,
         /// Identifies repeated requests.
         request: RequestId,
     },

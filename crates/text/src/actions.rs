@@ -234,10 +234,10 @@ pub fn approve_plan(plan: &PlanDigest) -> Text {
     let digest = plan.short();
     tanist(
         &format!("approve {digest}"),
-        digest
-            .parse()
-            .ok()
-            .map(|digest| RequestBody::Approve { digest }),
+        digest.parse().ok().map(|digest| RequestBody::Approve {
+            digest,
+            reason: None,
+        }),
     )
 }
 
@@ -269,7 +269,10 @@ pub fn show_change(change: ChangeId) -> Text {
 pub fn approve_change(change: ChangeId) -> Text {
     tanist(
         &format!("approve {change}"),
-        RequestBody::Change(ChangeCommand::Approve { change }),
+        RequestBody::Change(ChangeCommand::Approve {
+            change,
+            reason: None,
+        }),
     )
 }
 

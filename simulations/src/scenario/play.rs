@@ -447,7 +447,10 @@ impl Player {
                     return Some(self.note_failure("no plan waits for approval".to_owned()));
                 };
                 if *action == OperatorAction::Approve {
-                    RequestBody::Approve { digest }
+                    RequestBody::Approve {
+                        digest,
+                        reason: None,
+                    }
                 } else {
                     RequestBody::Reject { digest, reason }
                 }
@@ -687,7 +690,12 @@ fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option
             reason: Some(reason),
         },
         ChangeAction::Undo => ChangeRequest::Undo { change: newest()? },
-        ChangeAction::Approve => return Some(ChangeCommand::Approve { change: newest()? }),
+        ChangeAction::Approve => {
+            return Some(ChangeCommand::Approve {
+                change: newest()?,
+                reason: None,
+            });
+        }
         ChangeAction::Reject => {
             return Some(ChangeCommand::Reject {
                 change: newest()?,

@@ -93,10 +93,20 @@ impl World {
 
         let changes: Vec<ChangeId> = changes.map(|(id, _)| *id).collect();
         for digest in pending {
-            self.send_operator_request(leader, OPERATOR_NAME, RequestBody::Approve { digest });
+            self.send_operator_request(
+                leader,
+                OPERATOR_NAME,
+                RequestBody::Approve {
+                    digest,
+                    reason: None,
+                },
+            );
         }
         for change in changes {
-            let approve = RequestBody::Change(ChangeCommand::Approve { change });
+            let approve = RequestBody::Change(ChangeCommand::Approve {
+                change,
+                reason: None,
+            });
             self.send_operator_request(leader, OPERATOR_NAME, approve);
         }
     }

@@ -280,7 +280,7 @@ pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
     match &summary.status {
         ChangeStatus::AwaitingApproval { .. } => html! {
             @if !is_own && !summary.approvals.contains(&visitor.person) {
-                (button(ChangeCommand::Approve { change }, "Approve", true))
+                (button(ChangeCommand::Approve { change, reason: None }, "Approve", true))
             }
             (reject(visitor, change, "Reject"))
             @if visitor.role < UserRole::Approver {

@@ -86,7 +86,10 @@ pub(super) async fn carry_out(site: &Site, request: RequestBody, mut attempt: At
         if fingerprint(view) != *seen_plan {
             return answer::show(site, &answer, &attempt).await;
         }
-        let approve = RequestBody::Change(ChangeCommand::Approve { change });
+        let approve = RequestBody::Change(ChangeCommand::Approve {
+            change,
+            reason: None,
+        });
         attempt.request = Some(approve.clone());
         attempt.seen_plan = None;
         answer = site.ask(approve).await;

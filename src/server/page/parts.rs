@@ -165,7 +165,7 @@ pub(super) fn decide(visitor: &Visitor, plan: &PlanDigest) -> Markup {
     }
 
     html! {
-        (button(visitor, &RequestBody::Approve { digest }, "Approve", true))
+        (button(visitor, &RequestBody::Approve { digest, reason: None }, "Approve", true))
         (with_reason(visitor, &reject, "/reject/reason", "Reject"))
     }
 }

@@ -152,6 +152,8 @@ pub enum ChangeRecord {
     },
     Approved {
         by: Person,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<Reason>,
         request: RequestId,
         /// Whether the language model had said that the change breaks a house rule.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -229,6 +231,8 @@ pub enum ChangeCommand {
     },
     Approve {
         change: ChangeId,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<Reason>,
     },
     /// Also stops a change that is running.
     Reject {

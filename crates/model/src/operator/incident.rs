@@ -8,10 +8,10 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::AuditEntry;
+use super::{AuditEntry, Reason};
 use crate::checkup::{BrokerFailure, Outage};
 use crate::finding::{Ballot, Finding, FindingKind};
-use crate::ids::{BrokerId, IncidentId, NodeId};
+use crate::ids::{BrokerId, IncidentId, NodeId, Person};
 use crate::notification::{AlertLevel, Notification};
 use crate::observation::Reachability;
 use crate::plan::{Origin, Plan};
@@ -130,6 +130,27 @@ pub struct IncidentReport {
     /// out.
     #[serde(with = "OptionalMillis", rename = "in_mode_auto_ms")]
     pub in_mode_auto: Option<Duration>,
+    /// What people did, oldest first.
+    pub interventions: Vec<Intervention>,
+}
+
+/// What a person did about a plan of an incident.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Intervention {
+    pub by: Person,
+    pub kind: InterventionKind,
+    /// Why the plan was made. `None` if its record was not read.
+    pub origin: Option<Origin>,
+    pub reason: Option<Reason>,
+}
+
+/// Whether a person asked for a plan or decided about it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum InterventionKind {
+    Requested,
+    Approved,
+    Rejected,
 }
 
 /// When and how an incident was closed.
@@ -300,6 +321,7 @@ impl IncidentReport {
                 _ => None,
             },
             kafka_alone,
+            interventions: interventions(records),
         })
     }
 
@@ -431,6 +453,50 @@ fn until_kafka_helped<'a, 'b>(records: &'a [&'b Record]) -> &'a [&'b Record] {
     } else {
         before
     }
+}
+
+fn interventions(records: &[&Record]) -> Vec<Intervention> {
+    let mut origins = BTreeMap::new();
+    let mut found = Vec::new();
+    for record in records {
+        let (by, kind, digest, reason) = match &record.body {
+            Body::Decided(decision) => {
+                let (Some(plan), Some(digest)) = (&decision.plan, decision.plan_digest) else {
+                    continue;
+                };
+                origins.insert(digest, plan.origin.clone());
+                let Some(by) = plan.origin.requester() else {
+                    continue;
+                };
+                (by, InterventionKind::Requested, digest, None)
+            }
+            Body::Approved {
+                plan, by, reason, ..
+            } => (by, InterventionKind::Approved, *plan, reason.clone()),
+            Body::Rejected {
+                plan, by, reason, ..
+            } => (
+                by,
+                InterventionKind::Rejected,
+                *plan,
+                Reason::from_sentence(reason),
+            ),
+            _ => continue,
+        };
+
+        // A plan is recorded when it begins to wait, and again when it starts.
+        let intervention = Intervention {
+            by: by.clone(),
+            kind,
+            origin: origins.get(&digest).cloned(),
+            reason,
+        };
+        if !found.contains(&intervention) {
+            found.push(intervention);
+        }
+    }
+
+    found
 }
 
 fn joint_failover<'a>(records: &[&'a Record]) -> Option<&'a JointFailover> {

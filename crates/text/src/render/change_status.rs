@@ -12,8 +12,8 @@ use super::Style;
 use super::change_effect::{effect_table, worse_text};
 use super::changes::{difference, plan_text, refusal_text};
 use super::formatting::{
-    TopicNames, bytes_text, count_text, duration_text, escape, join_and, quoted, table, table_text,
-    utc_minute_text, wrap,
+    TopicNames, bytes_text, count_text, duration_text, escape, join_and, quoted, reason_suffix,
+    table, table_text, utc_minute_text, wrap,
 };
 use super::requests::request_text;
 use super::review::{hold_reason, review_lines};
@@ -372,15 +372,21 @@ pub fn change_record(record: &ChangeRecord) -> Text {
         }
         ChangeRecord::Approved {
             by,
+            reason,
             against_rule: true,
             ..
         } => {
             text!(
-                "{} approved the change against the language model's objection",
-                escape(&by.0)
+                "{} approved the change against the language model's objection{}",
+                escape(&by.0),
+                reason_suffix(reason.as_ref())
             )
         }
-        ChangeRecord::Approved { by, .. } => text!("{} approved the change", escape(&by.0)),
+        ChangeRecord::Approved { by, reason, .. } => text!(
+            "{} approved the change{}",
+            escape(&by.0),
+            reason_suffix(reason.as_ref())
+        ),
         ChangeRecord::StatusChanged { status, by, .. } => match (status, by) {
             (ChangeStatus::Running, Some(by)) => text!("{} resumed the change", escape(&by.0)),
             (ChangeStatus::Running, _) => "the change continues".into(),

@@ -9,6 +9,7 @@ use comfy_table::{ContentArrangement, Table};
 use jiff::Timestamp;
 
 use tanist_model::ids::{PartitionId, TopicId};
+use tanist_model::operator::Reason;
 use tanist_model::operator::restart_check::NamedPartitions;
 use tanist_model::record::{Body, Record};
 use tanist_model::topology::{PartitionSet, Topology};
@@ -45,6 +46,13 @@ pub fn escape(text: &str) -> String {
 /// become single ones.
 pub(super) fn quoted(text: &str) -> String {
     format!("\"{}\"", escape(text).replace('"', "'"))
+}
+
+/// Returns a colon and the reason that a person has given, or nothing.
+pub(super) fn reason_suffix(reason: Option<&Reason>) -> String {
+    reason
+        .map(|reason| format!(": {}", quoted(reason.text())))
+        .unwrap_or_default()
 }
 
 /// Quotes a text for the shell if necessary. Racks and users can have any name.

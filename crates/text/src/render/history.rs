@@ -17,8 +17,8 @@ use super::alerts::{alert_text, level_name};
 use super::change_status::change_record;
 use super::fast_failover;
 use super::formatting::{
-    TopicNames, count_text, duration_text, escape, join_and, join_commas, quoted, table,
-    table_text, texts, utc_text, wrap,
+    TopicNames, count_text, duration_text, escape, join_and, join_commas, quoted, reason_suffix,
+    table, table_text, texts, utc_text, wrap,
 };
 use super::plans::{plan_lines, ruling_lines};
 use super::review::{outcome, question_lines, review_lines};
@@ -150,7 +150,14 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
             fast_failover::request_end(request.partitions.len(), *why).into()
         }
         Body::Review(review) => review_lines(review).join(" ").into(),
-        Body::Approved { plan, by, .. } => text!("{} approved {}", escape(&by.0), plan_name(plan)),
+        Body::Approved {
+            plan, by, reason, ..
+        } => text!(
+            "{} approved {}{}",
+            escape(&by.0),
+            plan_name(plan),
+            reason_suffix(reason.as_ref())
+        ),
         Body::Rejected {
             plan, by, reason, ..
         } => {

@@ -10,10 +10,10 @@ use tanist_model::observation::Reachability;
 use tanist_model::operator::AuditEntry;
 use tanist_model::operator::group::GroupsView;
 use tanist_model::operator::incident::{
-    IncidentReport, IncidentResponse, IncidentsView, PageReport, failover_plans, failures_in,
-    finding_of, silence_before,
+    IncidentReport, IncidentResponse, IncidentsView, InterventionKind, PageReport, failover_plans,
+    failures_in, finding_of, silence_before,
 };
-use tanist_model::plan::{CandidateResult, LeaderChoice, PlanDigest};
+use tanist_model::plan::{CandidateResult, LeaderChoice, Origin, PlanDigest};
 use tanist_model::record::{
     Body, Decision, FailoverStage, Inaction, Outcome, Record, TimelineEntry,
 };
@@ -21,8 +21,8 @@ use tanist_model::record::{
 use super::Style;
 use super::formatting::{
     TopicNames, as_sentence, capitalized, count_text, duration_text, escape, full_sentence,
-    join_and, join_commas, precise_duration_text, table, table_text, time_text, utc_minute_text,
-    utc_seconds, utc_text, wrap,
+    join_and, join_commas, join_sentences, precise_duration_text, reason_suffix, table, table_text,
+    time_text, utc_minute_text, utc_seconds, utc_text, wrap,
 };
 use super::history::{record as record_text, subjects, summary};
 use super::review::{cited_facts, outcome as review_outcome, review_lines};
@@ -262,6 +262,30 @@ pub fn response_text(report: &IncidentReport) -> String {
         IncidentResponse::Failed(status) => sentences::outcome(*status).to_owned(),
         IncidentResponse::Unfinished => "not finished".to_owned(),
     }
+}
+
+/// Says who requested, approved or rejected plans. Returns `None` if no person took part.
+pub(super) fn interventions_text(report: &IncidentReport) -> Option<String> {
+    if report.interventions.is_empty() {
+        return None;
+    }
+
+    let sentences = report.interventions.iter().map(|intervention| {
+        let verb = match intervention.kind {
+            InterventionKind::Requested => "requested",
+            InterventionKind::Approved => "approved",
+            InterventionKind::Rejected => "rejected",
+        };
+        let plan = match intervention.origin {
+            Some(Origin::Failback { .. }) => "the failback",
+            Some(Origin::Undo { .. }) => "the undo",
+            Some(Origin::Isolation { .. }) => "the isolation",
+            Some(Origin::Finding { .. } | Origin::Change { .. }) | None => "Tanist's plan",
+        };
+        let reason = reason_suffix(intervention.reason.as_ref());
+        format!("{} {verb} {plan}{reason}", escape(&intervention.by.0))
+    });
+    Some(join_sentences(sentences))
 }
 
 /// Says how long clients wait for Kafka alone.
@@ -557,7 +581,11 @@ pub(super) fn incidents(view: &IncidentsView, style: Style) -> Text {
             one.partitions_led.to_string(),
             outage_text(one, now),
             kafka_alone_text(one.kafka_alone),
-            response_text(one),
+            join_sentences(
+                [response_text(one)]
+                    .into_iter()
+                    .chain(interventions_text(one)),
+            ),
         ]);
     }
 

@@ -324,7 +324,9 @@ impl RequestContext<'_, '_> {
                 self.suggest_change(request, reason.clone())
             }
             ChangeCommand::Withdraw { change } => self.withdraw_suggestion(*change),
-            ChangeCommand::Approve { change } => self.approve_change(*change),
+            ChangeCommand::Approve { change, reason } => {
+                self.approve_change(*change, reason.clone())
+            }
             ChangeCommand::Reject { change, reason } => {
                 let reason = reason.text().to_owned();
                 self.set_change_status(*change, ChangeStatus::Rejected { by, reason })
@@ -588,7 +590,7 @@ impl RequestContext<'_, '_> {
         self.record_new_change(new)
     }
 
-    fn approve_change(&mut self, id: ChangeId) -> Answered {
+    fn approve_change(&mut self, id: ChangeId, reason: Option<Reason>) -> Answered {
         let by = self.request.by.clone();
         let state = self.step.state;
         let Some(change) = state.changes.get(&id) else {
@@ -645,6 +647,7 @@ impl RequestContext<'_, '_> {
         let against_rule = change.review.as_deref().is_some_and(Review::breaks_rule);
         let record = ChangeRecord::Approved {
             by,
+            reason,
             request: self.request.id,
             against_rule,
         };

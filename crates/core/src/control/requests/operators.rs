@@ -25,7 +25,7 @@ use tanist_model::ids::{Actor, BrokerId, IncidentId};
 use tanist_model::maintenance::MAINTENANCE_MAX;
 use tanist_model::operator::risk::FailureTarget;
 use tanist_model::operator::{
-    AnsweredBy, DigestPrefix, NotFound, OperatorRequest, OperatorResponse, RequestBody,
+    AnsweredBy, DigestPrefix, NotFound, OperatorRequest, OperatorResponse, Reason, RequestBody,
     RequestRefusal,
 };
 use tanist_model::plan::{Origin, PlanDigest, Risk};
@@ -79,7 +79,7 @@ impl<'b> RequestContext<'_, 'b> {
         let by = self.request.by.clone();
         let request = self.request.id;
         match &self.request.body {
-            RequestBody::Approve { digest } => self.approve(digest),
+            RequestBody::Approve { digest, reason } => self.approve(digest, reason.clone()),
             RequestBody::Reject { digest, reason } => self.reject(digest, reason.text()),
             RequestBody::Undo { incident } => self.undo(*incident),
             RequestBody::Isolate { broker } => self.isolate(*broker),
@@ -272,7 +272,7 @@ impl<'b> RequestContext<'_, 'b> {
     }
 
     /// Approves a plan. If enough people have approved it, records the intent to run it.
-    fn approve(&mut self, prefix: &DigestPrefix) -> Answered {
+    fn approve(&mut self, prefix: &DigestPrefix, reason: Option<Reason>) -> Answered {
         let policy = &self.step.options.policy;
         let by = &self.request.by;
         if policy.mode == Mode::Observe {
@@ -319,6 +319,7 @@ impl<'b> RequestContext<'_, 'b> {
         let approved = Body::Approved {
             plan,
             by: by.clone(),
+            reason,
             request: self.request.id,
         };
 

@@ -135,7 +135,13 @@ fn change_is_recorded_once_its_plan_is_made() {
     );
 
     // An approval plans the request again, because a setting may have become dangerous meanwhile.
-    world.ask_about_change(2, ChangeCommand::Approve { change: id });
+    world.ask_about_change(
+        2,
+        ChangeCommand::Approve {
+            change: id,
+            reason: None,
+        },
+    );
     assert_eq!(world.answers.len(), 1);
     world.plan_and_commit();
     assert_eq!(world.change(), (id, ChangeStatus::Running));
@@ -237,7 +243,13 @@ fn outdated_change_is_replaced_when_it_is_approved() {
     world.plan_and_commit();
     let (id, _) = world.change();
     world.move_partition();
-    world.ask_about_change(2, ChangeCommand::Approve { change: id });
+    world.ask_about_change(
+        2,
+        ChangeCommand::Approve {
+            change: id,
+            reason: None,
+        },
+    );
     world.plan_and_commit();
     let changes = &world.controller.state().changes;
     assert_eq!(

@@ -78,6 +78,7 @@ pub(super) fn pause() -> RequestBody {
 pub(super) fn approve(plan: PlanDigest) -> RequestBody {
     RequestBody::Approve {
         digest: plan.to_string().parse().unwrap(),
+        reason: None,
     }
 }
 

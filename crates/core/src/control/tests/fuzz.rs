@@ -97,6 +97,7 @@ fn requests() -> Vec<Value> {
         },
         RequestBody::Approve {
             digest: "abcdef".parse().unwrap(),
+            reason: None,
         },
         RequestBody::Reject {
             digest: "abcdef".parse().unwrap(),

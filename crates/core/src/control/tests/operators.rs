@@ -159,7 +159,13 @@ fn change_of_an_assistant_waits_for_a_person() {
     );
 
     let change = *id;
-    world.request_and_commit(2, RequestBody::Change(ChangeCommand::Approve { change }));
+    world.request_and_commit(
+        2,
+        RequestBody::Change(ChangeCommand::Approve {
+            change,
+            reason: None,
+        }),
+    );
     world.pass_and_commit(Duration::from_secs(1));
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
 
@@ -701,6 +707,7 @@ fn observe_mode_refuses_approvals() {
         1,
         RequestBody::Approve {
             digest: "abcdef".parse().unwrap(),
+            reason: None,
         },
     );
     assert_eq!(

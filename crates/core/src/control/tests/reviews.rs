@@ -286,7 +286,13 @@ fn delayed_change(answer: ReviewAnswer, delay: Duration) -> World {
     let change = world.change().0;
     let reason = "network work".parse().unwrap();
     world.request_and_commit(2, RequestBody::Pause { reason });
-    world.ask_about_change(3, ChangeCommand::Approve { change });
+    world.ask_about_change(
+        3,
+        ChangeCommand::Approve {
+            change,
+            reason: None,
+        },
+    );
     world.live(delay);
     assert_eq!(world.change().1, ChangeStatus::Running);
 
@@ -321,7 +327,13 @@ fn change_that_starts_late_waits_if_it_breaks_a_new_rule() {
 
         // The same person can approve it again.
         let change = world.change().0;
-        world.ask_about_change(5, ChangeCommand::Approve { change });
+        world.ask_about_change(
+            5,
+            ChangeCommand::Approve {
+                change,
+                reason: None,
+            },
+        );
         world.live(Duration::from_secs(2));
         assert!(!world.decisions().is_empty(), "{:?}", world.kinds());
     }

@@ -45,7 +45,13 @@ fn observing_trio_acts_after_an_approved_change_of_the_mode() {
         "{view:?}"
     );
     assert_eq!(world.controller.mode(), Mode::Observe);
-    let (_, view) = change(ask(&mut world, ChangeCommand::Approve { change: id }));
+    let (_, view) = change(ask(
+        &mut world,
+        ChangeCommand::Approve {
+            change: id,
+            reason: None,
+        },
+    ));
     assert_eq!(view.summary.status, ChangeStatus::Done);
     assert_eq!(world.controller.mode(), Mode::Auto);
 
@@ -138,14 +144,23 @@ fn settings_can_ask_for_the_approval_of_a_second_person() {
         by: Person("ada".to_owned()),
     };
     assert_eq!(
-        ask(&mut world, ChangeCommand::Approve { change: id }),
+        ask(
+            &mut world,
+            ChangeCommand::Approve {
+                change: id,
+                reason: None
+            }
+        ),
         OperatorResponse::Refused(refusal)
     );
 
     world.ask_as(
         "bob",
         9,
-        RequestBody::Change(ChangeCommand::Approve { change: id }),
+        RequestBody::Change(ChangeCommand::Approve {
+            change: id,
+            reason: None,
+        }),
     );
     world.commit();
     assert_eq!(world.controller.mode(), Mode::Auto);
@@ -176,7 +191,10 @@ fn two_people_approve_what_an_assistant_suggests_if_the_settings_ask_for_a_secon
         world.ask_as(
             person,
             number,
-            RequestBody::Change(ChangeCommand::Approve { change: id }),
+            RequestBody::Change(ChangeCommand::Approve {
+                change: id,
+                reason: None,
+            }),
         );
         world.commit();
     }

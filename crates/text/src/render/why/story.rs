@@ -12,9 +12,9 @@ use tanist_model::record::{Body, DecidedAction, Decision, Record};
 
 use super::super::change_status::why_stopped;
 use super::super::formatting::{
-    TopicNames, count_text, duration_text, escape, join_and, quoted, utc_seconds,
+    TopicNames, count_text, duration_text, escape, join_and, quoted, reason_suffix, utc_seconds,
 };
-use super::super::incident::{kafka_alone_with_source, response_text};
+use super::super::incident::{interventions_text, kafka_alone_with_source, response_text};
 use super::super::requests::request_text;
 use super::super::review::{hold_reason, review_lines};
 use super::super::sentences;
@@ -87,14 +87,17 @@ fn change_story(
                 lines.extend(review_lines(review).iter().map(|line| text!("  {line}")))
             }
             Body::Change(ChangeRecord::Approved {
-                by, against_rule, ..
+                by,
+                against_rule,
+                reason,
+                ..
             }) => {
                 let against = if *against_rule {
                     " (against the language model's objection)"
                 } else {
                     ""
                 };
-                approved.insert(escape(&by.0) + against);
+                approved.insert(escape(&by.0) + against + &reason_suffix(reason.as_ref()));
             }
             Body::Change(ChangeRecord::StatusChanged { status, .. }) => {
                 if let ChangeStatus::AwaitingApproval {
@@ -227,6 +230,7 @@ fn incident_story(
     }
 
     if let Some(report) = &report {
+        lines.extend(interventions_text(report).map(|people| text!("  people: {people}")));
         if report.in_mode_auto.is_some() {
             lines.push(text!("  Tanist: {}", response_text(report)));
         }
