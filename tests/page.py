@@ -172,9 +172,14 @@ def search_the_audit_log(browser: Browser) -> None:
     expect(page.locator("h1")).to_have_text("This is what Tanist recorded about b2.")
     if not 0 < page.locator("#records .record").count() < everything:
         problems.append("the search for b2 finds nothing or everything")
+    with page.expect_download() as download:
+        page.get_by_role("link", name="Save as CSV").click()
+    rows = Path(download.value.path()).read_text()
+    if '"opened"' not in rows or '"initialized"' in rows:
+        problems.append("the CSV file does not match the search for b2")
     page.get_by_label("From (UTC)").fill("soon")
     page.keyboard.press("Enter")
-    expect(page.locator("h1")).to_have_text(re.compile("“soon” is no time"))
+    expect(page.locator("h1")).to_have_text(re.compile('"soon" is not a time'))
     page.close()
 
 

@@ -21,11 +21,13 @@ use crate::command_language::terminal;
 use tanist_core::decide::change::write_reassignment;
 use tanist_model::change::{ChangeCommand, ChangeStatus};
 use tanist_model::ids::RecordIndex;
+use tanist_model::operator::audit::AuditSearch;
 use tanist_model::operator::replication::{PartitionPage, PartitionQuery, PartitionView};
 use tanist_model::operator::restart_check::{RestartCheck, RestartObjection};
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_model::topology::Topology;
 use tanist_text::render;
+use tanist_text::render::audit_list::{CSV_HEADER, csv_rows, unreadable_text};
 
 const RESTART_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a waiting restart check says what it waits for.
@@ -85,6 +87,7 @@ pub(super) async fn run_query(
             };
             return chat(&mut node, std::io::stdin().lines(), prompt, style, out).await;
         }
+        Query::Csv(search) => return export_csv(&mut node, *search, style, out).await,
         Query::Mcp => return mcp::serve(node).await,
         Query::Watch(listing) => return watch(&mut node, &listing, style, out).await,
         Query::RestartCheck { check, wait } => {
@@ -134,6 +137,35 @@ pub(super) async fn run_query(
     };
 
     style.print(&answer, out)
+}
+
+/// Writes all records that match. A problem is an error, so that its text stays out of the file.
+async fn export_csv(
+    node: &mut ApiEndpoint,
+    search: AuditSearch,
+    style: OutputStyle,
+    out: &mut (impl Write + Send),
+) -> anyhow::Result<ExitStatus> {
+    out.write_all(CSV_HEADER.as_bytes())?;
+
+    let mut next = Some(search.for_export());
+    while let Some(search) = next {
+        let answer = node.ask(&RequestBody::AuditList(Box::new(search))).await?;
+        let OperatorResponse::Records(list) = answer else {
+            let status = ExitStatus::of_answer(&answer);
+            let message = style.render(&answer)?;
+            return Err(CommandError { status, message }.into());
+        };
+        if let Some(message) = unreadable_text(&list) {
+            let status = ExitStatus::No;
+            return Err(CommandError { status, message }.into());
+        }
+
+        out.write_all(csv_rows(&list.entries).as_bytes())?;
+        next = list.next;
+    }
+
+    Ok(ExitStatus::Yes)
 }
 
 fn is_preview(answer: &OperatorResponse) -> bool {

@@ -22,6 +22,7 @@ use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest};
 use tanist_model::ids::{BrokerId, IdError, IncidentId, Person, RecordIndex};
 use tanist_model::maintenance::MAINTENANCE_MAX;
 use tanist_model::notification::AlertLevel;
+use tanist_model::operator::audit::AuditSearch;
 use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::chat::Sentence;
 use tanist_model::operator::dry_run::{Replay, WhatIf};
@@ -34,10 +35,10 @@ use tanist_model::operator::replication::{
 };
 use tanist_model::operator::restart_check::{Interruption, RestartCheck};
 use tanist_model::operator::{DigestPrefix, Reason, RequestBody, TopicName, UserRole};
-use tanist_text::actions::{LISTED_PARTITIONS, LISTED_RECORDS};
+use tanist_text::actions::LISTED_PARTITIONS;
 
-/// One list has at most this many records.
-const LIST_RECORDS_MAX: u32 = 200;
+/// A report has at most this many incidents.
+const REPORTED_INCIDENTS_MAX: u32 = 200;
 
 /// Move Kafka leadership away from failed brokers, and explain every decision
 #[derive(Debug, Parser)]
@@ -533,22 +534,15 @@ impl FromStr for ApprovalId {
 
 #[derive(Debug, Subcommand)]
 enum AuditArguments {
-    /// List the newest records
+    /// List failures, decisions, outcomes and what people did
+    ///
+    /// For example: tanist audit list --on tuesday
     List {
-        /// List at most this many records
-        #[arg(
-            long,
-            value_name = "COUNT",
-            default_value_t = LISTED_RECORDS,
-            value_parser = clap::value_parser!(u32).range(1..=i64::from(LIST_RECORDS_MAX))
-        )]
-        last: u32,
-        /// List only the records of this incident or change, such as inc-17 or chg-31
-        #[arg(long, value_name = "ID", value_parser = incident_or_change)]
-        incident: Option<IncidentId>,
-        /// Begin with this record instead of listing the newest
-        #[arg(long, value_name = "NUMBER")]
-        since: Option<RecordIndex>,
+        #[command(flatten)]
+        search: Box<AuditSearch>,
+        /// Print all matching records as CSV, for a spreadsheet
+        #[arg(long, conflicts_with = "limit")]
+        csv: bool,
     },
     /// Show a complete record
     Show {
@@ -590,12 +584,6 @@ enum MaintenanceArguments {
     },
     /// List the brokers in maintenance
     List,
-}
-
-/// Incidents and changes share their numbers.
-pub(crate) fn incident_or_change(text: &str) -> Result<IncidentId, IdError> {
-    text.parse()
-        .or_else(|error| text.parse().map(|ChangeId(id)| id).map_err(|_| error))
 }
 
 fn exact_time(text: &str) -> Result<Moment, String> {
@@ -759,6 +747,8 @@ pub enum Query {
     /// Print the new replicas of the change or preview that this command shows, for
     /// `kafka-reassign-partitions`.
     Reassignment(ChangeCommand),
+    /// Print all records that match as CSV.
+    Csv(Box<AuditSearch>),
     /// Answer a sentence.
     Ask(Sentence),
     /// Answer sentences from standard input.
@@ -943,7 +933,7 @@ impl CommandArguments {
             Self::Report { since, period } => Query::Single(RequestBody::Incidents {
                 since: period.start().unwrap_or(since),
                 until: period.end(),
-                limit: LIST_RECORDS_MAX,
+                limit: REPORTED_INCIDENTS_MAX,
             }),
             Self::Events {
                 since,
@@ -1173,15 +1163,8 @@ impl MaintenanceArguments {
 impl AuditArguments {
     fn into_query(self) -> Query {
         Query::Single(match self {
-            Self::List {
-                last,
-                incident,
-                since,
-            } => RequestBody::AuditList {
-                limit: last,
-                incident,
-                since,
-            },
+            Self::List { search, csv: true } => return Query::Csv(search),
+            Self::List { search, csv: false } => RequestBody::AuditList(search),
             Self::Show { index } => RequestBody::AuditShow { index },
             Self::Verify => RequestBody::AuditVerify,
             Self::Export { from } => return Query::Export { from },
@@ -1225,13 +1208,14 @@ mod tests {
             RequestBody::Reject { digest, reason }
         );
 
-        let list = RequestBody::AuditList {
-            limit: 5,
+        let list = RequestBody::AuditList(Box::new(AuditSearch {
+            limit: Some(5),
             incident: Some(IncidentId(17)),
-            since: Some(RecordIndex(3)),
-        };
+            from: Some(RecordIndex(3)),
+            ..AuditSearch::default()
+        }));
         assert_eq!(
-            request("audit list --last 5 --incident inc-17 --since 3"),
+            request("audit list --last 5 --incident inc-17 --from 3"),
             list
         );
 

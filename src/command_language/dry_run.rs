@@ -5,10 +5,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::arguments::{ClusterArguments, Command, Query, Target, incident_or_change};
+use super::arguments::{ClusterArguments, Command, Query, Target};
 use tanist_model::checkup::BrokerFailure;
 use tanist_model::ids::IncidentId;
 use tanist_model::operator::RequestBody;
+use tanist_model::operator::audit::incident_or_change;
 use tanist_model::operator::dry_run::{Replay, TriedSetting, WhatIf};
 use tanist_model::operator::risk::FailureTarget;
 

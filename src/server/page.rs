@@ -90,6 +90,7 @@ pub(super) fn router(site: Site) -> Router {
     Router::new()
         .route("/incidents/{id}/report.md", get(report))
         .route("/audit/export", get(export))
+        .route("/audit/export.csv", get(export_csv))
         .route("/do", post(forms::send))
         .route("/people", post(people::send))
         .route("/chat", get(show).post(chat::say))
@@ -184,6 +185,14 @@ async fn report(
 
 async fn export(State(server): State<Server>, Extension(visitor): Sender) -> Response {
     audit::export(server.site.seen_by(visitor)).await
+}
+
+async fn export_csv(
+    State(server): State<Server>,
+    Extension(visitor): Sender,
+    uri: Uri,
+) -> Response {
+    audit::export_csv(server.site.seen_by(visitor), &audit::Search::at(&uri))
 }
 
 /// Keeps an open page up to date: after each pause, sends the parts that have changed. `read`

@@ -29,6 +29,7 @@ use super::page::site::Site;
 use super::routes::Sender;
 use tanist_model::action::Action;
 use tanist_model::ids::{RecordIndex, RequestId};
+use tanist_model::operator::audit::AuditSearch;
 use tanist_model::operator::{
     AuditEntry, OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal,
 };
@@ -290,15 +291,13 @@ async fn records(
         |(site, mut last, mut waiting, place): (_, _, Vec<_>, OwnedSemaphorePermit)| async move {
             while waiting.is_empty() {
                 tokio::time::sleep(RECORDS_INTERVAL).await;
-                let since = Some(RecordIndex(last.0.saturating_add(1)));
-                let list = RequestBody::AuditList {
-                    limit: RECORDS_MAX,
-                    incident: None,
-                    since,
-                };
+                let list = RequestBody::AuditList(Box::new(AuditSearch {
+                    from: Some(RecordIndex(last.0.saturating_add(1))),
+                    ..AuditSearch::newest(RECORDS_MAX)
+                }));
                 // If the node cannot answer now, the next attempt continues at the same place.
-                if let OperatorResponse::Records(entries) = site.ask(list).await {
-                    waiting = entries;
+                if let OperatorResponse::Records(found) = site.ask(list).await {
+                    waiting = found.entries;
                     waiting.reverse();
                 }
             }

@@ -376,14 +376,14 @@ impl Testbed {
             .run_command(
                 id,
                 &[
-                    "audit", "list", "--last", "200", "--since", &since, "-o", "json",
+                    "audit", "list", "--all", "--last", "200", "--from", &since, "-o", "json",
                 ],
             )
             .await
             .unwrap();
 
         let mut answer = output.json().unwrap();
-        serde_json::from_value(answer["records"].take())
+        serde_json::from_value(answer["records"]["entries"].take())
             .unwrap_or_else(|error| panic!("{error}: {}", output.stdout))
     }
 
@@ -428,7 +428,7 @@ impl Testbed {
         for id in NODE_IDS {
             println!("n{id}:\n{}", self.trio.log_tail(id));
         }
-        for question in [&["status"][..], &["audit", "list", "--last", "60"]] {
+        for question in [&["status"][..], &["audit", "list", "--all", "--last", "60"]] {
             if let Ok(output) = self.trio.run_command(1, question).await {
                 println!("{}{}", output.stdout, output.stderr);
             }

@@ -147,9 +147,13 @@ impl TestTrio {
     /// Returns a node's newest records, oldest first.
     pub(crate) async fn records(&self, id: u8) -> Vec<Value> {
         let output = self
-            .run_expecting(id, &["audit", "list", "--last", "200", "-o", "json"], 0)
+            .run_expecting(
+                id,
+                &["audit", "list", "--all", "--last", "200", "-o", "json"],
+                0,
+            )
             .await;
-        output.json().unwrap()["records"]
+        output.json().unwrap()["records"]["entries"]
             .as_array()
             .cloned()
             .unwrap_or_default()
@@ -171,7 +175,7 @@ impl TestTrio {
         let Ok(record) = tokio::time::timeout(PATIENCE, until(awaited, SETTLED_WITHIN, find)).await
         else {
             let log = self
-                .run_command(id, &["audit", "list", "--last", "200"])
+                .run_command(id, &["audit", "list", "--all", "--last", "200"])
                 .await
                 .stdout;
             panic!("waited {PATIENCE:?} for {awaited}:\n{log}");

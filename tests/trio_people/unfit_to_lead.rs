@@ -49,7 +49,7 @@ async fn leadership_is_transferred(testbed: &Testbed, fault: &str, reason: &str)
     );
 
     let listed = nodes
-        .run_expecting(next, &["audit", "list", "--last", "200"], 0)
+        .run_expecting(next, &["audit", "list", "--all", "--last", "200"], 0)
         .await
         .stdout;
     println!(

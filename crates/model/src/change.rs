@@ -398,6 +398,12 @@ impl SettingOwner {
 }
 
 impl ReplicaChange {
+    /// Returns whether the broker gains or loses its replica or the first place.
+    pub fn involves(&self, broker: BrokerId) -> bool {
+        self.from.contains(&broker) != self.to.contains(&broker)
+            || self.from.starts_with(&[broker]) != self.to.starts_with(&[broker])
+    }
+
     /// Returns whether a broker gets a replica that it did not have.
     pub fn copies_data(&self) -> bool {
         self.added().next().is_some()
@@ -426,6 +432,14 @@ impl ReplicaChange {
 }
 
 impl ChangeStep {
+    /// Returns the partitions that get other replicas or another leader.
+    pub fn moved_partitions(&self) -> &[ReplicaChange] {
+        match self {
+            Self::Reassign { partitions } | Self::MoveLeaders { partitions } => partitions,
+            _ => &[],
+        }
+    }
+
     /// Returns the brokers whose own settings this step changes.
     pub fn configured_brokers(&self) -> BTreeSet<BrokerId> {
         let Self::ChangeSettings { settings } = self else {

@@ -3,6 +3,7 @@
 //!
 //! All input from people is validated while it is parsed, so the controller gets only valid values.
 
+pub mod audit;
 pub mod capacity;
 pub mod chat;
 pub mod dry_run;
@@ -42,6 +43,7 @@ use super::plan::PlanDigest;
 use super::record::Record;
 use super::restart::{RestartCommand, RestartRefusal, RestartView};
 use super::time::Millis;
+use audit::{AuditSearch, RecordList};
 use capacity::{CapacityView, Traffic};
 use chat::{ChatMessage, Focus, Interpretation, ModelTurn, Sentence};
 use dry_run::{Replay, ReplayRefusal, ReplayView, SingleFailuresView, WhatIf, WhatIfView};
@@ -100,12 +102,8 @@ pub enum RequestBody {
         digest: DigestPrefix,
         reason: Reason,
     },
-    /// Returns the newest records, oldest first.
-    AuditList {
-        limit: u32,
-        incident: Option<IncidentId>,
-        since: Option<RecordIndex>,
-    },
+    /// Returns the newest records that match, oldest first.
+    AuditList(Box<AuditSearch>),
     AuditShow {
         index: RecordIndex,
     },
@@ -253,7 +251,7 @@ pub enum OperatorResponse {
     Restart(Box<RestartView>),
     Plans(Vec<PlanView>),
     Plan(Box<PlanView>),
-    Records(Vec<AuditEntry>),
+    Records(Box<RecordList>),
     Record(Box<AuditEntry>),
     Verified(AuditVerification),
     ExportPage {
@@ -534,6 +532,7 @@ impl RequestBody {
         let moment = match self {
             Self::Why { question } => question.moment.as_mut(),
             Self::PastPartition(past) => Some(&mut past.at),
+            Self::AuditList(search) => return search.fix_times(now),
             _ => None,
         };
         if let Some(moment) = moment {

@@ -12,6 +12,7 @@ use tanist_model::change::{BalanceGoal, ChangeCommand, ChangeId, ChangeRequest, 
 use tanist_model::checkup::BrokerFailure;
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::operator::audit::AuditSearch;
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::group::GroupQuery;
 use tanist_model::operator::question::{Detail, WhyQuestion};
@@ -24,9 +25,6 @@ use tanist_model::plan::PlanDigest;
 
 /// How many partitions a list has that people have not asked to be longer.
 pub const LISTED_PARTITIONS: u32 = 20;
-
-/// How many records such a list has.
-pub const LISTED_RECORDS: u32 = 50;
 
 /// A command of another program, or one that people must complete.
 pub fn command(command: impl Into<String>) -> Text {
@@ -152,23 +150,15 @@ pub fn more_details(question: &str) -> Text {
 
 /// Offers `tanist audit list`, without a filter.
 pub fn audit_list() -> Text {
-    tanist(
-        "audit list",
-        RequestBody::AuditList {
-            limit: LISTED_RECORDS,
-            incident: None,
-            since: None,
-        },
-    )
+    tanist("audit list", RequestBody::AuditList(Box::default()))
 }
 
 /// Offers `tanist audit list` for the records of one change.
 pub fn records_of(change: ChangeId) -> Text {
-    let request = RequestBody::AuditList {
-        limit: LISTED_RECORDS,
+    let request = RequestBody::AuditList(Box::new(AuditSearch {
         incident: Some(change.0),
-        since: None,
-    };
+        ..AuditSearch::default()
+    }));
     tanist(&format!("audit list --incident {change}"), request)
 }
 

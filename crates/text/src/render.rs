@@ -8,6 +8,7 @@ mod acls;
 mod advice;
 pub mod alerts;
 mod answer;
+pub mod audit_list;
 mod capacity;
 mod change_effect;
 mod change_status;

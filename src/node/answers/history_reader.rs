@@ -4,6 +4,7 @@ mod incidents;
 mod plans;
 mod replay;
 mod scan_back;
+mod search;
 mod verify;
 mod why;
 
@@ -20,7 +21,7 @@ use tanist_core::consensus::Members;
 use tanist_model::canonical_json::from_canonical_bytes;
 use tanist_model::chain::export::{ExportHeader, to_line};
 use tanist_model::chain::{ChainHead, ChainedRecord};
-use tanist_model::ids::{ClusterId, IncidentId, NodeId, RecordIndex};
+use tanist_model::ids::{ClusterId, NodeId, RecordIndex};
 use tanist_model::operator::{AuditEntry, NotFound, OperatorResponse, RequestBody, RequestRefusal};
 
 /// How many of the newest records are always read. In a calm cluster this is about a day.
@@ -83,11 +84,6 @@ impl HistoryReader {
         session_timeout: Duration,
     ) -> Option<OperatorResponse> {
         let answered = match body {
-            RequestBody::AuditList {
-                limit: last,
-                incident,
-                since,
-            } => self.list(*last, *incident, *since).await,
             RequestBody::AuditShow { index } => self.show(*index).await,
             RequestBody::AuditVerify => self.verify().await,
             RequestBody::AuditExport { from } => self.export(*from).await,
@@ -153,26 +149,6 @@ impl HistoryReader {
         }
 
         problems
-    }
-
-    async fn list(
-        &self,
-        last: u32,
-        incident: Option<IncidentId>,
-        since: Option<RecordIndex>,
-    ) -> Result<OperatorResponse, AuditError> {
-        let records_max = usize::try_from(last).unwrap_or(usize::MAX);
-        let select = incident.map_or(RecordFilter::All, RecordFilter::Incident);
-        let query = match since {
-            Some(from) => AuditQuery {
-                from,
-                ..oldest_first(select, records_max)
-            },
-            None => AuditQuery::newest_first(select, records_max),
-        };
-        let mut entries: Vec<AuditEntry> = self.entries(query).await?.collect();
-        entries.sort_by_key(|entry| entry.index);
-        Ok(OperatorResponse::Records(entries))
     }
 
     async fn show(&self, index: RecordIndex) -> Result<OperatorResponse, AuditError> {

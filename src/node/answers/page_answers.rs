@@ -107,6 +107,7 @@ fn reuse_for(body: &RequestBody) -> Option<Duration> {
         | RequestBody::Incidents { .. }
         | RequestBody::ConsumerGroups { .. }
         | RequestBody::Change(ChangeCommand::Advise) => Some(REUSE_SLOW_FOR),
+        RequestBody::AuditList(search) if search.can_be_slow() => Some(REUSE_SLOW_FOR),
         RequestBody::Checkup => Some(REUSE_CHECKUP_FOR),
         // Plans are made for one person, who reads them once.
         RequestBody::Change(ChangeCommand::Preview { .. })

@@ -28,6 +28,7 @@ use tanist_model::change::{ChangeCommand, ChangeWait};
 use tanist_model::checkup::{CheckupSettings, ModeSource};
 use tanist_model::ids::IncidentId;
 use tanist_model::observation::ProbeError;
+use tanist_model::operator::audit::AuditSearch;
 use tanist_model::operator::chat::{Focus, ModelTurn, Sentence};
 use tanist_model::operator::event::{PastPartition, PastState};
 use tanist_model::operator::group::GroupQuery;
@@ -83,6 +84,16 @@ pub(crate) struct RequestHandler {
 
 impl RequestHandler {
     pub(crate) async fn handle(&self, mut request: OperatorRequest) -> OperatorResponse {
+        // The answer to "why tuesday" is the list of that day.
+        if let RequestBody::Why { question } = &request.body
+            && let Some(day) = question.only_day()
+        {
+            request.body = RequestBody::AuditList(Box::new(AuditSearch {
+                on: Some(day),
+                ..AuditSearch::default()
+            }));
+        }
+
         request.body.fix_times(self.clock.utc());
         let body = request.body.clone();
         let answer = match self.find_answer(request).await {
@@ -174,6 +185,7 @@ impl RequestHandler {
                         .incidents(period, *limit, now_ms, session_timeout);
                 incidents.await.unwrap_or_else(history_unavailable)
             }
+            RequestBody::AuditList(search) => self.list_records(search).await,
             RequestBody::ConsumerGroups { incident } => {
                 self.consumer_groups(&request, *incident).await
             }
@@ -256,6 +268,14 @@ impl RequestHandler {
         match checkup::check_for_node(&self.kafka, known).await {
             Some(checkup) => OperatorResponse::Checkup(Box::new(checkup.into())),
             None => NO_METADATA,
+        }
+    }
+
+    async fn list_records(&self, search: &AuditSearch) -> OperatorResponse {
+        let now_ms = self.clock.wall_ms();
+        match self.history_reader.search(search, now_ms).await {
+            Ok(list) => OperatorResponse::Records(Box::new(list)),
+            Err(error) => history_unavailable(error),
         }
     }
 

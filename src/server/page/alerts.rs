@@ -16,6 +16,7 @@ use crate::server::access::Visitor;
 use tanist_model::change::ChangeCommand;
 use tanist_model::change::advice::{AdviceView, Remedy};
 use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::operator::audit::AuditSearch;
 use tanist_model::operator::risk::{FailureForecast, FailureTarget, Risk, RisksView};
 use tanist_model::operator::view::{Quorum, StatusView};
 use tanist_model::operator::{OperatorResponse, RequestBody};
@@ -131,14 +132,11 @@ fn details(alert: &Notification) -> Vec<Text> {
 
 /// The alerts that have ended according to the newest records, the newest first.
 async fn ended(site: &Site, status: &StatusView) -> Markup {
-    let newest = RequestBody::AuditList {
-        limit: RECORDS_MAX,
-        incident: None,
-        since: None,
-    };
-    let OperatorResponse::Records(entries) = site.ask(newest).await else {
+    let newest = RequestBody::AuditList(Box::new(AuditSearch::newest(RECORDS_MAX)));
+    let OperatorResponse::Records(list) = site.ask(newest).await else {
         return html! {};
     };
+    let entries = list.entries;
 
     let mut last: BTreeMap<&str, &Notification> = BTreeMap::new();
     let mut ended: Vec<(u64, &Notification)> = Vec::new();

@@ -1,83 +1,98 @@
-//! The audit log: the newest records, or those about a broker, an incident or a change, or from a
-//! time on.
+//! The audit log: the newest records, or those that match a search.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::str::FromStr;
 
 use axum::body::{Body, Bytes};
-use axum::http::Uri;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use futures::stream::{once, unfold};
 use futures::{StreamExt, future};
 use maud::{Markup, html};
 
 use super::frame::Tab;
-use super::incident::list as list_incidents;
 use super::parts::{self, Sign};
 use super::site::{Page, PageError, Site, parameter};
-use crate::command_language::arguments::incident_or_change;
-use tanist_model::ids::{BrokerId, IncidentId, RecordIndex};
-use tanist_model::operator::moment::Moment;
+use tanist_model::ids::RecordIndex;
+use tanist_model::operator::audit::{AuditSearch, RecordList, incident_or_change};
 use tanist_model::operator::view::StatusView;
-use tanist_model::operator::{AuditEntry, OperatorResponse, RequestBody};
-use tanist_text::render::{self, RecordText};
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_text::render::audit_list::{CSV_HEADER, csv_rows, notes};
+use tanist_text::render::{self, RecordText, count_text};
 
 const RECORDS_MAX: u32 = 100;
 
-/// What somebody looks for, as typed.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Search {
-    about: String,
-    /// The time of the first record.
-    from: String,
-    /// The number of the first record. Links to older and newer records contain it.
-    first: String,
-}
+/// The text fields of the form: parameter, label and example.
+const FIELDS: [(&str, &str, &str); 8] = [
+    ("on", "Day (UTC)", "tuesday"),
+    ("since", "From (UTC)", "7d or 03:12"),
+    ("until", "Until (UTC)", "2026-12-22"),
+    ("person", "Who", "alice"),
+    (
+        "about",
+        "Broker, incident or change",
+        "b3, inc-17 or chg-31",
+    ),
+    ("topic", "Topic", "orders"),
+    ("kind", "Kind", "approved"),
+    ("text", "Text", ""),
+];
 
-#[derive(Debug, Clone, Copy)]
-enum Subject {
-    Everything,
-    Broker(BrokerId),
-    IncidentOrChange(IncidentId),
-}
+/// The parameters of a search that are not empty, as typed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Search(BTreeMap<&'static str, String>);
 
 impl Search {
     pub(super) fn at(uri: &Uri) -> Self {
-        let field = |name| parameter(uri, name).unwrap_or_default().trim().to_owned();
-        Self {
-            about: field("about"),
-            from: field("from"),
-            first: field("first"),
-        }
+        let names = FIELDS.iter().map(|field| field.0).chain(["all", "to"]);
+        let values = names.filter_map(|name| Some((name, parameter(uri, name)?.trim().to_owned())));
+        Self(values.filter(|(_, value)| !value.is_empty()).collect())
     }
 
-    fn subject(&self) -> Option<Subject> {
-        let text = self.about.as_str();
-        if text.is_empty() {
-            return Some(Subject::Everything);
-        }
-        incident_or_change(text)
-            .map(Subject::IncidentOrChange)
-            .ok()
-            .or_else(|| text.parse().ok().map(Subject::Broker))
+    fn field<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>, String> {
+        let parsed = self.0.get(name).map(|text| text.parse::<T>());
+        parsed.transpose().map_err(|error| format!("{error}."))
     }
 
-    /// Says what is wrong with the input.
-    fn mistake(&self) -> Option<String> {
-        if self.subject().is_none() {
-            return Some(format!(
-                "“{}” is no broker, incident or change: write b3, inc-17 or chg-31.",
-                self.about
-            ));
-        }
+    /// Returns the request for the node, or says what is wrong with the input.
+    fn parse(&self) -> Result<AuditSearch, String> {
+        let incident = self
+            .0
+            .get("about")
+            .and_then(|text| incident_or_change(text).ok());
+        let broker = match incident {
+            Some(_) => None,
+            None => self
+                .field("about")
+                .map_err(|_| "Write a broker, incident or change as b3, inc-17 or chg-31.")?,
+        };
 
-        let is_time = self.from.is_empty() || self.from.parse::<Moment>().is_ok();
-        (!is_time).then(|| {
-            format!(
-                "“{}” is no time: write 03:12, 2d or 2026-12-22T03:12.",
-                self.from
-            )
+        Ok(AuditSearch {
+            on: self.field("on")?,
+            since: self.field("since")?,
+            until: self.field("until")?,
+            person: self.field("person")?,
+            broker,
+            topic: self.field("topic")?,
+            incident,
+            kind: self.field("kind")?,
+            text: self.field("text")?,
+            all: self.0.contains_key("all"),
+            limit: Some(RECORDS_MAX),
+            from: None,
+            to: self.field("to")?,
         })
+    }
+
+    /// Returns an address with the same filters, beginning at the newest record.
+    fn address(&self, path: &str) -> String {
+        let filters = self.0.iter().filter(|(name, _)| **name != "to");
+        let query = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(filters)
+            .finish();
+        format!("{path}?{query}")
     }
 }
 
@@ -86,33 +101,26 @@ pub(super) async fn page(
     status: &StatusView,
     search: &Search,
 ) -> Result<Page, PageError> {
-    let mistake = search.mistake();
-    let subject = if mistake.is_none() {
-        search.subject()
-    } else {
-        None
+    let (list, mistake) = match search.parse() {
+        Ok(request) => (find(site, request).await?, None),
+        Err(mistake) => (RecordList::default(), Some(mistake)),
     };
-    let entries = match subject {
-        Some(subject) => find(site, subject, first_record(site, status, search).await?).await?,
-        None => Vec::new(),
-    };
-    let mut records = render::record_texts(&entries, status.now_wall_ms);
-    if !search.from.is_empty() {
-        // People want to read on from this time.
-        records.reverse();
-    }
+    let mut records = render::record_texts(&list.entries, status.now_wall_ms);
+    records.reverse();
+    let older = list.next.as_ref().and_then(|next| next.to);
 
-    let sign = if mistake.is_some() {
+    let sign = if mistake.is_some() || list.unreadable > 0 {
         Sign::Warning
     } else {
         Sign::Good
     };
-    let headline = mistake.unwrap_or_else(|| match subject {
-        _ if records.is_empty() => "There are no such records.".to_owned(),
-        None | Some(Subject::Everything) => {
-            format!("The audit log has {} records.", status.audit.index)
+    let headline = mistake.unwrap_or_else(|| match search.0.get("about") {
+        _ if records.is_empty() && older.is_some() => {
+            "Nothing matches so far. Choose “Older” to continue the search.".to_owned()
         }
-        Some(_) => format!("This is what Tanist recorded about {}.", search.about),
+        _ if records.is_empty() => "There are no such records.".to_owned(),
+        Some(about) => format!("This is what Tanist recorded about {about}."),
+        None => format!("The audit log has {} records.", status.audit.index),
     });
 
     let more = html! {
@@ -125,24 +133,21 @@ pub(super) async fn page(
     };
     let found = html! {
         section.part id="records" {
-            form.filters action="/audit" role="search" {
-                label.field {
-                    "Broker, incident or change "
-                    input name="about" value=(search.about) placeholder="b3, inc-17 or chg-31"
-                        size="20";
-                }
-                label.field {
-                    "From (UTC) "
-                    input name="from" value=(search.from) placeholder="03:12 or 2d" size="16";
-                }
-                button.button.main { "Search" }
-            }
+            (form(search))
             h2.visually-hidden { "Records" }
+            @for note in notes(&list) { p.soft { (note) } }
             (self::records(&records))
-            @if let (Some(Subject::Everything), [newest, .., oldest]) =
-                (subject, entries.as_slice())
-            {
-                (neighbours(oldest.index, newest.index, status.audit.index))
+            @if list.hidden > 0 {
+                p.soft { "Not shown: " (count_text(list.hidden, "routine record")) "." }
+            }
+            p.actions {
+                @if let Some(to) = older {
+                    a.button href={ (search.address("/audit")) "&to=" (to.0) } { "Older" } " "
+                }
+                @if search.0.contains_key("to") {
+                    a.button href=(search.address("/audit")) { "Newest" } " "
+                }
+                a.button href=(search.address("/audit/export.csv")) download { "Save as CSV" }
             }
         }
     };
@@ -155,93 +160,57 @@ pub(super) async fn page(
     })
 }
 
-/// Links to the records before and after these.
-fn neighbours(oldest: RecordIndex, newest: RecordIndex, last: RecordIndex) -> Markup {
-    let older = oldest.0.saturating_sub(u64::from(RECORDS_MAX)).max(1);
+fn form(search: &Search) -> Markup {
     html! {
-        p.actions {
-            @if oldest.0 > 1 { a.button href={ "/audit?first=" (older) } { "Older" } " " }
-            @if newest < last {
-                a.button href={ "/audit?first=" (newest.0.saturating_add(1)) } { "Newer" }
+        form.filters action="/audit" role="search" {
+            @for (name, label, example) in FIELDS {
+                label.field {
+                    (label) " "
+                    input name=(name) value=[search.0.get(name)] placeholder=(example) size="12";
+                }
             }
+            label.field {
+                "Routine records "
+                select name="all" {
+                    option value="" { "Hide" }
+                    option value="yes" selected[search.0.contains_key("all")] { "Show" }
+                }
+            }
+            button.button.main { "Search" }
         }
     }
 }
 
-/// Returns the first record to show, if somebody asks for a time or a number.
-async fn first_record(
-    site: &Site,
-    status: &StatusView,
-    search: &Search,
-) -> Result<Option<RecordIndex>, PageError> {
-    let moment = search.from.parse::<Moment>().ok();
-    let Some(from_ms) = moment.map(|moment| moment.first_ms(status.now_wall_ms)) else {
-        return Ok(search.first.parse().ok().map(RecordIndex));
-    };
-
-    let mut low = 1;
-    let mut high = status.audit.index.0.saturating_add(1);
-    while low < high {
-        let middle = low.midpoint(high);
-        match site
-            .ask(RequestBody::AuditShow {
-                index: RecordIndex(middle),
-            })
-            .await
-        {
-            OperatorResponse::Record(entry) if entry.record.wall_ms < from_ms => {
-                low = middle.saturating_add(1)
-            }
-            OperatorResponse::Record(_) => high = middle,
-            other => return Err(PageError::Unanswered(Box::new(other))),
-        }
+async fn find(site: &Site, search: AuditSearch) -> Result<RecordList, PageError> {
+    match site.ask(RequestBody::AuditList(Box::new(search))).await {
+        OperatorResponse::Records(list) => Ok(*list),
+        other => Err(PageError::Unanswered(Box::new(other))),
     }
-
-    Ok(Some(RecordIndex(low)))
 }
 
-/// Returns records, newest first: the first ones from `first` on, or else the newest ones.
-async fn find(
-    site: &Site,
-    subject: Subject,
-    first: Option<RecordIndex>,
-) -> Result<Vec<AuditEntry>, PageError> {
-    let incidents = match subject {
-        Subject::Everything => vec![None],
-        Subject::IncidentOrChange(id) => vec![Some(id)],
-        Subject::Broker(broker) => {
-            let all = list_incidents(site).await?.incidents;
-            all.iter()
-                .filter(|incident| incident.broker == broker)
-                .map(|incident| Some(incident.id))
-                .collect()
-        }
+/// Sends all records that match as CSV. The download fails if records would be missing.
+pub(super) fn export_csv(site: Site, search: &Search) -> Response {
+    let first = match search.parse() {
+        Ok(search) => search.for_export(),
+        Err(mistake) => return (StatusCode::BAD_REQUEST, mistake).into_response(),
     };
-
-    let mut found = BTreeMap::new();
-    for incident in incidents {
-        let list = RequestBody::AuditList {
-            limit: RECORDS_MAX,
-            incident,
-            since: first,
+    let rows = unfold((site, Some(first)), |(site, next)| async move {
+        let (rows, next) = match find(&site, next?).await {
+            Ok(list) if list.unreadable == 0 => (Ok(csv_rows(&list.entries)), list.next),
+            _ => (Err("the node cannot read its audit log"), None),
         };
-        match site.ask(list).await {
-            OperatorResponse::Records(entries) => {
-                found.extend(entries.into_iter().map(|entry| (entry.index, entry)))
-            }
-            other => return Err(PageError::Unanswered(Box::new(other))),
-        }
-    }
+        Some((rows, (site, next)))
+    });
 
-    let limit = usize::try_from(RECORDS_MAX).unwrap_or(usize::MAX);
-    let surplus = if first.is_some() {
-        0
-    } else {
-        found.len().saturating_sub(limit)
-    };
-    let mut entries: Vec<AuditEntry> = found.into_values().skip(surplus).take(limit).collect();
-    entries.reverse();
-    Ok(entries)
+    let headers = [
+        (CONTENT_TYPE, "text/csv; charset=utf-8"),
+        (
+            CONTENT_DISPOSITION,
+            "attachment; filename=\"tanist-audit.csv\"",
+        ),
+    ];
+    let lines = once(future::ready(Ok(CSV_HEADER.to_owned()))).chain(rows);
+    (headers, Body::from_stream(lines)).into_response()
 }
 
 /// Sends the whole audit log as `tanist audit export` prints it. Without an error, it is complete.
@@ -295,6 +264,7 @@ pub(super) fn records(records: &[RecordText]) -> Markup {
                 span { "Record" } " "
                 span { "Time (UTC)" } " "
                 span { "About" } " "
+                span { "Who" } " "
                 span { "What happened" }
             }
             @for record in records {
@@ -302,6 +272,7 @@ pub(super) fn records(records: &[RecordText]) -> Markup {
                     summary {
                         span { (record.index) } " " span { (record.at) } " "
                         span { (record.about.as_deref().unwrap_or("–")) } " "
+                        span { (record.who.as_deref().unwrap_or("–")) } " "
                         span { (record.summary) }
                     }
                     div.evidence { (parts::text(&record.details)) }

@@ -13,6 +13,7 @@ use super::site::{Page, PageError, Site};
 use crate::server::access::Visitor;
 use tanist_model::checkup::{BrokerFailure, Outage};
 use tanist_model::ids::{IncidentId, RecordIndex};
+use tanist_model::operator::audit::AuditSearch;
 use tanist_model::operator::incident::{IncidentReport, IncidentResponse, IncidentsView};
 use tanist_model::operator::moment::Moment;
 use tanist_model::operator::view::{IncidentView, Mode, StatusView};
@@ -97,27 +98,27 @@ async fn story(
     now_wall_ms: u64,
     session_timeout: Duration,
 ) -> Result<IncidentStory, PageError> {
-    // With `since`, the oldest records come first. The first ones contain the failover.
-    let list = RequestBody::AuditList {
-        limit: RECORDS_MAX,
+    // With `from`, the oldest records come first. The first ones contain the failover.
+    let list = RequestBody::AuditList(Box::new(AuditSearch {
         incident: Some(id),
-        since: Some(RecordIndex(1)),
-    };
+        from: Some(RecordIndex(1)),
+        ..AuditSearch::newest(RECORDS_MAX)
+    }));
     let mut entries: Vec<AuditEntry> = match site.ask(list).await {
-        OperatorResponse::Records(entries) => entries,
+        OperatorResponse::Records(oldest) => oldest.entries,
         other => return Err(PageError::Unanswered(Box::new(other))),
     };
 
     // The last ones contain the last failure, and say whether the incident has ended.
-    let newest = RequestBody::AuditList {
-        limit: RECORDS_MAX,
+    let newest = RequestBody::AuditList(Box::new(AuditSearch {
         incident: Some(id),
-        since: None,
-    };
+        ..AuditSearch::newest(RECORDS_MAX)
+    }));
     if let OperatorResponse::Records(newest) = site.ask(newest).await {
         let last = entries.last().map(|entry| entry.index);
         entries.extend(
             newest
+                .entries
                 .into_iter()
                 .filter(|entry| last.is_none_or(|last| entry.index > last)),
         );

@@ -16,7 +16,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 pub(crate) fn parse_entries(output: &CommandOutput) -> Result<Vec<AuditEntry>, LabError> {
     let answer = output.json()?;
-    let records = answer.get("records").cloned().unwrap_or(Value::Null);
+    let records = answer
+        .pointer("/records/entries")
+        .cloned()
+        .unwrap_or(Value::Null);
     serde_json::from_value(records).map_err(|error| LabError::Command {
         command: "tanist audit list -o json".to_owned(),
         output: format!("{error}: {}{}", output.stdout, output.stderr),
@@ -27,7 +30,10 @@ pub(crate) fn parse_entries(output: &CommandOutput) -> Result<Vec<AuditEntry>, L
 pub(crate) async fn last_index(trio: &Trio, node: u8) -> Result<u64, LabError> {
     let newest = parse_entries(
         &trio
-            .run_command(node, &["audit", "list", "--last", "1", "-o", "json"])
+            .run_command(
+                node,
+                &["audit", "list", "--all", "--last", "1", "-o", "json"],
+            )
             .await?,
     )?;
     Ok(newest.last().map_or(0, |entry| entry.index.0))
@@ -45,9 +51,10 @@ pub(crate) async fn read_since(
             &[
                 "audit",
                 "list",
+                "--all",
                 "--last",
                 RECORDS_LISTED_MAX,
-                "--since",
+                "--from",
                 &next,
                 "-o",
                 "json",

@@ -14,7 +14,7 @@ use super::together::group;
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::operator::dry_run::{ActionSummary, DecisionSummary};
-use tanist_model::plan::{Plan, PlanDigest};
+use tanist_model::plan::{Action, Plan, PlanDigest};
 use tanist_model::record::Inaction;
 use tanist_model::ruling::{GuardRuling, Objection};
 use tanist_model::snapshot::Snapshot;
@@ -304,6 +304,19 @@ pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
     if let Some(broker) = plan.isolated_broker() {
         needed.extend(partitions_of(&[broker].into(), &snapshot.topology));
     }
+
+    // One partition of each topic that a change moves puts the topic's name into the audit log.
+    let mut topics = BTreeSet::new();
+    for step in &plan.steps {
+        if let Action::Change(change) = &step.action {
+            let moved = change
+                .moved_partitions()
+                .iter()
+                .map(|moved| moved.partition);
+            needed.extend(moved.filter(|id| topics.insert(id.topic)));
+        }
+    }
+
     retain_partitions(snapshot, needed)
 }
 

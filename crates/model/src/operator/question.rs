@@ -138,6 +138,16 @@ impl WhyQuestion {
         self.broker
     }
 
+    /// Returns the day if the question is about a whole day and nothing else.
+    pub fn only_day(&self) -> Option<Day> {
+        let has_subject =
+            self.broker.is_some() || self.partition.is_some() || self.incident.is_some();
+        match self.moment {
+            Some(Moment::WholeDay(day)) if !has_subject => Some(day),
+            _ => None,
+        }
+    }
+
     /// Reads and removes a time such as "5 min ago".
     fn take_time_ago(&mut self, text: &str) -> Result<String, QuestionError> {
         let words: Vec<&str> = text.split_whitespace().collect();

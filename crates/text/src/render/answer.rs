@@ -1,5 +1,6 @@
 //! Every answer of a node as text for people.
 
+use super::audit_list::records;
 use tanist_model::change::{ChangeId, ChangeRefusal};
 use tanist_model::operator::chat::{Interpretation, Meaning, ModelTurn};
 use tanist_model::operator::view::PlanDifference;
@@ -22,7 +23,7 @@ use super::formatting::{
     utc_minute_text, wrap,
 };
 use super::groups::{self, groups};
-use super::history::{plan_name, record, records, verification};
+use super::history::{plan_name, record, verification};
 use super::impact::impact_text;
 use super::incident::incidents;
 use super::plans::{plan, plans};
@@ -59,7 +60,7 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
         OperatorResponse::Restart(view) => restart(view, style),
         OperatorResponse::Plans(views) => plans(views, style),
         OperatorResponse::Plan(view) => plan(view, style),
-        OperatorResponse::Records(entries) => records(entries, style),
+        OperatorResponse::Records(list) => records(list, style),
         OperatorResponse::Record(entry) => record(entry, style),
         OperatorResponse::Verified(found) => verification(found, style),
         OperatorResponse::ExportPage { lines, .. } => {

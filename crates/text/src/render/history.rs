@@ -17,41 +17,13 @@ use super::alerts::{alert_text, level_name};
 use super::change_status::change_record;
 use super::fast_failover;
 use super::formatting::{
-    TopicNames, count_text, duration_text, escape, join_and, join_commas, quoted, reason_suffix,
-    table, table_text, texts, utc_text, wrap,
+    TopicNames, count_text, duration_text, escape, join_and, quoted, reason_suffix, texts,
+    utc_text, wrap,
 };
 use super::plans::{plan_lines, ruling_lines};
 use super::review::{outcome, question_lines, review_lines};
 use super::sentences;
-use crate::{Text, actions, text};
-
-/// Returns one line for each record.
-pub(super) fn records(entries: &[AuditEntry], style: Style) -> Text {
-    if entries.is_empty() {
-        return "no matching records\n".into();
-    }
-
-    let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record));
-    let mut table = table(style, &["record", "time (UTC)", "about", "what happened"]);
-    let subjects = subjects(entries);
-    for AuditEntry { index, record, .. } in entries {
-        table.add_row([
-            index.to_string(),
-            utc_text(record.wall_ms),
-            record
-                .incident
-                .and_then(|id| subjects.get(&id).cloned())
-                .unwrap_or_else(|| "-".to_owned()),
-            summary(record, &names).plain(),
-        ]);
-    }
-
-    text!(
-        "{}\nDetails of a record: {}\n",
-        table_text(&table),
-        actions::command("tanist audit show NUMBER")
-    )
-}
+use crate::{Text, text};
 
 /// Returns the names of the incidents and changes that records belong to, such as `inc-17` and
 /// `chg-31`.
@@ -249,8 +221,11 @@ pub(super) fn decision_text(decision: &Decision, names: &TopicNames) -> Text {
         .plan_digest
         .as_ref()
         .map_or_else(|| "a plan".to_owned(), plan_name);
-    let steps = decision.plan.iter().flat_map(|plan| &plan.steps);
-    let steps = join_commas(steps.map(|step| sentences::action(&step.action)));
+    let steps = decision
+        .plan
+        .as_ref()
+        .map(|plan| sentences::plan_in_short(plan, names))
+        .unwrap_or_default();
     match &decision.verdict {
         DecidedAction::Act { .. } => text!("Tanist starts {plan}: {steps}"),
         DecidedAction::WouldAct => {

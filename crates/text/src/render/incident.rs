@@ -122,6 +122,8 @@ pub struct RecordText {
     pub at: String,
     /// The incident or change that it belongs to, such as `inc-17`.
     pub about: Option<String>,
+    /// A person or "Tanist", if the record says who did it.
+    pub who: Option<String>,
     pub summary: String,
     /// The complete record, as `tanist audit show` prints it.
     pub details: String,
@@ -533,6 +535,7 @@ pub fn record_texts(entries: &[AuditEntry], now_wall_ms: u64) -> Vec<RecordText>
             .record
             .incident
             .and_then(|id| subjects.get(&id).cloned()),
+        who: entry.record.body.who().map(escape),
         summary: capitalized(&summary(&entry.record, &names).plain()),
         details: record_text(entry, Style::plain(u16::MAX)).plain(),
     };

@@ -77,8 +77,8 @@ mod tests {
         assert_eq!(
             answer(&OperatorResponse::OutcomeUnknown).unwrap(),
             concat!(
-                r#"{"actions":[{"command":"tanist audit list","request":{"audit_list":{"incident":null,"limit":50,"#,
-                r#""since":null}}}],"kind":"outcome_unknown","version":1}"#,
+                r#"{"actions":[{"command":"tanist audit list","request":{"audit_list":{}}}],"#,
+                r#""kind":"outcome_unknown","version":1}"#,
                 "\n"
             )
         );

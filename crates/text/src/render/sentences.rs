@@ -13,7 +13,7 @@ use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, GrayFai
 use tanist_model::ids::{Actor, BrokerId, NodeId, PartitionId, Rack};
 use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::plan::{
-    Action, FailedRack, Ineligible, Origin, Promotion, Risk, Score, StepCondition,
+    Action, FailedRack, Ineligible, Origin, Plan, Promotion, Risk, Score, StepCondition,
 };
 use tanist_model::record::{
     Inaction, NoPlan, NotSentReason, OutcomeStatus, PauseFile, Resolution, StepRefusal, StepStatus,
@@ -727,6 +727,79 @@ pub(super) fn action(action: &Action) -> String {
         Action::Unregister { broker } => format!("unregister {broker}"),
         Action::Change(step) => change_step(step),
     }
+}
+
+/// Says what all steps of a plan do together, with the names of new leaders and their partitions.
+pub(super) fn plan_in_short(plan: &Plan, names: &TopicNames) -> String {
+    /// More names would not fit into a row of a table.
+    const NAMED_LEADERS_MAX: usize = 4;
+
+    let named = |ids: &[PartitionId]| names.partitions(&ids.iter().copied().collect());
+    let mut parts = Vec::new();
+    let mut removed: BTreeMap<BrokerId, usize> = BTreeMap::new();
+    let mut elected: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
+    let mut reordered = Vec::new();
+    for step in &plan.steps {
+        match &step.action {
+            Action::Change(change) if !change.moved_partitions().is_empty() => {
+                let ids: Vec<_> = change
+                    .moved_partitions()
+                    .iter()
+                    .map(|moved| moved.partition)
+                    .collect();
+                parts.push(format!("{} ({})", change_step(change), named(&ids)));
+            }
+            other if other.moves().is_empty() => parts.push(action(other)),
+            _ => {}
+        }
+
+        for moved in step.action.moves() {
+            let keeps_leader = moved.leader == Some(moved.new_leader);
+            if let Action::RemoveFromIsr { broker, .. } = step.action {
+                *removed.entry(broker).or_default() += moved.partitions.len();
+            } else if keeps_leader {
+                reordered.extend(moved.partitions.iter());
+            }
+            if !keeps_leader {
+                elected
+                    .entry(moved.new_leader)
+                    .or_default()
+                    .extend(moved.partitions.iter());
+            }
+        }
+    }
+
+    for (broker, count) in removed {
+        parts.push(format!(
+            "take {broker} out of the ISR of {}",
+            count_text(count, "partition")
+        ));
+    }
+
+    let mut leaders: Vec<String> = elected
+        .iter()
+        .take(NAMED_LEADERS_MAX)
+        .map(|(broker, ids)| format!("{broker} for {}", named(ids)))
+        .collect();
+    if elected.len() > NAMED_LEADERS_MAX {
+        leaders.push(count_text(elected.len() - NAMED_LEADERS_MAX, "more broker"));
+    }
+    if !leaders.is_empty() {
+        parts.push(format!("elect {}", join_and(leaders)));
+    }
+    if !reordered.is_empty() {
+        parts.push(format!(
+            "restore the order of the replicas of {}",
+            named(&reordered)
+        ));
+    }
+
+    let purpose = match plan.origin {
+        Origin::Failback { .. } => " (failback)",
+        Origin::Undo { .. } => " (undo)",
+        _ => "",
+    };
+    parts.join("; ") + purpose
 }
 
 /// Says what a step of a change does: "copy the replicas of 3 partitions".

@@ -361,7 +361,8 @@ fn indexes(
             &layout::log_time_prefix(first),
             &layout::log_time_prefix(last),
         ),
-        RecordFilter::WallTime { from_ms, to_ms } => between(
+        RecordFilter::WallTime { from_ms, to_ms }
+        | RecordFilter::WallTimeEnds { from_ms, to_ms } => between(
             &layout::wall_time_prefix(from_ms),
             &layout::wall_time_prefix(to_ms),
         ),
@@ -377,11 +378,16 @@ fn indexes(
         SortOrder::NewestFirst => Box::new(pairs.rev()),
     };
     let indexes = pairs.map(|pair| pair.map(|(key, _)| layout::entry_index(&key)));
-    indexes
+    let indexes = indexes
         .filter_map(Result::transpose)
-        .filter(|index| index.as_ref().map_or(true, |index| within.contains(index)))
-        .take(max)
-        .collect()
+        .filter(|index| index.as_ref().map_or(true, |index| within.contains(index)));
+    if matches!(query.filter, RecordFilter::WallTimeEnds { .. }) {
+        let all = indexes.collect::<sled::Result<Vec<RecordIndex>>>()?;
+        let ends = [all.iter().min(), all.iter().max()];
+        return Ok(ends.into_iter().flatten().copied().collect());
+    }
+
+    indexes.take(max).collect()
 }
 
 /// Returns the first record of each incident and change, newest first. Its index is the ID of the

@@ -24,6 +24,12 @@ pub enum RecordFilter {
         from_ms: u64,
         to_ms: u64,
     },
+    /// The records with the lowest and the highest index in such a range, in this order. Clocks can
+    /// jump, so these need not be the earliest and the latest one.
+    WallTimeEnds {
+        from_ms: u64,
+        to_ms: u64,
+    },
 }
 
 /// At which end of its range a query begins.

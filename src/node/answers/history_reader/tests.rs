@@ -8,7 +8,7 @@ use crate::command_language::exit::ExitStatus;
 use crate::node::test_parts::{chained, cluster, links, record, start_ledger, store};
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::fixture::PLAN;
-use tanist_model::ids::{Person, RaftIndex, RequestId};
+use tanist_model::ids::{IncidentId, Person, RaftIndex, RequestId};
 use tanist_model::operator::view::{IncidentState, IncidentView, PlanState};
 use tanist_model::record::{Body, DecidedAction, Inaction, Record};
 use tanist_model::ruling::{GuardRuling, Objection};

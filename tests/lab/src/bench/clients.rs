@@ -277,7 +277,7 @@ async fn measure(
         add_decisions(&mut measured, trio, began_wall_ms).await?;
         eprint!(
             "{}",
-            trio.run_command(NODE_IDS[0], &["audit", "list", "--last", "40"])
+            trio.run_command(NODE_IDS[0], &["audit", "list", "--all", "--last", "40"])
                 .await?
                 .stdout
         );

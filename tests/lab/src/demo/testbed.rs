@@ -292,7 +292,15 @@ impl DemoTestbed {
         let incident = incident.to_string();
         while clock::now() < deadline {
             let output = self
-                .run_command(&["audit", "list", "--incident", &incident, "-o", "json"])
+                .run_command(&[
+                    "audit",
+                    "list",
+                    "--all",
+                    "--incident",
+                    &incident,
+                    "-o",
+                    "json",
+                ])
                 .await?;
             let entries = parse_entries(&output)?;
             let review = entries.iter().find_map(|entry| match &entry.record.body {
@@ -424,7 +432,7 @@ impl DemoTestbed {
     /// Returns the error for a plan that Tanist did not complete, with its own explanation.
     async fn missing_plan_error(&self, awaited: &str) -> LabError {
         let mut last_seen = "Tanist says:\n".to_owned();
-        for arguments in [&["audit", "list"][..], &["status"]] {
+        for arguments in [&["audit", "list", "--all"][..], &["status"]] {
             last_seen += &match self.run_command(arguments).await {
                 Ok(output) => format!(
                     "$ tanist {}\n{}{}\n",

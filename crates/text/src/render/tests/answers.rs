@@ -8,6 +8,7 @@ use expect_test::{Expect, expect};
 use super::shows;
 use tanist_model::fixture::{ORDERS, PLAN, b, history, orders, plan};
 use tanist_model::ids::{Digest, IncidentId, NodeId, Person, RecordIndex, Term};
+use tanist_model::operator::audit::RecordList;
 use tanist_model::operator::view::{PlanDifference, PlanState, PlanView};
 use tanist_model::operator::{
     AuditEntry, AuditVerification, ChainFault, HeadCopy, HeadSource, OperatorResponse,
@@ -19,7 +20,10 @@ use tanist_model::ruling::{GuardRuling, Objection};
 #[test]
 fn audit_list_has_one_row_per_record() {
     shows(
-        &OperatorResponse::Records(entries()),
+        &OperatorResponse::Records(Box::new(RecordList {
+            entries: entries(),
+            ..RecordList::default()
+        })),
         expect![[r#"
             RECORD  TIME (UTC)               ABOUT   WHAT HAPPENED
             1       2026-11-22 03:10:00.000  -       Tanist now belongs to cluster MkU3OEVBNTcwNTJENDM2Qg
