@@ -7,6 +7,7 @@ pub mod isolation;
 pub mod kafka;
 pub mod language_model;
 pub mod ledger;
+pub mod log_queue;
 pub mod notifier;
 pub mod peers;
 pub mod planner;

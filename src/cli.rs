@@ -32,6 +32,7 @@ use std::path::Path;
 use clap::FromArgMatches as _;
 
 use crate::adapters::http_client::install_ring;
+use crate::adapters::log_queue;
 use crate::command_language::address::ApiAddress;
 use crate::command_language::arguments::{Arguments, Command, KafkaSource, Target};
 use crate::command_language::exit::{CommandError, ExitStatus};
@@ -140,6 +141,7 @@ pub fn main() -> ExitStatus {
 
     // A task that hangs on a dead disk must not keep the process alive.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
+    log_queue::flush();
     result.unwrap_or_else(|error| print_error(&error, output))
 }
 
@@ -209,11 +211,18 @@ fn wants_json(arguments: impl Iterator<Item = OsString>) -> bool {
 /// Prints an error to standard error, or as a line of JSON to standard output.
 fn print_error(error: &anyhow::Error, output: OutputFormat) -> ExitStatus {
     let status = ExitStatus::of_error(error);
-    // If the stream is closed, there is no other place to report the error.
-    let _ = match output {
-        OutputFormat::Table => writeln!(std::io::stderr(), "tanist: {error:#}"),
-        OutputFormat::Json => write!(std::io::stdout(), "{}", error_json(error, status)),
+    let text = match output {
+        OutputFormat::Table => format!("tanist: {error:#}\n"),
+        OutputFormat::Json => error_json(error, status),
     };
+
+    log_queue::print_before_exit(move || {
+        // If the stream is closed, there is no other place to report the error.
+        let _ = match output {
+            OutputFormat::Table => std::io::stderr().write_all(text.as_bytes()),
+            OutputFormat::Json => std::io::stdout().write_all(text.as_bytes()),
+        };
+    });
     status
 }
 

@@ -99,7 +99,7 @@ pub(super) const AUDIT_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a node until it receives a signal or cannot continue.
 pub(super) async fn run(settings: Settings, output: OutputFormat) -> anyhow::Result<ExitStatus> {
-    logging::start(output, LevelFilter::INFO);
+    logging::start(output, LevelFilter::INFO)?;
     let cluster = read_cluster_id(&settings)?;
     let listen = settings.http.listen;
     let mut http_server = HttpServer::bind(listen).await.with_context(|| {

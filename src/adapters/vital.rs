@@ -15,6 +15,7 @@ impl Drop for EndOnPanic {
             tracing::error!(
                 "a task has panicked, so this node stops; report the message above as a bug"
             );
+            super::log_queue::flush();
             std::process::exit(1);
         }
     }

@@ -54,7 +54,7 @@ pub(super) async fn run(
     arguments: WatchClusterArguments,
     output: OutputFormat,
 ) -> anyhow::Result<ExitStatus> {
-    logging::start(output, LevelFilter::WARN);
+    logging::start(output, LevelFilter::WARN)?;
     // Ctrl+C or a closed terminal must not leave the folder with the secrets behind.
     let stopped = stop_signal()?;
     let mut terminal_closed = signal(SignalKind::hangup())?;

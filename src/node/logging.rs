@@ -1,22 +1,25 @@
 //! Writes the log of a running node to standard error, as text or as JSON.
 
-use std::io;
-
+use anyhow::Context as _;
 use tracing::Subscriber;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
+use crate::adapters::log_queue;
 use crate::command_language::output::OutputFormat;
 
 /// Starts logging from this level on. The environment variable `TANIST_LOG` sets another filter.
-pub(crate) fn start(output: OutputFormat, level: LevelFilter) {
+pub(crate) fn start(output: OutputFormat, level: LevelFilter) -> anyhow::Result<()> {
     let filter = EnvFilter::builder()
         .with_default_directive(level.into())
         .with_env_var("TANIST_LOG")
         .from_env_lossy();
+    let queue = log_queue::start().context("cannot start the thread that writes the log")?;
+
     // Fails if this process has set a logger already, as tests do. The first one stays in use.
-    let _ = tracing::subscriber::set_global_default(lines(output, filter, io::stderr));
+    let _ = tracing::subscriber::set_global_default(lines(output, filter, queue));
+    Ok(())
 }
 
 fn lines<W>(output: OutputFormat, filter: EnvFilter, to: W) -> Box<dyn Subscriber + Send + Sync>
@@ -35,6 +38,7 @@ where
 
 #[cfg(test)]
 mod tests {
+    use std::io;
     use std::sync::{Arc, Mutex};
 
     use super::*;
