@@ -72,6 +72,7 @@ use services::history::{History, open_audit_log};
 use services::monitor::{monitor_records, sample_trends, start_monitor};
 use services::pause_file;
 use services::permissions::{PermissionProblem, check_permissions};
+use services::record_log::log_records;
 use tanist_core::consensus::{Members, PeerOptions};
 use tanist_core::control::event::{NodeRole, PauseFile};
 use tanist_core::control::state::State;
@@ -225,6 +226,7 @@ pub(super) async fn run_node(
     let driver = Driver::new(controller, ports, inputs, outputs, now);
 
     let updates = monitor_records(ends.history_updates, parts.monitor.clone());
+    let updates = log_records(updates, checkpoint.index);
     let reader = parts.history_reader(cluster, ends.audit_heads, problems, &ends.notifier);
     let handler = parts.request_handler(reader, ends.questions, ends.groups, people.clone());
 

@@ -8,3 +8,4 @@ pub(crate) mod history;
 pub(crate) mod monitor;
 pub(crate) mod pause_file;
 pub(crate) mod permissions;
+pub(crate) mod record_log;

@@ -123,12 +123,12 @@ fn full_disk_is_reported_and_the_other_nodes_act() {
 
         nodes.await_record(1, "an outcome", is_done).await;
         until("the node to report its full disk", PATIENCE, async || {
-            let log = nodes.trio.log_tail(3);
+            let log = log_without_records(&nodes.trio, 3);
             log.contains("make room").then_some(())
         })
         .await;
-        let log = nodes.trio.log_tail(3);
-        println!("log of n3:\n{log}");
+        let log = log_without_records(&nodes.trio, 3);
+        println!("log of n3:\n{}", nodes.trio.log_tail(3));
         assert!(log.contains("no room left on the disk"), "{log}");
         assert!(!log.contains("panicked"), "{log}");
         small.make_room();
@@ -142,6 +142,14 @@ fn full_disk_is_reported_and_the_other_nodes_act() {
             nodes.trio.kill_node(id).unwrap();
         }
     });
+}
+
+/// Returns what a node has logged about itself. Records can quote the alerts of other nodes.
+fn log_without_records(trio: &Trio, id: u8) -> String {
+    let log = fs::read_to_string(trio.log_file(id).unwrap()).unwrap();
+    log.split_inclusive('\n')
+        .filter(|line| !line.contains(" tanist::audit: "))
+        .collect()
 }
 
 /// The valid ID of a cluster that does not exist.

@@ -182,8 +182,8 @@ impl Drop for Process {
 const REAP_INTERVAL: Duration = Duration::from_millis(5);
 /// A killed process exits within milliseconds, unless a stalled write keeps it in the kernel.
 const REAP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Enough to show the exception that ended Kafka, with its causes.
-const TAIL_BYTES: u64 = 4_000;
+/// Enough to show the exception that ended Kafka, with its causes, or a node's last failover.
+const TAIL_BYTES: u64 = 12_000;
 
 fn read_tail(log: &Path) -> io::Result<String> {
     let mut file = File::open(log)?;

@@ -229,7 +229,7 @@ impl Trio {
 
         let process =
             self.spawner
-                .spawn(&format!("tanist n{id}"), &program, &node.folder.join("log"))?;
+                .spawn(&format!("tanist n{id}"), &program, &self.log_file(id)?)?;
         *lock(&node.process) = Some(process);
         Ok(())
     }
@@ -264,6 +264,11 @@ impl Trio {
         lock(&self.node(id).ok()?.process)
             .as_ref()
             .map(Process::pid)
+    }
+
+    /// Returns the file that a node's log is appended to.
+    pub fn log_file(&self, id: u8) -> Result<PathBuf, LabError> {
+        Ok(self.node(id)?.folder.join("log"))
     }
 
     /// Returns the end of a node's log for an error message, or why there is none.

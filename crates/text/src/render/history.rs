@@ -245,6 +245,19 @@ pub(super) fn decision_text(decision: &Decision, names: &TopicNames) -> Text {
     }
 }
 
+/// Says in one line what a record tells, for the log of a node.
+pub fn record_log_line(record: &Record) -> String {
+    // Collectors split long lines, which would part a record from its hash.
+    const CHARACTERS_MAX: usize = 2_000;
+
+    let text = summary(record, &TopicNames::from_records([record])).plain();
+    let mut line = escape(&text.replace('\n', " "));
+    if let Some((end, _)) = line.char_indices().nth(CHARACTERS_MAX) {
+        line.replace_range(end.., "...");
+    }
+    line
+}
+
 /// Returns a complete record. Its JSON has the remaining numbers.
 pub(super) fn record(entry: &AuditEntry, style: Style) -> Text {
     let AuditEntry {
