@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::MissedTickBehavior;
+use tracing::{Instrument as _, Span};
 
 use crate::ports::{Actuator, Ledger, LedgerEvent, Probe, Reviewer};
 use tanist_core::control::event::{
@@ -258,7 +259,10 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
         match event {
             LedgerEvent::Role(role) => {
                 // Tell the actuator first, so that it stops sending steps of the old term.
-                self.ports.roles.send_replace(role);
+                let before = self.ports.roles.send_replace(role);
+                if role != before {
+                    log_role(role);
+                }
                 self.step(Event::Role(role));
                 self.router.set_role(role);
             }
@@ -398,6 +402,21 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
         }
     }
 
+    /// Returns a span for the running plan. Only one runs at a time (invariant 9).
+    fn plan_span(&self) -> Span {
+        let intents = &self.controller.state().intents;
+        let Some((plan, intent)) = intents.iter().max_by_key(|(_, intent)| intent.record) else {
+            return Span::none();
+        };
+
+        tracing::info_span!(
+            "plan",
+            id = %plan.short(),
+            incident = intent.incident.0,
+            step = tracing::field::Empty
+        )
+    }
+
     fn execute(&mut self, effect: Effect) {
         match effect {
             Effect::Propose(entries) => self.ports.ledger.propose(entries),
@@ -421,8 +440,10 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 within,
             } => {
                 let actuator = Arc::clone(&self.ports.actuator);
+                let span = self.plan_span();
+                span.record("step", step.number);
                 self.operations.spawn(async move {
-                    let result = actuator.apply(&step, term, within).await;
+                    let result = actuator.apply(&step, term, within).instrument(span).await;
                     Event::StepFinished {
                         operation,
                         result: StepResult::new(&step, result),
@@ -434,8 +455,9 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 excluded,
             } => {
                 let actuator = Arc::clone(&self.ports.actuator);
+                let span = self.plan_span();
                 self.operations.spawn(async move {
-                    let result = actuator.read_back(&excluded).await;
+                    let result = actuator.read_back(&excluded).instrument(span).await;
                     Event::ReadBack { operation, result }
                 });
             }
@@ -446,8 +468,10 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 brief,
             } => {
                 let reviewer = Arc::clone(&self.ports.reviewer);
+                let span = tracing::info_span!("plan", id = %plan.short(), incident = incident.0);
                 self.operations.spawn(async move {
-                    let review = Box::new(reviewer.review(&brief, REVIEW_TIMEOUT).await);
+                    let review = reviewer.review(&brief, REVIEW_TIMEOUT).instrument(span);
+                    let review = Box::new(review.await);
                     Event::Reviewed {
                         incident,
                         plan,
@@ -477,6 +501,21 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
             }
             Effect::Warn(message) => tracing::warn!("{message}"),
             Effect::Stop(reason) => self.stopped = Some(StopReason::Faulted(reason)),
+        }
+    }
+}
+
+fn log_role(role: NodeRole) {
+    match role {
+        NodeRole::Leader(term) => tracing::info!(term = term.0, "this node leads the trio"),
+        NodeRole::Follower { leader, term } => {
+            tracing::info!(term = term.0, %leader, "this node follows the leader");
+        }
+        NodeRole::Leaderless(term) => {
+            tracing::info!(
+                term = term.0,
+                "this node waits for the election of a leader"
+            );
         }
     }
 }

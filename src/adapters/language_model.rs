@@ -228,7 +228,17 @@ impl LanguageModel {
         loop {
             let sent = with_workarounds(request, &workarounds);
             let sending = self.connection.send(sent.clone(), progress);
-            let error = match timeout(time_left(), sending).await {
+            let span = tracing::info_span!("model_request", model = %self.connection.options.model);
+            let sent_at = clock::now();
+            let result = timeout(time_left(), sending).await;
+            let outcome = match &result {
+                Ok(Ok(_)) => "the language model has answered",
+                Ok(Err(_)) => "the request has failed",
+                Err(_) => "the language model has not answered in time",
+            };
+            span.in_scope(|| tracing::info!(took = ?sent_at.elapsed(), "{outcome}"));
+
+            let error = match result {
                 Ok(Ok(answer)) => {
                     *known.lock().await = workarounds;
                     return Ok(answer);

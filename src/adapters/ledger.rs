@@ -5,6 +5,7 @@
 //! never the observation of brokers.
 
 mod disk;
+mod raft_logger;
 mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -150,7 +151,8 @@ pub fn start(
     let recovered = store.recover(options.recover_bytes_max)?;
     let members = recovered.snapshot.members.clone();
     let tick = options.peer.tick;
-    let (peer, first_outputs) = Peer::start(options.peer, recovered)?;
+    let (peer, first_outputs) =
+        Peer::start_with_logger(options.peer, recovered, &raft_logger::logger())?;
     let disk = disk::Disk::start(store).map_err(LedgerError::Thread)?;
     let (commands, command_receiver) = mpsc::unbounded_channel();
     let (event_sender, events) = mpsc::unbounded_channel();

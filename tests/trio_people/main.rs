@@ -16,6 +16,7 @@ mod cluster_questions;
 mod groups;
 mod house_rules;
 mod jobs;
+mod logs;
 mod minority;
 #[path = "../adapters/language_model/mock.rs"]
 #[expect(dead_code, reason = "these tests use only a part of it")]

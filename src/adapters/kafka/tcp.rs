@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
+use tracing::Instrument as _;
 
 use super::KafkaOptions;
 use super::requests::{Directory, Exchange};
@@ -194,7 +195,7 @@ impl Network for TcpNetwork {
 
         // The task closes a connection that hangs, even if the caller does not need this reply any
         // more.
-        tokio::spawn(vital(exchange))
+        tokio::spawn(vital(exchange.in_current_span()))
             .await
             .unwrap_or_else(|error| Err(CallError::sent(Cause::Closed, error.to_string())))
     }

@@ -76,6 +76,16 @@ impl Peer {
         options: PeerOptions,
         recovered: RecoveredState,
     ) -> Result<(Self, Vec<Output>), StartError> {
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        Self::start_with_logger(options, recovered, &logger)
+    }
+
+    /// Like [`Self::start`], but raft-rs writes its messages to `logger`. They change no output.
+    pub fn start_with_logger(
+        options: PeerOptions,
+        recovered: RecoveredState,
+        logger: &slog::Logger,
+    ) -> Result<(Self, Vec<Output>), StartError> {
         options.check()?;
         let recovered = recovered.with_commit_raised();
         recovered.check()?;
@@ -93,8 +103,7 @@ impl Peer {
             .filter_map(convert::entry_to_raft)
             .collect();
         let log = MemLog::new(hard_state, snapshot.clone(), compacted_to, entries);
-        let logger = slog::Logger::root(slog::Discard, slog::o!());
-        let raw = RawNode::new(&options.to_raft(applied), log, &logger)
+        let raw = RawNode::new(&options.to_raft(applied), log, logger)
             .map_err(|error| StartError::Raft(error.to_string()))?;
         let seed = options.seed ^ options.id.0.rotate_left(32);
         let timer = ElectionTimer::new(

@@ -18,7 +18,7 @@ use super::login::{Login, LoginEnd};
 use super::reader::Reader;
 use super::{
     Api, CloseReason, Closed, Endpoint, Features, Malformed, Obstacle, ResponseError, Rights,
-    Security, Sent, WireError, is_denial, tls, transport, versions,
+    Security, Sent, Touch, WireError, is_denial, tls, transport, versions,
 };
 use crate::adapters::clock;
 use tanist_model::login::LoginFailure;
@@ -315,8 +315,18 @@ impl Connection {
         decode: Decoder<T>,
         within: Duration,
     ) -> Result<Answer<T>, WireError> {
-        self.exchange(api, self.version(api)?, request, decode, within)
-            .await
+        // Reads never stop, so only changes are logged by default.
+        let span = match api.touch() {
+            Touch::Changes => tracing::info_span!("kafka_request", %api, peer = %self.peer),
+            Touch::Looks => tracing::debug_span!("kafka_request", %api, peer = %self.peer),
+        };
+
+        let began = clock::now();
+        let result = self
+            .exchange(api, self.version(api)?, request, decode, within)
+            .await;
+        span.in_scope(|| log_request(api, began.elapsed(), result.as_ref().err()));
+        result
     }
 
     async fn exchange<T>(
@@ -529,4 +539,18 @@ pub(super) fn read_answer<T>(
         reader.end()?;
     }
     Ok(decoded)
+}
+
+fn log_request(api: Api, took: Duration, error: Option<&WireError>) {
+    let outcome = if error.is_some() {
+        "the request has failed"
+    } else {
+        "Kafka has answered"
+    };
+    let error = error.map(ToString::to_string);
+
+    match api.touch() {
+        Touch::Changes => tracing::info!(?took, error, "{outcome}"),
+        Touch::Looks => tracing::debug!(?took, error, "{outcome}"),
+    }
 }
