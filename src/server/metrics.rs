@@ -26,7 +26,7 @@ use tanist_model::ids::BrokerId;
 use tanist_model::login::LoginProblems;
 use tanist_model::observation::LogDirState;
 use tanist_model::operator::replication::BrokerReplicasView;
-use tanist_model::operator::view::{IncidentState, PlanState, StatusView};
+use tanist_model::operator::view::{IncidentState, Mode, PlanState, StatusView};
 use tanist_model::record::Inaction;
 
 /// Each node sends a report every 250 ms.
@@ -65,6 +65,9 @@ pub struct Metrics {
     pub status: Arc<StatusView>,
     pub cluster: ClusterMetrics,
     pub logins: LoginProblems,
+    /// This node's version of Tanist.
+    pub version: &'static str,
+    pub dropped_log_lines: u64,
     /// The number of reviews with each outcome. Empty without a language model.
     pub reviews: Vec<(&'static str, u64)>,
     /// `None` if this node does not show metrics of single topics.
@@ -106,6 +109,7 @@ impl Collector for Metrics {
 
         write_changes(&mut page, &self.cluster)?;
         write_logins(&mut page, &self.logins)?;
+        write_process(&mut page, self)?;
         page.counter(
             "tanist_llm_reviews",
             "Reviews that this node has asked the language model for: approved, doubted or failed",
@@ -358,6 +362,43 @@ fn write_changes(page: &mut MetricsWriter<'_>, cluster: &ClusterMetrics) -> fmt:
         "tanist_broker_response_seconds",
         "Response time of the broker to this node's pings",
         response_times,
+    )
+}
+
+fn write_process(page: &mut MetricsWriter<'_>, metrics: &Metrics) -> fmt::Result {
+    let status = &metrics.status;
+    page.gauge(
+        "tanist_build_info",
+        "Always 1. The label is this node's version of Tanist",
+        [([("version", metrics.version)], 1_u32)],
+    )?;
+    page.gauge(
+        "tanist_mode",
+        "1 for the current mode, 0 for the others",
+        [Mode::Observe, Mode::Approve, Mode::Auto]
+            .map(|mode| ([("mode", mode.name())], u32::from(mode == status.mode))),
+    )?;
+
+    page.number(
+        "tanist_raft_has_leader",
+        "Whether this node knows a leader of the trio",
+        u32::from(status.leader.is_some()),
+    )?;
+    page.number(
+        "tanist_raft_is_leader",
+        "Whether this node leads the trio",
+        u32::from(status.leader == Some(status.node)),
+    )?;
+    page.number(
+        "tanist_raft_term",
+        "The Raft term, which grows with each election",
+        status.term.0,
+    )?;
+
+    page.counter(
+        "tanist_log_lines_dropped",
+        "Lines of this node's log that are lost, because standard error was blocked or failed",
+        [(NO_LABELS, metrics.dropped_log_lines)],
     )
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::request_handler::RequestHandler;
+use crate::adapters::log_queue;
 use crate::config::sections::TopicMetricNames;
 use crate::node::recent::Recent;
 use crate::server::http::{MonitoringPage, PageUnavailable};
@@ -119,6 +120,8 @@ impl MonitoringPages {
                 status,
                 cluster,
                 logins,
+                version: env!("CARGO_PKG_VERSION"),
+                dropped_log_lines: log_queue::dropped_lines(),
                 reviews,
                 topics,
                 groups,

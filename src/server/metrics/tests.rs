@@ -217,6 +217,8 @@ fn metrics(silence: Duration) -> Metrics {
         status,
         cluster,
         logins,
+        version: "1.2.3",
+        dropped_log_lines: 5,
         reviews: vec![("approved", 2), ("doubted", 1), ("failed", 0)],
         topics: monitor.topic_metrics(),
         groups: None,
@@ -292,6 +294,14 @@ fn page_shows_brokers_partitions_and_tanist() {
         tanist_broker_response_seconds_count{broker="1"} 3
         tanist_login_failures 0
         tanist_certificates_expiring 1
+        tanist_build_info{version="1.2.3"} 1
+        tanist_mode{mode="observe"} 1
+        tanist_mode{mode="approve"} 0
+        tanist_mode{mode="auto"} 0
+        tanist_raft_has_leader 0
+        tanist_raft_is_leader 0
+        tanist_raft_term 0
+        tanist_log_lines_dropped_total 5
         tanist_llm_reviews_total{outcome="approved"} 2
         tanist_llm_reviews_total{outcome="doubted"} 1
         tanist_llm_reviews_total{outcome="failed"} 0
@@ -327,6 +337,18 @@ fn page_shows_brokers_partitions_and_tanist() {
         tanist_failover_seconds_count{phase="verify"} 1
     "#]]
     .assert_eq(&values(&page(TextFormat::Prometheus)));
+}
+
+#[test]
+fn only_the_leader_says_that_it_leads() {
+    for (leader, leads) in [(1, 1), (2, 0)] {
+        let mut metrics = metrics(Duration::ZERO);
+        Arc::make_mut(&mut metrics.status).leader = Some(NodeId(leader));
+
+        let page = values(&metrics.encode(TextFormat::Prometheus).unwrap());
+        let expected = format!("tanist_raft_has_leader 1\ntanist_raft_is_leader {leads}\n");
+        assert!(page.contains(&expected), "{page}");
+    }
 }
 
 #[test]
