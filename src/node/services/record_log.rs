@@ -9,6 +9,7 @@ use crate::driver::HistoryUpdate;
 use tanist_core::control::event::CommittedRecord;
 use tanist_model::change::ChangeRecord;
 use tanist_model::ids::{Person, RecordIndex};
+use tanist_model::plan::Origin;
 use tanist_model::record::Body;
 use tanist_text::render;
 
@@ -88,6 +89,11 @@ fn person(body: &Body) -> Option<&Person> {
         | Body::Change(ChangeRecord::Approved { by, .. }) => Some(by),
         Body::Restart { by, .. } | Body::Change(ChangeRecord::Requested { by, .. }) => by.person(),
         Body::Change(ChangeRecord::StatusChanged { by, .. }) => by.as_ref(),
+        Body::Decided(decision) => match &decision.plan.as_ref()?.origin {
+            Origin::Undo { by, .. } => by.person(),
+            Origin::Isolation { by, .. } => Some(by),
+            _ => None,
+        },
         _ => None,
     }
 }
