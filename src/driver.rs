@@ -340,7 +340,11 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
         self.stopped.take().map_or(Ok(()), Err)
     }
 
-    fn handle_request(&mut self, PendingRequest { request, reply }: PendingRequest) {
+    fn handle_request(&mut self, PendingRequest { mut request, reply }: PendingRequest) {
+        if let Some(login) = &mut request.login {
+            login.node = Some(self.controller.me());
+        }
+
         self.router.forget(oneshot::Sender::is_closed);
         let routed = self.router.request(self.controller.role(), reply, request);
         self.carry_out(routed);

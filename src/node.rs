@@ -656,10 +656,7 @@ fn access(settings: &Settings, people: People) -> Access {
     } else {
         UserRole::Excluded
     };
-    let local = Visitor {
-        person: Person("somebody on this machine".to_owned()),
-        role,
-    };
+    let local = Visitor::new(Person("somebody on this machine".to_owned()), role);
 
     let provider = OpenIdConnect::from_settings(settings)
         .map(|provider| Arc::new(provider) as Arc<dyn IdentityProvider>);

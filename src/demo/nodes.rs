@@ -239,6 +239,7 @@ impl SimulatedNodes {
         let request = OperatorRequest {
             id: request_id(),
             by: Person("you".to_owned()),
+            login: None,
             body,
         };
 
@@ -287,10 +288,7 @@ impl SimulatedNodes {
 
 /// Lets everybody on this machine do everything.
 pub(super) fn access(people: People) -> Access {
-    let local = Visitor {
-        person: Person("you".to_owned()),
-        role: UserRole::Admin,
-    };
+    let local = Visitor::new(Person("you".to_owned()), UserRole::Admin);
     Access {
         people,
         local,

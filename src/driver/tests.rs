@@ -135,6 +135,7 @@ async fn large_record_is_decoded_on_another_thread() {
         term: Term(2),
         policy: Digest([0; 32]),
         incident: None,
+        login: None,
         body: Body::PolicyChanged { settings },
     };
 

@@ -40,6 +40,7 @@ pub(super) fn record(wall_ms: u64, body: Body) -> Record {
         term,
         policy,
         incident: None,
+        login: None,
         body,
     }
 }

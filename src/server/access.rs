@@ -14,6 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::http::Client;
 use super::people::People;
 use crate::command_language::people::{create_token, digest};
+use tanist_model::access::{Login, LoginKind};
 use tanist_model::change::ChangeId;
 use tanist_model::ids::{Person, RequestId};
 use tanist_model::operator::{OperatorRequest, RequestBody, RequestRefusal, UserRole};
@@ -28,13 +29,37 @@ pub(super) const SESSION_LASTS: Duration = Duration::from_secs(12 * 3600);
 const SESSIONS_PER_PERSON_MAX: usize = 16;
 
 /// The person who sent a request.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct Visitor {
     pub person: Person,
     pub role: UserRole,
+    login: Option<Login>,
+}
+
+/// Visitors are equal if they have the same name and rights, however they have logged in.
+impl PartialEq for Visitor {
+    fn eq(&self, other: &Self) -> bool {
+        self.person == other.person && self.role == other.role
+    }
 }
 
 impl Visitor {
+    /// Returns a visitor without a connection.
+    pub fn new(person: Person, role: UserRole) -> Self {
+        Self {
+            person,
+            role,
+            login: None,
+        }
+    }
+
+    pub(super) fn connected(self, login: Login) -> Self {
+        Self {
+            login: Some(login),
+            ..self
+        }
+    }
+
     /// Returns the request in the name of this person, or a refusal if the role does not permit it.
     pub(crate) fn request(
         &self,
@@ -46,7 +71,14 @@ impl Visitor {
         if self.role < needed {
             return Err(RequestRefusal::MissingRole { by, needed });
         }
-        Ok(OperatorRequest { id, by, body })
+
+        let login = self.login.clone().map(Box::new);
+        Ok(OperatorRequest {
+            id,
+            by,
+            login,
+            body,
+        })
     }
 }
 
@@ -92,6 +124,7 @@ pub struct Session {
     /// The digest of the cookie.
     digest: String,
     person: Person,
+    kind: LoginKind,
     /// Finishes when the session ends.
     timer: AbortOnDropHandle<()>,
     /// What an admin had last changed about the person. Any other change ends the session.
@@ -149,21 +182,32 @@ impl Denied {
 
 impl Access {
     pub(super) fn visitor(&self, client: &Client, headers: &HeaderMap) -> Result<Visitor, Denied> {
+        let (visitor, kind) = self.recognise(client, headers)?;
+        Ok(visitor.connected(client.login(kind)))
+    }
+
+    fn recognise(
+        &self,
+        client: &Client,
+        headers: &HeaderMap,
+    ) -> Result<(Visitor, LoginKind), Denied> {
         let is_local = client.address.ip().to_canonical().is_loopback();
         if !self.accepts_tokens_from(client) {
             return Err(Denied::PlainText);
         }
         if let Some(token) = token_of_program(headers) {
-            return self.owner(&token).ok_or(Denied::WrongToken);
+            let owner = self.owner(&token).ok_or(Denied::WrongToken)?;
+            return Ok((owner, LoginKind::Token));
         }
-        if let Some(visitor) = session_cookie(headers).and_then(|cookie| self.signed_in(&cookie)) {
-            return Ok(visitor);
+        if let Some(found) = session_cookie(headers).and_then(|cookie| self.signed_in(&cookie)) {
+            return Ok(found);
         }
 
         let with_certificate = client
             .person
             .clone()
-            .and_then(|person| self.visitor_named(person));
+            .and_then(|person| self.visitor_named(person))
+            .map(|visitor| (visitor, LoginKind::Certificate));
 
         // A web site could let its own name point to this machine, and then read the page in its
         // visitors' browsers.
@@ -178,7 +222,7 @@ impl Access {
         let may_read = self.local.role != UserRole::Excluded;
         let here = || {
             (may_read && is_local && !is_forwarded && is_this_machine(host))
-                .then(|| self.local.clone())
+                .then(|| (self.local.clone(), LoginKind::Anonymous))
         };
         with_certificate.or_else(here).ok_or(Denied::Anonymous)
     }
@@ -207,19 +251,21 @@ impl Access {
             .start_token
             .as_ref()
             .is_some_and(|valid| valid.0 == digest(token));
-        is_valid.then(|| Visitor {
-            person: Person("somebody with the token".to_owned()),
-            role: UserRole::Reader,
+        is_valid.then(|| {
+            Visitor::new(
+                Person("somebody with the token".to_owned()),
+                UserRole::Reader,
+            )
         })
     }
 
-    fn signed_in(&self, cookie: &str) -> Option<Visitor> {
+    fn signed_in(&self, cookie: &str) -> Option<(Visitor, LoginKind)> {
         let digest = digest(cookie);
         let sessions = self.sessions();
         let session = sessions
             .iter()
             .find(|session| session.digest == digest && self.is_valid(session))?;
-        self.visitor_named(session.person.clone())
+        Some((self.visitor_named(session.person.clone())?, session.kind))
     }
 
     fn sessions(&self) -> MutexGuard<'_, Vec<Session>> {
@@ -232,7 +278,7 @@ impl Access {
 
     /// Returns the cookie for somebody who has proved who they are, or `None` if the system has no
     /// random numbers.
-    pub(super) fn open_session(&self, person: &Person) -> Option<String> {
+    pub(super) fn open_session(&self, person: &Person, kind: LoginKind) -> Option<String> {
         let cookie = create_token()?;
         let mut sessions = self.sessions();
         sessions.retain(|session| self.is_valid(session));
@@ -255,6 +301,7 @@ impl Access {
         sessions.push(Session {
             digest: digest(&cookie),
             person: person.clone(),
+            kind,
             timer: AbortOnDropHandle::new(tokio::spawn(tokio::time::sleep(SESSION_LASTS))),
             changes: self.people.changes_of(person),
         });
@@ -269,7 +316,7 @@ impl Access {
     /// Returns `None` if the person may do nothing.
     fn visitor_named(&self, person: Person) -> Option<Visitor> {
         let role = self.people.role_of(&person).unwrap_or(UserRole::Reader);
-        (role != UserRole::Excluded).then_some(Visitor { person, role })
+        (role != UserRole::Excluded).then(|| Visitor::new(person, role))
     }
 }
 
@@ -332,10 +379,7 @@ mod tests {
         let olga = Person("olga".to_owned());
         let token = create_token().unwrap();
         let (change, people) = one_person("olga", UserRole::Operator, &token);
-        let local = Visitor {
-            person: Person("somebody".to_owned()),
-            role: UserRole::Reader,
-        };
+        let local = Visitor::new(Person("somebody".to_owned()), UserRole::Reader);
         let mut access = Access {
             people,
             local: local.clone(),
@@ -346,12 +390,9 @@ mod tests {
 
         let remote = client("192.0.2.1:5000", true);
         let bearer = headers(&[(AUTHORIZATION, &format!("Bearer {token}"))]);
-        let operator = Visitor {
-            person: olga.clone(),
-            role: UserRole::Operator,
-        };
+        let operator = Visitor::new(olga.clone(), UserRole::Operator);
         assert_eq!(access.visitor(&remote, &bearer), Ok(operator.clone()));
-        let session = access.open_session(&olga).unwrap();
+        let session = access.open_session(&olga, LoginKind::PageToken).unwrap();
         let cookie = headers(&[(COOKIE, &format!("a=b; {SESSION_COOKIE}={session}"))]);
         assert_eq!(access.visitor(&remote, &cookie), Ok(operator));
         let session_as_token = headers(&[(AUTHORIZATION, &format!("Bearer {session}"))]);

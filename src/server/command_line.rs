@@ -110,10 +110,7 @@ mod tests {
     #[test]
     fn malformed_request_and_newer_version_are_refused() {
         let read = |version: u32, body: &str| {
-            let visitor = Visitor {
-                person: Person("olga".to_owned()),
-                role: UserRole::Admin,
-            };
+            let visitor = Visitor::new(Person("olga".to_owned()), UserRole::Admin);
             read_request(
                 format!(r#"{{"version":{version},"id":1,"body":{body}}}"#).as_bytes(),
                 visitor,

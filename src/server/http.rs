@@ -33,6 +33,7 @@ use tower::ServiceExt as _;
 use super::access::Access;
 use super::metrics::TextFormat;
 use super::tls::{Acceptors, certificate_name};
+use tanist_model::access::{Login, LoginKind};
 use tanist_model::ids::Person;
 use tanist_model::places::Places;
 
@@ -200,6 +201,19 @@ pub(super) struct Client {
     pub(super) is_encrypted: bool,
     /// The name in a verified certificate.
     pub(crate) person: Option<Person>,
+}
+
+impl Client {
+    /// Returns a login from the address of this connection. Headers such as `X-Forwarded-For` do
+    /// not count, because any client can send them.
+    pub(super) fn login(&self, kind: LoginKind) -> Login {
+        let address = Some(self.address.ip().to_canonical().to_string());
+        Login {
+            kind,
+            address,
+            node: None,
+        }
+    }
 }
 
 fn respond(content_type: &'static str, page: Result<Bytes, PageUnavailable>) -> Response {

@@ -20,6 +20,7 @@ use super::access::Visitor;
 use super::command_line;
 use super::page::site::Answer;
 use super::people::People;
+use tanist_model::access::Login;
 use tanist_model::ids::Person;
 use tanist_model::operator::UserRole;
 use tanist_model::people::is_valid_name;
@@ -133,7 +134,7 @@ fn visitor(uid: Uid, people: &People) -> Visitor {
     } else {
         people.role_of(&person).unwrap_or(UserRole::Reader)
     };
-    Visitor { person, role }
+    Visitor::new(person, role).connected(Login::SOCKET)
 }
 
 #[cfg(test)]

@@ -173,6 +173,7 @@ fn record(ms: u64, incident: Option<IncidentId>, body: Body) -> Record {
         term: Term(7),
         policy: Digest([0x0c; 32]),
         incident,
+        login: None,
         body,
     }
 }

@@ -28,6 +28,7 @@
 //! assert_ne!(forged.hash, head.hash);
 //! ```
 
+pub mod access;
 pub mod acl;
 pub mod action;
 pub mod broker_record;

@@ -29,6 +29,7 @@ use jiff::civil::DateTime;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::access::Login;
 use super::action::PlacedAction;
 use super::change::advice::AdviceView;
 use super::change::{
@@ -72,6 +73,9 @@ pub struct OperatorRequest {
     /// The operator's name from the socket or the client certificate. The request itself cannot set
     /// it.
     pub by: Person,
+    /// The server sets this too. `None` if the request does not come from outside.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login: Option<Box<Login>>,
     pub body: RequestBody,
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::access::Login;
 use super::broker_record::Transition;
 use super::change::ChangeRecord;
 use super::fast_failover::{OpenRequest, RequestEnd};
@@ -50,6 +51,9 @@ pub struct Record {
     /// The incident or change that the record belongs to. If the record opens one, this is the
     /// record's own index.
     pub incident: Option<IncidentId>,
+    /// How the person has logged in, if a person's request has caused this record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login: Option<Box<Login>>,
     pub body: Body,
 }
 

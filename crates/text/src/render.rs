@@ -4,6 +4,7 @@
 //! Names that come from users of the Kafka cluster, such as topics and racks, are escaped before
 //! they reach a terminal.
 
+pub mod access;
 mod acls;
 mod advice;
 pub mod alerts;

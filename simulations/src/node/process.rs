@@ -499,6 +499,7 @@ impl Process {
         let request = OperatorRequest {
             id: RequestId(0),
             by: Person("simulator".to_owned()),
+            login: None,
             body: RequestBody::Status,
         };
         let mut status = None;

@@ -246,6 +246,7 @@ impl World {
             OperatorRequest {
                 id: request_id,
                 by: Person(by.to_owned()),
+                login: None,
                 body,
             },
         )

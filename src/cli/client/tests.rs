@@ -15,6 +15,7 @@ use crate::server::people::People;
 use crate::server::routes::routes;
 use crate::server::socket::SocketServer;
 use crate::server::tls::acceptor;
+use tanist_model::access::Login;
 use tanist_model::ids::Person;
 use tanist_model::operator::{OperatorRequest, UserRole};
 
@@ -50,10 +51,7 @@ async fn port(tls: Option<TlsFiles>, local: UserRole) -> (ApiAddress, Asked) {
         Person("olga".to_owned()),
         UserRole::Operator,
     )]));
-    let local = Visitor {
-        person: Person("somebody".to_owned()),
-        role: local,
-    };
+    let local = Visitor::new(Person("somebody".to_owned()), local);
 
     let (answer, asked) = recorder();
     let site = Site::new(Arc::clone(&answer), local.clone(), SiteOptions::default());
@@ -154,6 +152,7 @@ async fn user_of_the_socket_is_identified_by_name() {
         [OperatorRequest {
             id: RequestId(41),
             by: Person(user),
+            login: Some(Box::new(Login::SOCKET)),
             body: pause()
         }]
     );

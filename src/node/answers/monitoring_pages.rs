@@ -143,6 +143,7 @@ async fn ask_for_status(handler: &RequestHandler) -> Result<Arc<StatusView>, Pag
     let request = OperatorRequest {
         id: RequestId(0),
         by: Person("monitoring".to_owned()),
+        login: None,
         body: RequestBody::Status,
     };
     match tokio::time::timeout(STATUS_TIMEOUT, handler.ask_controller(request)).await {

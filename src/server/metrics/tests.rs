@@ -173,6 +173,7 @@ fn status(observations: &[Fact]) -> StatusView {
     let request = OperatorRequest {
         id: RequestId(1),
         by: Person("test".to_owned()),
+        login: None,
         body: RequestBody::Status,
     };
     let effects = controller.step(now, Event::OperatorAsked { ticket: 1, request });

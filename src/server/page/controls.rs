@@ -139,13 +139,7 @@ mod tests {
     #[test]
     fn actions_become_buttons_only_for_those_who_may_act() {
         let shown = |role, text: &Text| {
-            let html = with_controls(
-                text,
-                &Visitor {
-                    person: Person("olga".to_owned()),
-                    role,
-                },
-            );
+            let html = with_controls(text, &Visitor::new(Person("olga".to_owned()), role));
             html.into_string().replace("&quot;", "'")
         };
 

@@ -17,6 +17,7 @@ use crate::server::access::{
     session_cookie,
 };
 use crate::server::http::Client;
+use tanist_model::access::LoginKind;
 use tanist_model::ids::Person;
 use tanist_model::operator::UserRole;
 
@@ -42,13 +43,19 @@ pub(super) async fn page(
     if let Some(visitor) =
         parameter(&uri, "token").and_then(|token| access.owner_of_start_token(&token))
     {
-        return begin_session(&access, &visitor.person, &client, &next_page(&uri));
+        return begin_session(
+            &access,
+            &visitor.person,
+            LoginKind::PageToken,
+            &client,
+            &next_page(&uri),
+        );
     }
 
     let start = format!("/sign-in/start?{}", encode(&[("next", &next_page(&uri))]));
     let visitor = access.visitor(&client, &headers).ok();
     let known = html! {
-        @if let Some(Visitor { person, role }) = visitor {
+        @if let Some(Visitor { person, role, .. }) = visitor {
             p { "You are " b { (person) } ", with the role " b { (role) } "." }
         }
         @if session_cookie(&headers).is_some() {
@@ -161,11 +168,23 @@ pub(super) async fn finish(
     let next = Some(kept("next"))
         .filter(|next| is_own_page(next))
         .unwrap_or_else(|| "/".to_owned());
-    begin_session(&access, &person, &client, &next)
+    begin_session(
+        &access,
+        &person,
+        LoginKind::IdentityProvider,
+        &client,
+        &next,
+    )
 }
 
-fn begin_session(access: &Access, person: &Person, client: &Client, next: &str) -> Response {
-    match access.open_session(person) {
+fn begin_session(
+    access: &Access,
+    person: &Person,
+    kind: LoginKind,
+    client: &Client,
+    next: &str,
+) -> Response {
+    match access.open_session(person, kind) {
         Some(session) => with_cookie(&session, SESSION_LASTS, client, next),
         None => frame::problem(
             StatusCode::INTERNAL_SERVER_ERROR,
@@ -217,7 +236,13 @@ pub(super) async fn sign_in(
             .into_response();
     };
 
-    begin_session(&access, &visitor.person, &client, &next_page(&uri))
+    begin_session(
+        &access,
+        &visitor.person,
+        LoginKind::PageToken,
+        &client,
+        &next_page(&uri),
+    )
 }
 
 pub(super) async fn sign_out(

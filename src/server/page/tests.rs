@@ -130,10 +130,7 @@ fn site(topology: Topology) -> Site {
 
     Site::new(
         answer,
-        Visitor {
-            person: Person("olga".to_owned()),
-            role: UserRole::Admin,
-        },
+        Visitor::new(Person("olga".to_owned()), UserRole::Admin),
         SiteOptions::default(),
     )
 }
@@ -304,10 +301,7 @@ async fn advice_is_a_button_for_operators_and_readers_get_no_control() {
     let site = troubled_site();
     let label = "Set the replicas of topic __consumer_offsets to 3</button>";
     assert!(page_at(&site, "/alerts").await.contains(label));
-    let reader = site.seen_by(Visitor {
-        person: Person("rita".to_owned()),
-        role: UserRole::Reader,
-    });
+    let reader = site.seen_by(Visitor::new(Person("rita".to_owned()), UserRole::Reader));
     for address in [
         "/",
         "/alerts",
@@ -384,10 +378,7 @@ async fn one_click_approves_only_the_plan_that_was_shown() {
             },
         );
 
-        let visitor = Visitor {
-            person: Person("olga".to_owned()),
-            role: UserRole::Approver,
-        };
+        let visitor = Visitor::new(Person("olga".to_owned()), UserRole::Approver);
         let attempt = Attempt {
             request: None,
             seen_plan: Some(seen_with(seen)),

@@ -21,10 +21,7 @@ const ELSEWHERE: &str = "192.0.2.1:5000";
 /// A node that knows its status and carries out everything else.
 fn node(token: &str) -> Router {
     let (_, people) = one_person("olga", UserRole::Operator, token);
-    let local = Visitor {
-        person: Person("somebody".to_owned()),
-        role: UserRole::Reader,
-    };
+    let local = Visitor::new(Person("somebody".to_owned()), UserRole::Reader);
     let known = people.view();
     let answer = Arc::new(
         move |request: OperatorRequest| -> futures::future::BoxFuture<'static, OperatorResponse> {
@@ -288,10 +285,7 @@ async fn plain_text_from_other_machines_is_refused() {
 async fn endless_answers_end_when_the_token_is_revoked() {
     let token = create_token().unwrap();
     let (change, people) = one_person("olga", UserRole::Operator, &token);
-    let local = Visitor {
-        person: Person("somebody".to_owned()),
-        role: UserRole::Excluded,
-    };
+    let local = Visitor::new(Person("somebody".to_owned()), UserRole::Excluded);
     let endless =
         || async { Body::from_stream(futures::stream::pending::<std::io::Result<String>>()) };
     let records = Router::new().route("/api/v1/records", axum::routing::get(endless));

@@ -166,6 +166,7 @@ impl Node {
         let request = OperatorRequest {
             id: RequestId(1),
             by: Person("ada".to_owned()),
+            login: None,
             body: request_body,
         };
         self.requests

@@ -550,6 +550,7 @@ impl Leader {
                 continue;
             }
 
+            let queue_len = self.records.queue_len();
             let records = &mut self.records;
             let incidents = &self.incidents;
             let answer = RequestContext {
@@ -561,6 +562,9 @@ impl Leader {
                 plan: waiting.plan,
             }
             .carry_out();
+            if let Some(login) = &request.login {
+                self.records.add_login(queue_len, login);
+            }
 
             if let Answered::Now(answer) = answer {
                 context.answer(sender, answer);

@@ -12,6 +12,7 @@ use super::context::StepContext;
 use super::event::Effect;
 use super::planning::RequestSender;
 use super::state::State;
+use tanist_model::access::Login;
 use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::chunk::to_entries;
 use tanist_model::change::{ChangeId, ChangeRecord, ChangeStatus};
@@ -75,6 +76,7 @@ struct QueuedRecord {
     body: Body,
     /// Who waits for this record.
     sender: Option<RequestSender>,
+    login: Option<Box<Login>>,
 }
 
 /// An operator who gets an answer when a record is committed.
@@ -142,6 +144,7 @@ impl RecordWriter {
             incident,
             body,
             sender: None,
+            login: None,
         });
     }
 
@@ -170,7 +173,15 @@ impl RecordWriter {
             incident,
             body,
             sender: Some(sender),
+            login: None,
         });
+    }
+
+    /// Adds a person's login to the records that were written since the queue had this length.
+    pub(super) fn add_login(&mut self, queue_len: usize, login: &Login) {
+        for queued in self.queue.iter_mut().skip(queue_len) {
+            queued.login = Some(Box::new(login.clone()));
+        }
     }
 
     /// Adds a record about a requested change to the next batch.
@@ -238,6 +249,7 @@ impl RecordWriter {
                 incident: IncidentRef::None,
                 body,
                 sender: None,
+                login: None,
             });
         }
     }
@@ -288,6 +300,7 @@ impl RecordWriter {
                 } else {
                     queued.incident.id()
                 },
+                login: queued.login,
                 body: queued.body,
             };
 
@@ -538,6 +551,7 @@ mod tests {
             term: Term(2),
             policy: Digest([0; 32]),
             incident: None,
+            login: None,
             body: Body::LeaderElected,
         };
 

@@ -1,5 +1,6 @@
 //! Tests of the controller from outside: events in, effects out.
 
+mod access;
 mod alerts;
 mod changes;
 mod failback;

@@ -13,6 +13,7 @@ use tanist_model::record::{
 };
 
 use super::Style;
+use super::access;
 use super::alerts::{alert_text, level_name};
 use super::change_status::change_record;
 use super::fast_failover;
@@ -267,6 +268,9 @@ pub(super) fn record(entry: &AuditEntry, style: Style) -> Text {
     } = entry;
     let names = TopicNames::from_records([record]);
     let mut lines = vec![summary(record, &names)];
+    if let Some(login) = &record.login {
+        lines.push(text!("  requested {}", access::login_text(login)));
+    }
     lines.extend(
         finding_of(&record.body).map(|finding| text!("  {}", sentences::evidence(finding))),
     );

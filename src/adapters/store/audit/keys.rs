@@ -153,6 +153,7 @@ mod tests {
             term,
             policy,
             incident,
+            login: None,
             body,
         }
     }

@@ -113,6 +113,7 @@ impl LostReplicas {
             id: RequestId(round.step.state.head.index.0),
             // The name grants nothing. `RequestSender::Tanist` says who asks.
             by: Person(Actor::Tanist.name().to_owned()),
+            login: None,
             body: RequestBody::Change(ChangeCommand::propose(request)),
         })
     }

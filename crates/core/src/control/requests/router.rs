@@ -187,6 +187,7 @@ mod tests {
         OperatorRequest {
             id: RequestId(7),
             by: Person("ann".to_owned()),
+            login: None,
             body,
         }
     }

@@ -128,6 +128,7 @@ pub(super) fn record_of_n2(
         term,
         policy,
         incident: None,
+        login: None,
         body,
     }
 }

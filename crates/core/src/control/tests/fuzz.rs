@@ -118,6 +118,7 @@ fn requests() -> Vec<Value> {
     let request = |body| OperatorRequest {
         id: RequestId(7),
         by: Person("ada".to_owned()),
+        login: None,
         body,
     };
     asks.into_iter()

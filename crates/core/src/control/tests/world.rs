@@ -273,6 +273,7 @@ impl World {
         let request = OperatorRequest {
             id: RequestId(id),
             by: Person(person.to_owned()),
+            login: None,
             body,
         };
         self.event(Event::OperatorAsked {

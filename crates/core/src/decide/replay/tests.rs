@@ -57,6 +57,7 @@ fn incident(snapshots: &[(u64, &str)]) -> Vec<AuditEntry> {
             term,
             policy: policy.digest(),
             incident,
+            login: None,
             body,
         };
 
