@@ -23,6 +23,7 @@ use tanist_core::control::state::State;
 use tanist_core::control::timing::{LocalTimings, TICK_INTERVAL};
 use tanist_core::control::{Controller, Now};
 use tanist_core::decide::policy::Mode;
+use tanist_model::access::Refusals;
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{NodeId, RaftIndex};
 use tanist_model::login::LoginProblems;
@@ -57,6 +58,8 @@ pub struct Inputs {
     /// Reports every change of the problems with logins to Kafka.
     pub login_problems: mpsc::Receiver<LoginProblems>,
     pub group_alerts: mpsc::Receiver<GroupAlerts>,
+    /// The requests that the servers have refused.
+    pub refusals: mpsc::Receiver<Refusals>,
     /// The results of the planning jobs.
     pub planned: mpsc::Receiver<Event>,
 }
@@ -232,6 +235,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 Some(alerts) = self.inputs.group_alerts.recv() => {
                     self.step(Event::GroupAlerts(alerts))
                 }
+                Some(refusals) = self.inputs.refusals.recv() => self.step(Event::Refused(refusals)),
                 _ = ticks.tick() => {
                     let now = (self.now)();
                     let own = self.local_timings.record_tick(now.at);

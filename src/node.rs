@@ -73,6 +73,7 @@ use services::monitor::{monitor_records, sample_trends, start_monitor};
 use services::pause_file;
 use services::permissions::{PermissionProblem, check_permissions};
 use services::record_log::log_records;
+use services::refusals::report_refusals;
 use tanist_core::consensus::{Members, PeerOptions};
 use tanist_core::control::event::{NodeRole, PauseFile};
 use tanist_core::control::state::State;
@@ -81,6 +82,7 @@ use tanist_core::decide::policy::Mode;
 use tanist_core::kafka::Client;
 use tanist_core::kafka::timing::PollIntervals;
 use tanist_core::monitor::SharedMonitor;
+use tanist_model::access::Refusals;
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{ClusterId, Listener, NodeId, Person, Term};
 use tanist_model::login::LoginProblems;
@@ -234,6 +236,8 @@ pub(super) async fn run_node(
     // Without systemd, this does nothing.
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
     let stop = stop_signal()?;
+    let refusals = people.refusals.clone();
+    let stop = tokio::spawn(report_refusals(refusals, ends.refusals, stop));
 
     let pause = tokio::spawn(pause_file::watch(pause_path, pause_seen, ends.pause_file));
     let history = parts.start_history(updates, started.history, ends.history_rebuilt, checkpoint);
@@ -251,7 +255,8 @@ pub(super) async fn run_node(
     let (socket, http) = start_servers(socket, http, access, site, pages, api_stopped.map(drop));
 
     let handed_over = async {
-        stop.await;
+        // The node also stops if this task has panicked.
+        let _ = stop.await;
         ledger::transfer_leadership(&started.handle, me, role).await;
     };
     let stopped = driver.run(handed_over).await;
@@ -295,6 +300,7 @@ struct DriverEnds {
     groups: GroupReports,
     questions: mpsc::Sender<PendingRequest>,
     pause_file: mpsc::Sender<PauseFile>,
+    refusals: mpsc::Sender<Refusals>,
     history_rebuilt: mpsc::Sender<()>,
     history_updates: mpsc::UnboundedReceiver<HistoryUpdate>,
     monitor_requests: mpsc::Receiver<PendingRequest>,
@@ -386,12 +392,14 @@ impl SharedParts<'_> {
         let (questions, requests) = mpsc::channel(QUEUED_REQUESTS_MAX);
         let (pause_changes, pause_file) = mpsc::channel(4);
         let (on_rebuilt, history_rebuilt) = mpsc::channel(1);
+        let (refused, refusals) = mpsc::channel(1);
         let inputs = Inputs {
             requests,
             pause_file,
             history_rebuilt,
             login_problems,
             group_alerts,
+            refusals,
             planned: planners.planned,
         };
 
@@ -417,6 +425,7 @@ impl SharedParts<'_> {
             groups,
             questions,
             pause_file: pause_changes,
+            refusals: refused,
             history_rebuilt: on_rebuilt,
             history_updates,
             monitor_requests: requests_to_monitor,

@@ -11,6 +11,7 @@ pub mod mcp;
 pub mod metrics;
 pub mod page;
 pub mod people;
+pub mod refusals;
 mod rest;
 pub mod routes;
 pub mod socket;

@@ -94,6 +94,7 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<LedgerEvent>) -> StopRe
         history_rebuilt: mpsc::channel(1).1,
         login_problems: mpsc::channel(1).1,
         group_alerts: mpsc::channel(1).1,
+        refusals: mpsc::channel(1).1,
         planned: mpsc::channel(1).1,
     };
     let now = || Now {

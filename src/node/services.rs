@@ -9,3 +9,4 @@ pub(crate) mod monitor;
 pub(crate) mod pause_file;
 pub(crate) mod permissions;
 pub(crate) mod record_log;
+pub(super) mod refusals;

@@ -13,8 +13,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::http::Client;
 use super::people::People;
+use super::refusals::RefusalCounter;
 use crate::command_language::people::{create_token, digest};
-use tanist_model::access::{Login, LoginKind};
+use tanist_model::access::{Login, LoginKind, RefusalCause};
 use tanist_model::change::ChangeId;
 use tanist_model::ids::{Person, RequestId};
 use tanist_model::operator::{OperatorRequest, RequestBody, RequestRefusal, UserRole};
@@ -34,6 +35,7 @@ pub struct Visitor {
     pub person: Person,
     pub role: UserRole,
     login: Option<Login>,
+    refusals: RefusalCounter,
 }
 
 /// Visitors are equal if they have the same name and rights, however they have logged in.
@@ -50,12 +52,14 @@ impl Visitor {
             person,
             role,
             login: None,
+            refusals: RefusalCounter::default(),
         }
     }
 
-    pub(super) fn connected(self, login: Login) -> Self {
+    pub(super) fn connected(self, login: Login, refusals: RefusalCounter) -> Self {
         Self {
             login: Some(login),
+            refusals,
             ..self
         }
     }
@@ -69,6 +73,14 @@ impl Visitor {
         let by = self.person.clone();
         let needed = body.rule().role;
         if self.role < needed {
+            if let Some(login) = self.login.clone() {
+                let known = (login.kind != LoginKind::Anonymous).then(|| by.clone());
+                let why = RefusalCause::MissingRole {
+                    request: body.name(),
+                    needed,
+                };
+                self.refusals.count(known, login, why);
+            }
             return Err(RequestRefusal::MissingRole { by, needed });
         }
 
@@ -183,7 +195,23 @@ impl Denied {
 impl Access {
     pub(super) fn visitor(&self, client: &Client, headers: &HeaderMap) -> Result<Visitor, Denied> {
         let (visitor, kind) = self.recognise(client, headers)?;
-        Ok(visitor.connected(client.login(kind)))
+        Ok(visitor.connected(client.login(kind), self.people.refusals.clone()))
+    }
+
+    /// Counts a request that [`Self::visitor`] has denied.
+    pub(super) fn count_denied(&self, client: &Client, headers: &HeaderMap, denied: Denied) {
+        let (kind, by) = match (token_of_program(headers), &client.person) {
+            (Some(token), _) => (LoginKind::Token, self.people.owner_of(&token)),
+            (None, Some(person)) => (LoginKind::Certificate, Some(person.clone())),
+            (None, None) => (LoginKind::Anonymous, None),
+        };
+        let why = match denied {
+            Denied::PlainText => RefusalCause::PlainText,
+            _ if by.is_some() => RefusalCause::NoRole,
+            Denied::WrongToken => RefusalCause::WrongToken,
+            Denied::Anonymous => RefusalCause::NoLogin,
+        };
+        self.people.refusals.count(by, client.login(kind), why);
     }
 
     fn recognise(

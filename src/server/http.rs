@@ -148,7 +148,10 @@ impl HttpServer {
         let access = self.metrics_access.clone();
         let metrics = get(
             move |ConnectInfo(client): ConnectInfo<Client>, headers: HeaderMap| async move {
-                if let Some(Err(denied)) = access.map(|access| access.visitor(&client, &headers)) {
+                if let Some(access) = access
+                    && let Err(denied) = access.visitor(&client, &headers)
+                {
+                    access.count_denied(&client, &headers, denied);
                     return (StatusCode::UNAUTHORIZED, format!("{}\n", denied.text()))
                         .into_response();
                 }

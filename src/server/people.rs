@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::watch;
 
+use super::refusals::RefusalCounter;
 use crate::command_language::people::digest;
 use tanist_model::change::ChangeId;
 use tanist_model::ids::Person;
@@ -18,6 +19,8 @@ pub struct People {
     /// From the settings file.
     roles: BTreeMap<Person, UserRole>,
     changed: watch::Receiver<ChangedSettings>,
+    /// What people were not allowed to do, on the Unix socket and on the HTTP port.
+    pub refusals: RefusalCounter,
 }
 
 /// People without tokens, whose roles never change.
@@ -33,7 +36,11 @@ impl People {
         roles: BTreeMap<Person, UserRole>,
         changed: watch::Receiver<ChangedSettings>,
     ) -> Self {
-        Self { roles, changed }
+        Self {
+            roles,
+            changed,
+            refusals: RefusalCounter::default(),
+        }
     }
 
     /// Returns `None` if this person has no role of their own.

@@ -71,7 +71,20 @@ async fn identify(
     let is_program = ["/api/", "/mcp"]
         .iter()
         .any(|start| path.starts_with(start));
-    match access.visitor(&client, request.headers()) {
+
+    let visitor = access.visitor(&client, request.headers());
+    if let Err(denied) = visitor {
+        // Everybody opens a page before signing in.
+        let is_about_to_sign_in = denied == Denied::Anonymous
+            && !is_program
+            && client.person.is_none()
+            && request.method().is_safe();
+        if !is_about_to_sign_in {
+            access.count_denied(&client, request.headers(), denied);
+        }
+    }
+
+    match visitor {
         Ok(visitor) => {
             let bytes_max = body_bytes_max(&access, &visitor, &path);
             match with_whole_body(request, bytes_max).await {

@@ -134,7 +134,7 @@ fn visitor(uid: Uid, people: &People) -> Visitor {
     } else {
         people.role_of(&person).unwrap_or(UserRole::Reader)
     };
-    Visitor::new(person, role).connected(Login::SOCKET)
+    Visitor::new(person, role).connected(Login::SOCKET, people.refusals.clone())
 }
 
 #[cfg(test)]

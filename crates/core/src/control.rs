@@ -15,6 +15,7 @@
 //! | `records`, `broker_views` | writes records in batches; each broker as the nodes see it |
 //! | `context` | what every phase can use |
 //! | `observations` | what this node knows without the log |
+//! | `node_records` | what a node asks the leader to record about it |
 //! | `state` | the replicated state |
 //! | `event` | events and effects |
 //! | `planning`, `timing` | plans that another thread makes; the tick |
@@ -29,6 +30,7 @@ mod execution;
 mod failover;
 mod leader;
 mod leadership_transfer;
+mod node_records;
 mod observations;
 pub mod planning;
 mod records;

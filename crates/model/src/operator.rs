@@ -80,8 +80,9 @@ pub struct OperatorRequest {
 }
 
 /// What an operator asks Tanist to show or to do.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum RequestBody {
     Status,
     /// What clients feel now. A part of the status that only the leader knows exactly.
@@ -518,6 +519,14 @@ pub struct RequestRule {
 }
 
 impl RequestBody {
+    /// Returns the kind of request without its arguments, such as `pause` or `change approve`.
+    pub fn name(&self) -> String {
+        match self {
+            Self::Change(command) => format!("change {}", <&str>::from(command)),
+            other => <&str>::from(other).to_owned(),
+        }
+    }
+
     /// Returns whether the answer comes from a thread that makes plans, which can take long.
     pub fn needs_plan(&self) -> bool {
         match self {

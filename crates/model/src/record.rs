@@ -10,7 +10,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::access::Login;
+use super::access::{Login, RefusalBatch};
 use super::broker_record::Transition;
 use super::change::ChangeRecord;
 use super::fast_failover::{OpenRequest, RequestEnd};
@@ -163,6 +163,11 @@ pub enum Body {
         node: NodeId,
         file: PauseFile,
     },
+    /// A node has refused requests since its last such record.
+    RequestsRefused {
+        node: NodeId,
+        batch: RefusalBatch,
+    },
     /// An alert began or has changed.
     Alert {
         alert: Notification,
@@ -267,6 +272,7 @@ impl Body {
             Self::MaintenanceBegan { .. } => "maintenance",
             Self::MaintenanceEnded { .. } => "maintenance ended",
             Self::PauseFileChanged { .. } => "pause file",
+            Self::RequestsRefused { .. } => "refused",
             Self::Alert { .. } => "alert",
             Self::AlertEnded { .. } => "alert ended",
             Self::AuditLogRebuilt { .. } => "audit log rebuilt",

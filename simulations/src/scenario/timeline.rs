@@ -151,6 +151,7 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
         Body::Initialized { .. }
         | Body::LeaderElected
         | Body::PolicyChanged { .. }
+        | Body::RequestsRefused { .. }
         | Body::InactionRepeated { .. }
         | Body::IntentExtended { .. } => return None,
         // People get notifications.

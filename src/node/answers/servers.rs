@@ -29,6 +29,7 @@ pub(crate) fn start_servers(
         let handler = Arc::clone(&handler);
         Box::pin(async move { handler.handle(request).await })
     });
+    let for_commands = access.people.refusals.watch_approvals(for_commands);
     let socket = tokio::spawn(socket.serve(Arc::clone(&for_commands), access.people.clone(), stop));
     let http = tokio::spawn(async move {
         let answer = move |page| {
@@ -39,6 +40,7 @@ pub(crate) fn start_servers(
             let answers = Arc::clone(&answers);
             Box::pin(async move { answers.answer(request).await })
         });
+        let for_page = access.people.refusals.watch_approvals(for_page);
         let site = Site::new(for_page, access.local.clone(), site);
         http.serve(answer, routes(site, for_commands, access)).await;
     });

@@ -17,7 +17,7 @@ use crate::server::access::{
     session_cookie,
 };
 use crate::server::http::Client;
-use tanist_model::access::LoginKind;
+use tanist_model::access::{LoginKind, RefusalCause};
 use tanist_model::ids::Person;
 use tanist_model::operator::UserRole;
 
@@ -50,6 +50,14 @@ pub(super) async fn page(
             &client,
             &next_page(&uri),
         );
+    }
+
+    if parameter(&uri, "token").is_some() {
+        let login = client.login(LoginKind::PageToken);
+        access
+            .people
+            .refusals
+            .count(None, login, RefusalCause::WrongToken);
     }
 
     let start = format!("/sign-in/start?{}", encode(&[("next", &next_page(&uri))]));
@@ -129,6 +137,8 @@ pub(super) async fn finish(
         return PageError::NotFound.into_response();
     };
 
+    let refusals = &access.people.refusals;
+    let login = client.login(LoginKind::IdentityProvider);
     let code = match (parameter(&uri, "code"), parameter(&uri, "error")) {
         (Some(code), _)
             if !secrets.state.is_empty()
@@ -136,8 +146,12 @@ pub(super) async fn finish(
         {
             code
         }
-        (_, Some(why)) => return provider_problem(&format!("it refuses: {why}")),
+        (_, Some(why)) => {
+            refusals.count(None, login, RefusalCause::NotConfirmed);
+            return provider_problem(&format!("it refuses: {why}"));
+        }
         _ => {
+            refusals.count(None, login, RefusalCause::NotConfirmed);
             let why = "You are not signed in.\n\
                  This took longer than ten minutes, or began in another browser. Sign in again.";
             return frame::problem(StatusCode::BAD_REQUEST, why);
@@ -149,7 +163,10 @@ pub(super) async fn finish(
         .await
     {
         Ok(person) => person,
-        Err(error) => return provider_problem(&format!("{error:#}")),
+        Err(error) => {
+            refusals.count(None, login, RefusalCause::NotConfirmed);
+            return provider_problem(&format!("{error:#}"));
+        }
     };
     if access
         .people
@@ -161,6 +178,7 @@ pub(super) async fn finish(
              {person} has no role. An admin can give one on the page Settings, or with `tanist \
              people`."
         );
+        refusals.count(Some(person), login, RefusalCause::NoRole);
         return frame::problem(StatusCode::FORBIDDEN, &why);
     }
 
@@ -223,11 +241,16 @@ pub(super) async fn sign_in(
     if !forms::is_own(&headers) {
         return forms::foreign();
     }
+
+    let refusals = &access.people.refusals;
+    let login = client.login(LoginKind::PageToken);
     if !access.accepts_tokens_from(&client) {
+        refusals.count(None, login, RefusalCause::PlainText);
         return frame::problem(StatusCode::FORBIDDEN, Denied::PlainText.text());
     }
 
     let Some(visitor) = forms::field(&body, "token").and_then(|token| access.owner(&token)) else {
+        refusals.count(None, login, RefusalCause::WrongToken);
         tokio::time::sleep(WRONG_TOKEN_DELAY).await;
         return (
             StatusCode::UNAUTHORIZED,

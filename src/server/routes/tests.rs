@@ -9,6 +9,7 @@ use super::*;
 use crate::command_language::people::create_token;
 use crate::server::access::{Sessions, Visitor};
 use crate::server::page::site::SiteOptions;
+use crate::server::people::People;
 use crate::server::people::tests::one_person;
 use tanist_model::ids::Person;
 use tanist_model::operator::view::StatusView;
@@ -21,6 +22,10 @@ const ELSEWHERE: &str = "192.0.2.1:5000";
 /// A node that knows its status and carries out everything else.
 fn node(token: &str) -> Router {
     let (_, people) = one_person("olga", UserRole::Operator, token);
+    node_for(people)
+}
+
+fn node_for(people: People) -> Router {
     let local = Visitor::new(Person("somebody".to_owned()), UserRole::Reader);
     let known = people.view();
     let answer = Arc::new(
@@ -323,4 +328,30 @@ async fn endless_answers_end_when_the_token_is_revoked() {
         .unwrap()
         .unwrap()
         .unwrap();
+}
+
+#[tokio::test]
+async fn refusals_are_counted_without_any_text_of_the_client() {
+    let token = create_token().unwrap();
+    let (_, people) = one_person("eve", UserRole::Reader, &token);
+    let node = node_for(people.clone());
+
+    for token in [token.as_str(), "tanist_wrong1", "tanist_wrong2"] {
+        let request = post("/api/v1/pause")
+            .header(CONTENT_TYPE, "application/json")
+            .header(AUTHORIZATION, format!("Bearer {token}"))
+            .header("X-Forwarded-For", "203.0.113.9");
+        send(&node, ELSEWHERE, request, r#"{"reason":"x"}"#).await;
+    }
+    // This only leads to the page for signing in.
+    send(&node, ELSEWHERE, get("/"), "").await;
+
+    let login = serde_json::json!({ "kind": "token", "address": "192.0.2.1" });
+    let role = serde_json::json!({ "missing_role": { "request": "pause", "needed": "operator" } });
+    let expected = serde_json::json!([
+        { "by": "eve", "login": login, "why": role, "count": 1 },
+        { "by": null, "login": login, "why": "wrong_token", "count": 2 },
+    ]);
+    let listed = people.refusals.take().listed;
+    assert_eq!(serde_json::to_value(listed).unwrap(), expected);
 }

@@ -306,6 +306,10 @@ impl Controller {
                 self.observations.group_alerts = alerts;
                 Changed::Nothing
             }
+            Event::Refused(refusals) => {
+                self.observations.node_records.refusals.merge(refusals);
+                Changed::Nothing
+            }
             Event::PauseFile(file) => {
                 self.observations.pause_file = file;
                 Changed::OwnView
@@ -314,6 +318,10 @@ impl Controller {
     }
 
     fn tick(&mut self, now: Now) -> Changed {
+        self.observations
+            .node_records
+            .update(self.options.me, &self.state, now.wall_ms);
+
         let update = self.observations.tracker.tick(now.at);
         if let Some(line) = self.observations.metadata_log_line(now.at) {
             self.effects.push(Effect::Warn(line));

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::planning::{FinishedJob, Planned, PlanningJob, RequestSender};
 use crate::kafka::{Applied, ApplyError};
+use tanist_model::access::{RefusalBatch, Refusals};
 use tanist_model::chain::ChainHead;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, Digest, IncidentId, NodeId, RaftIndex, Term};
@@ -77,6 +78,8 @@ pub enum Event {
     },
     /// The pause file of this node has changed.
     PauseFile(PauseFile),
+    /// The servers of this node have refused these requests.
+    Refused(Refusals),
     /// The audit log of this node was damaged and is being rebuilt.
     HistoryRebuilt,
     /// The problems of this node with its logins to Kafka have changed.
@@ -123,6 +126,9 @@ pub struct PeerReport {
     #[serde(default)]
     pub login_problems: LoginProblems,
     pub pause_file: PauseFile,
+    /// What the leader should record about it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unrecorded: Option<Box<Unrecorded>>,
     /// Its newest record. A comparison shows whether records were removed.
     pub head: ChainHead,
     /// The digest of its own policy. Only the leader's policy applies.
@@ -132,6 +138,12 @@ pub struct PeerReport {
     /// The newest version of records that it can read.
     #[serde(default)]
     pub record_version: u16,
+}
+
+/// What a node repeats in its reports until the replicated state shows it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unrecorded {
+    pub refusals: Option<RefusalBatch>,
 }
 
 /// A message between nodes, apart from Raft.

@@ -24,6 +24,7 @@ use super::failover::probe_requests::ProbeRequests;
 use super::failover::review::{PlanContext, request_review_once};
 use super::failover::trial::judge_brokers;
 use super::leadership_transfer::LeadershipTransfer;
+use super::node_records::missing_records;
 use super::planning::{NewPlan, RequestSender};
 use super::records::{IncidentRef, RecordWriter};
 use super::requests::changes::answer_repeated;
@@ -631,11 +632,14 @@ impl Leader {
         // This order chooses the next plan, because only the first intent of a round is recorded
         // (`records.rs`): failovers, cancels of removals, failed trials, failbacks, and then
         // requested changes. All of them wait for the same metadata.
+        let mut has_waiting_failover = false;
         for evaluated in &findings {
             let awaits_neighbour = evaluated.planned.plan().is_some()
                 && awaits_neighbour(&evaluated.finding, snapshot, &round.step.options.policy);
             if !awaits_neighbour && !awaits_log_ends(evaluated, snapshot) {
                 round.handle_finding(evaluated);
+            } else {
+                has_waiting_failover = true;
             }
         }
 
@@ -656,6 +660,25 @@ impl Leader {
 
         self.forget_ended(context, &found);
         self.write_alerts(context, snapshot);
+        if !has_waiting_failover {
+            self.write_node_records(context);
+        }
+    }
+
+    /// Records what the nodes ask for, unless a plan or another record would have to wait for it.
+    fn write_node_records(&mut self, context: &StepContext<'_>) {
+        if !self.records.has_committed_all() || !context.state.intents.is_empty() {
+            return;
+        }
+
+        for (node, (_, report)) in &context.observations.reports {
+            let Some(reported) = &report.unrecorded else {
+                continue;
+            };
+            for body in missing_records(*node, reported, context.state) {
+                self.records.write(IncidentRef::None, body);
+            }
+        }
     }
 
     /// Records which alerts began, changed or ended.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::event::{Changed, PauseFile, PeerReport};
+use super::node_records::NodeRecords;
 use super::state::State;
 use crate::decide::timing::ROUND_INTERVAL;
 use crate::decide::tracker::BrokerTracker;
@@ -41,6 +42,7 @@ pub(super) struct Observations {
     pub(super) history_rebuilt: bool,
     pub(super) login_problems: LoginProblems,
     pub(super) group_alerts: GroupAlerts,
+    pub(super) node_records: NodeRecords,
     /// When Kafka last refused a change because of a missing right.
     denied_at: Option<Timestamp>,
     report_due_at: Timestamp,
@@ -62,6 +64,7 @@ impl Observations {
             history_rebuilt: false,
             login_problems: LoginProblems::default(),
             group_alerts: GroupAlerts::new(),
+            node_records: NodeRecords::default(),
             denied_at: None,
             report_due_at: Timestamp(0),
             missing_metadata_logged: false,
@@ -101,6 +104,7 @@ impl Observations {
             changes_denied: self.changes_denied(now),
             login_problems: self.login_problems.clone(),
             pause_file: self.pause_file,
+            unrecorded: self.node_records.unrecorded(),
             head,
             policy,
             history_rebuilt: self.history_rebuilt,

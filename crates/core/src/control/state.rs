@@ -94,6 +94,9 @@ pub struct State {
     pub restart: Option<Restart>,
     /// The nodes with a pause file, according to their last reports.
     pub pause_files: BTreeMap<NodeId, PauseFile>,
+    /// The end of the last recorded batch of refused requests of each node.
+    #[serde(default)]
+    pub refusals_until_wall_ms: BTreeMap<NodeId, u64>,
     /// The open incidents.
     pub incidents: BTreeMap<IncidentId, Incident>,
     /// Plans that wait for approval.
@@ -422,6 +425,10 @@ impl State {
             }
             Body::PauseFileChanged { node, .. } => {
                 self.pause_files.remove(node);
+            }
+            Body::RequestsRefused { node, batch } => {
+                self.refusals_until_wall_ms
+                    .insert(*node, batch.until_wall_ms);
             }
             Body::Alert { alert } => {
                 self.alerts.insert(alert.key.clone(), alert.clone());

@@ -195,8 +195,9 @@ pub enum ChangeStage {
 }
 
 /// What people can do with changes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum ChangeCommand {
     /// Shows the plan of a request, and records nothing.
     Preview {

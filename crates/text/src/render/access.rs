@@ -1,7 +1,10 @@
 //! Texts about access to Tanist: logins, refused requests, and the settings files of the nodes.
 
-use super::formatting::escape;
-use tanist_model::access::{Login, LoginKind};
+use super::formatting::{count_text, escape, utc_text};
+use tanist_model::access::{
+    Login, LoginKind, RefusalBatch, RefusalCause, Refusals, RefusedRequests,
+};
+use tanist_model::ids::NodeId;
 
 /// Returns a part of a sentence, such as "with a token from 192.0.2.1 at n2".
 pub fn login_text(login: &Login) -> String {
@@ -23,5 +26,51 @@ fn login_kind(kind: LoginKind) -> &'static str {
         LoginKind::Certificate => "with a client certificate",
         LoginKind::PageToken => "on the web page with a token",
         LoginKind::IdentityProvider => "on the web page through the identity provider",
+    }
+}
+
+/// Says how many requests a node has refused, with an example. A known person comes first.
+pub(super) fn refusals_summary(node: NodeId, refusals: &Refusals) -> String {
+    let total = refusals.total();
+    let start = format!("{node} refused {}", count_text(total, "request"));
+    match refusals.listed.iter().min_by_key(|one| one.by.is_none()) {
+        Some(one) if one.count == total => format!("{start} {}", refused_text(one)),
+        Some(one) => format!("{start}, {} of them {}", one.count, refused_text(one)),
+        None => start,
+    }
+}
+
+pub(super) fn refusal_lines(batch: &RefusalBatch) -> Vec<String> {
+    let Refusals { listed, unlisted } = &batch.refusals;
+    let mut lines = vec![format!("Until {} UTC:", utc_text(batch.until_wall_ms))];
+    for one in listed {
+        let count = count_text(one.count, "request");
+        lines.push(format!("  {count} {}", refused_text(one)));
+    }
+    if *unlisted > 0 {
+        lines.push(format!(
+            "  {unlisted} more, which the node has only counted"
+        ));
+    }
+    lines
+}
+
+fn refused_text(requests: &RefusedRequests) -> String {
+    let why = match &requests.why {
+        RefusalCause::NoLogin => "a login is required".to_owned(),
+        RefusalCause::WrongToken => "the token is not valid".to_owned(),
+        RefusalCause::PlainText => "other machines must use TLS".to_owned(),
+        RefusalCause::NotConfirmed => "the provider did not confirm the person".to_owned(),
+        RefusalCause::NoRole => "this person may not sign in".to_owned(),
+        RefusalCause::MissingRole { request, needed } => {
+            format!("{} needs the role {needed}", escape(request))
+        }
+        RefusalCause::NeedsOtherPerson => "another person must approve".to_owned(),
+    };
+
+    let login = login_text(&requests.login);
+    match &requests.by {
+        Some(person) => format!("by {} {login}: {why}", escape(&person.0)),
+        None => format!("{login}: {why}"),
     }
 }

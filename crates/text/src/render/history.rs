@@ -152,6 +152,9 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
             text!("{} paused Tanist: {}", escape(&by.0), quoted(reason))
         }
         Body::PauseFileChanged { node, file } => sentences::pause_file(*node, *file).into(),
+        Body::RequestsRefused { node, batch } => {
+            access::refusals_summary(*node, &batch.refusals).into()
+        }
         Body::Resumed { by, .. } => text!("{} resumed Tanist", escape(&by.0)),
         Body::MaintenanceBegan {
             brokers,
@@ -279,6 +282,7 @@ pub(super) fn record(entry: &AuditEntry, style: Style) -> Text {
         Body::Decided(decision) => lines.extend(texts(decision_lines(decision, &names))),
         Body::Outcome(outcome) => lines.extend(texts(outcome_lines(outcome, &names))),
         Body::Review(review) => lines.extend(texts(question_lines(review))),
+        Body::RequestsRefused { batch, .. } => lines.extend(texts(access::refusal_lines(batch))),
         Body::PolicyChanged { settings } => {
             lines.extend(
                 settings

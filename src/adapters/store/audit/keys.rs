@@ -72,6 +72,7 @@ impl MentionedIds {
             | Body::Paused { .. }
             | Body::Resumed { .. }
             | Body::PauseFileChanged { .. }
+            | Body::RequestsRefused { .. }
             | Body::IncidentClosed { .. }
             | Body::Restart { .. }
             | Body::Change(_) => {}

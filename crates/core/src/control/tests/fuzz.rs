@@ -77,6 +77,7 @@ fn reports() -> Vec<Value> {
             changes_denied: ChangesDenied::No,
             login_problems: LoginProblems::default(),
             pause_file: PauseFile::Absent,
+            unrecorded: None,
             head: ChainHead::GENESIS,
             policy: Policy::default().digest(),
             history_rebuilt: true,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::control::event::{
     Effect, Event, NodeRole, OperationId, PauseFile, PeerMessage, PeerReport, ReadBackResult,
-    StepResult,
+    StepResult, Unrecorded,
 };
 use crate::control::planning::PlanningJob;
 use crate::control::state::State;
@@ -102,6 +102,8 @@ pub(super) struct World {
     peers_since: u64,
     /// The pause files of the other nodes.
     pub(super) files: BTreeMap<NodeId, PauseFile>,
+    /// What the other nodes ask the leader to record.
+    pub(super) unrecorded: BTreeMap<NodeId, Unrecorded>,
     /// The nodes whose reports do not arrive.
     pub(super) silent: BTreeSet<NodeId>,
     pub(super) rebuilt: BTreeSet<NodeId>,
@@ -175,6 +177,7 @@ impl World {
             peers: "",
             peers_since: 0,
             files: BTreeMap::new(),
+            unrecorded: BTreeMap::new(),
             silent: BTreeSet::new(),
             rebuilt: BTreeSet::new(),
             login_problems: BTreeMap::new(),
@@ -470,6 +473,7 @@ impl World {
                 changes_denied: ChangesDenied::No,
                 login_problems: self.login_problems.get(&from).cloned().unwrap_or_default(),
                 pause_file: self.files.get(&from).copied().unwrap_or_default(),
+                unrecorded: self.unrecorded.get(&from).cloned().map(Box::new),
                 head: ChainHead::GENESIS,
                 policy: self.controller.policy_digest,
                 history_rebuilt: self.rebuilt.contains(&from),

@@ -1,0 +1,60 @@
+//! What a node asks the leader to record about it. The node repeats it in each report until the
+//! replicated state shows it, so that neither a lost message nor a new leader loses it.
+
+use super::event::Unrecorded;
+use super::state::State;
+use tanist_model::access::{RefusalBatch, Refusals};
+use tanist_model::ids::NodeId;
+use tanist_model::record::Body;
+
+/// What this node wants to see in the audit log.
+#[derive(Debug, Default)]
+pub(super) struct NodeRecords {
+    /// The refusals for the next batch. A reported batch never changes, because the leader may
+    /// already be recording it.
+    pub(super) refusals: Refusals,
+    reported: Unrecorded,
+}
+
+impl NodeRecords {
+    /// Drops what is recorded by now, and begins to report what has waited.
+    pub(super) fn update(&mut self, me: NodeId, state: &State, wall_ms: u64) {
+        self.reported
+            .refusals
+            .take_if(|batch| is_recorded(me, batch.until_wall_ms, state));
+
+        if self.reported.refusals.is_none()
+            && self.refusals.total() > 0
+            && !is_recorded(me, wall_ms, state)
+        {
+            self.reported.refusals = Some(RefusalBatch {
+                until_wall_ms: wall_ms,
+                refusals: std::mem::take(&mut self.refusals),
+            });
+        }
+    }
+
+    /// Returns `None` if everything is recorded.
+    pub(super) fn unrecorded(&self) -> Option<Box<Unrecorded>> {
+        (self.reported != Unrecorded::default()).then(|| Box::new(self.reported.clone()))
+    }
+}
+
+/// Returns the records that a node asks for, without those that are committed already.
+pub(super) fn missing_records(node: NodeId, reported: &Unrecorded, state: &State) -> Vec<Body> {
+    let mut records = Vec::new();
+    if let Some(batch) = &reported.refusals
+        && !is_recorded(node, batch.until_wall_ms, state)
+    {
+        records.push(Body::RequestsRefused {
+            node,
+            batch: batch.clone(),
+        });
+    }
+    records
+}
+
+/// Compares for equality only, because a wall clock can go back.
+fn is_recorded(node: NodeId, until_wall_ms: u64, state: &State) -> bool {
+    state.refusals_until_wall_ms.get(&node) == Some(&until_wall_ms)
+}

@@ -1,0 +1,112 @@
+//! Passes refused requests to the controller, so seldom that strangers cannot fill a disk.
+
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+
+use crate::server::refusals::RefusalCounter;
+use tanist_model::access::Refusals;
+
+/// A single refusal should show at once.
+const INTERVAL_MIN: Duration = Duration::from_millis(500);
+
+/// A node that is killed loses the refusals of one interval.
+const INTERVAL_MAX: Duration = Duration::from_mins(10);
+
+/// The interval is short again only after this time without a refusal. Otherwise, a stranger who
+/// pauses between requests would get a record for each of them.
+const QUIET_MIN: Duration = Duration::from_hours(1);
+
+/// Enough for a report, a decision round and a commit.
+const LAST_RECORD_TIME: Duration = Duration::from_secs(1);
+
+/// Runs until `stop` completes, and then gives the trio time to record the last refusals.
+pub(crate) async fn report_refusals(
+    counter: RefusalCounter,
+    driver: mpsc::Sender<Refusals>,
+    stop: impl Future<Output = ()>,
+) {
+    tokio::pin!(stop);
+    let mut pace = Pace::START;
+    loop {
+        let is_stopping = tokio::time::timeout(pace.interval, &mut stop).await.is_ok();
+        let refusals = counter.take();
+        let count = refusals.total();
+        if count > 0 {
+            // Without a majority, this line is the only trace.
+            tracing::info!(count, "this node has refused requests");
+            // This fails only after the event loop has ended.
+            let _ = driver.send(refusals).await;
+        }
+
+        if is_stopping {
+            if pace.interval > INTERVAL_MIN || count > 0 {
+                tokio::time::sleep(LAST_RECORD_TIME).await;
+            }
+            return;
+        }
+        pace.end_interval(count);
+    }
+}
+
+/// The time between two records, which doubles with each of them.
+struct Pace {
+    interval: Duration,
+    quiet_for: Duration,
+}
+
+impl Pace {
+    const START: Self = Self {
+        interval: INTERVAL_MIN,
+        quiet_for: Duration::ZERO,
+    };
+
+    fn end_interval(&mut self, refused: u64) {
+        if refused > 0 {
+            self.interval = self.interval.saturating_mul(2).min(INTERVAL_MAX);
+            self.quiet_for = Duration::ZERO;
+            return;
+        }
+
+        self.quiet_for = self.quiet_for.saturating_add(self.interval);
+        if self.quiet_for >= QUIET_MIN {
+            *self = Self::START;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_model::access::{Login, RefusalCause};
+    use tanist_model::ids::Person;
+
+    #[test]
+    fn records_stay_rare_until_an_hour_is_quiet() {
+        let mut pace = Pace::START;
+        for _ in 0..20 {
+            pace.end_interval(1);
+            pace.end_interval(0);
+        }
+        assert_eq!(pace.interval, INTERVAL_MAX);
+
+        for _ in 0..5 {
+            pace.end_interval(0);
+        }
+        assert_eq!(pace.interval, INTERVAL_MIN);
+    }
+
+    #[tokio::test]
+    async fn stopping_node_passes_on_its_last_refusals() {
+        let counter = RefusalCounter::default();
+        let too_long = Person("x".repeat(1000));
+        counter.count(Some(too_long), Login::SOCKET, RefusalCause::NoRole);
+
+        let (driver, mut received) = mpsc::channel(1);
+        tokio::spawn(report_refusals(counter, driver, std::future::ready(())));
+
+        let refusals = received.recv().await.unwrap();
+        assert_eq!(refusals.total(), 1);
+        assert_eq!(refusals.listed[0].by, None);
+    }
+}
