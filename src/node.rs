@@ -9,6 +9,7 @@ pub(crate) mod kafka_access;
 pub(crate) mod language_model;
 pub(crate) mod logging;
 pub(crate) mod node_clock;
+mod node_settings;
 mod recent;
 pub(crate) mod services;
 #[cfg(test)]
@@ -64,6 +65,7 @@ use identity_provider::OpenIdConnect;
 use kafka_access::{KafkaAccess, watch_logins};
 use language_model::{check_model, language_model};
 use node_clock::NodeClock;
+use node_settings::node_settings;
 use services::advertised_address::check_advertised_address;
 use services::alerts::{self, start_notifier};
 use services::consumer_groups::{GroupReports, watch_groups};
@@ -188,7 +190,8 @@ pub(super) async fn run_node(
     let pause_path = data_dir.join("PAUSE");
     let pause_seen = pause_file::check(&pause_path).await;
     let options = controller_options(settings, model.as_deref(), pause_seen);
-    let controller = Controller::new(options, State::default());
+    let controller =
+        Controller::new(options, State::default()).with_settings(node_settings(settings));
 
     let options = kafka_options(settings, &kafka, cluster.clone(), role.clone(), intervals);
     let probe = KafkaProbe::start(options);

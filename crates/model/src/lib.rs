@@ -47,6 +47,7 @@ mod json;
 pub mod login;
 pub mod lost_records;
 pub mod maintenance;
+pub mod node_settings;
 pub mod notification;
 pub mod observation;
 pub mod operator;

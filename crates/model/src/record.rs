@@ -16,6 +16,7 @@ use super::change::ChangeRecord;
 use super::fast_failover::{OpenRequest, RequestEnd};
 use super::finding::{Finding, FindingKind};
 use super::ids::{Actor, BrokerId, ClusterId, Digest, IncidentId, NodeId, Person, RequestId, Term};
+use super::node_settings::{ComparedSetting, NodeSettings};
 use super::notification::Notification;
 use super::operator::Reason;
 use super::plan::PlanDigest;
@@ -163,6 +164,13 @@ pub enum Body {
         node: NodeId,
         file: PauseFile,
     },
+    /// A node has started for the first time, or with other settings.
+    NodeSettingsChanged {
+        node: NodeId,
+        settings: NodeSettings,
+        /// Empty in the first such record of a node.
+        changed: Vec<ComparedSetting>,
+    },
     /// A node has refused requests since its last such record.
     RequestsRefused {
         node: NodeId,
@@ -272,6 +280,7 @@ impl Body {
             Self::MaintenanceBegan { .. } => "maintenance",
             Self::MaintenanceEnded { .. } => "maintenance ended",
             Self::PauseFileChanged { .. } => "pause file",
+            Self::NodeSettingsChanged { .. } => "node settings",
             Self::RequestsRefused { .. } => "refused",
             Self::Alert { .. } => "alert",
             Self::AlertEnded { .. } => "alert ended",

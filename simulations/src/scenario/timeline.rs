@@ -152,6 +152,7 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
         | Body::LeaderElected
         | Body::PolicyChanged { .. }
         | Body::RequestsRefused { .. }
+        | Body::NodeSettingsChanged { .. }
         | Body::InactionRepeated { .. }
         | Body::IntentExtended { .. } => return None,
         // People get notifications.

@@ -22,6 +22,7 @@ use crate::decide::tracker::{BrokerTracker, TrackerUpdate};
 use tanist_model::chain::chunk::ChunkError;
 use tanist_model::change::ChangeCommand;
 use tanist_model::ids::{Digest, NodeId, RaftIndex, Term};
+use tanist_model::node_settings::NodeSettings;
 use tanist_model::observation::{Fact, Observation, ProbeRequest};
 use tanist_model::operator::{
     AnsweredBy, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
@@ -82,6 +83,12 @@ impl Controller {
 
         controller.use_changed_settings();
         controller
+    }
+
+    /// Adds the part of the settings file that the trio records and compares beside the policy.
+    pub fn with_settings(mut self, settings: NodeSettings) -> Self {
+        self.observations.node_records.settings = Some(settings);
+        self
     }
 
     /// Applies the settings that people have changed.

@@ -13,6 +13,7 @@ use tanist_model::chain::ChainHead;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, Digest, IncidentId, NodeId, RaftIndex, Term};
 use tanist_model::login::LoginProblems;
+use tanist_model::node_settings::NodeSettings;
 use tanist_model::notification::Notification;
 use tanist_model::observation::{Observation, ProbeRequest, Report};
 use tanist_model::operator::{OperatorRequest, OperatorResponse};
@@ -143,6 +144,7 @@ pub struct PeerReport {
 /// What a node repeats in its reports until the replicated state shows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unrecorded {
+    pub settings: Option<NodeSettings>,
     pub refusals: Option<RefusalBatch>,
 }
 

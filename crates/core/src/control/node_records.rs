@@ -1,15 +1,21 @@
 //! What a node asks the leader to record about it. The node repeats it in each report until the
 //! replicated state shows it, so that neither a lost message nor a new leader loses it.
 
+use std::collections::BTreeSet;
+
 use super::event::Unrecorded;
 use super::state::State;
 use tanist_model::access::{RefusalBatch, Refusals};
 use tanist_model::ids::NodeId;
+use tanist_model::node_settings::NodeSettings;
 use tanist_model::record::Body;
+use tanist_text::render::access::settings_difference;
 
 /// What this node wants to see in the audit log.
 #[derive(Debug, Default)]
 pub(super) struct NodeRecords {
+    /// `None` in simulated nodes, which have no settings file.
+    pub(super) settings: Option<NodeSettings>,
     /// The refusals for the next batch. A reported batch never changes, because the leader may
     /// already be recording it.
     pub(super) refusals: Refusals,
@@ -19,6 +25,12 @@ pub(super) struct NodeRecords {
 impl NodeRecords {
     /// Drops what is recorded by now, and begins to report what has waited.
     pub(super) fn update(&mut self, me: NodeId, state: &State, wall_ms: u64) {
+        let recorded = state.node_settings.get(&me);
+        self.reported.settings = self
+            .settings
+            .as_ref()
+            .filter(|own| recorded != Some(*own))
+            .cloned();
         self.reported
             .refusals
             .take_if(|batch| is_recorded(me, batch.until_wall_ms, state));
@@ -43,6 +55,19 @@ impl NodeRecords {
 /// Returns the records that a node asks for, without those that are committed already.
 pub(super) fn missing_records(node: NodeId, reported: &Unrecorded, state: &State) -> Vec<Body> {
     let mut records = Vec::new();
+    let recorded = state.node_settings.get(&node);
+    if let Some(settings) = &reported.settings
+        && recorded != Some(settings)
+    {
+        records.push(Body::NodeSettingsChanged {
+            node,
+            settings: settings.clone(),
+            changed: recorded
+                .map(|old| old.differences(settings))
+                .unwrap_or_default(),
+        });
+    }
+
     if let Some(batch) = &reported.refusals
         && !is_recorded(node, batch.until_wall_ms, state)
     {
@@ -57,4 +82,27 @@ pub(super) fn missing_records(node: NodeId, reported: &Unrecorded, state: &State
 /// Compares for equality only, because a wall clock can go back.
 fn is_recorded(node: NodeId, until_wall_ms: u64, state: &State) -> bool {
     state.refusals_until_wall_ms.get(&node) == Some(&until_wall_ms)
+}
+
+/// Returns a sentence for each node whose recorded settings differ from the most common ones.
+pub(super) fn settings_differences(voters: &BTreeSet<NodeId>, state: &State) -> Vec<String> {
+    let known: Vec<(NodeId, &NodeSettings)> = voters
+        .iter()
+        .filter_map(|node| Some((*node, state.node_settings.get(node)?)))
+        .collect();
+    let most_common = known
+        .iter()
+        .min_by_key(|(_, own)| known.iter().filter(|(_, other)| other != own).count());
+    let Some(&(other, common)) = most_common else {
+        return Vec::new();
+    };
+
+    let mut sentences = Vec::new();
+    for (node, settings) in known {
+        let differences = settings.differences(common);
+        if !differences.is_empty() {
+            sentences.push(settings_difference(node, other, &differences));
+        }
+    }
+    sentences
 }

@@ -21,6 +21,7 @@ use tanist_model::chain::ChainHead;
 use tanist_model::chain::chunk::Assembler;
 use tanist_model::change::{Change, ChangeId};
 use tanist_model::demotion::{Demotions, ReplicaOrders};
+use tanist_model::node_settings::NodeSettings;
 
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{
@@ -94,6 +95,9 @@ pub struct State {
     pub restart: Option<Restart>,
     /// The nodes with a pause file, according to their last reports.
     pub pause_files: BTreeMap<NodeId, PauseFile>,
+    /// The settings with which each node has last started.
+    #[serde(default)]
+    pub node_settings: BTreeMap<NodeId, NodeSettings>,
     /// The end of the last recorded batch of refused requests of each node.
     #[serde(default)]
     pub refusals_until_wall_ms: BTreeMap<NodeId, u64>,
@@ -425,6 +429,9 @@ impl State {
             }
             Body::PauseFileChanged { node, .. } => {
                 self.pause_files.remove(node);
+            }
+            Body::NodeSettingsChanged { node, settings, .. } => {
+                self.node_settings.insert(*node, settings.clone());
             }
             Body::RequestsRefused { node, batch } => {
                 self.refusals_until_wall_ms

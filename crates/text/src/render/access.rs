@@ -1,10 +1,12 @@
 //! Texts about access to Tanist: logins, refused requests, and the settings files of the nodes.
 
-use super::formatting::{count_text, escape, utc_text};
+use super::alerts::AlertText;
+use super::formatting::{count_text, escape, join_and, texts, utc_text};
 use tanist_model::access::{
     Login, LoginKind, RefusalBatch, RefusalCause, Refusals, RefusedRequests,
 };
 use tanist_model::ids::NodeId;
+use tanist_model::node_settings::{ComparedSetting, NodeSettings};
 
 /// Returns a part of a sentence, such as "with a token from 192.0.2.1 at n2".
 pub fn login_text(login: &Login) -> String {
@@ -73,4 +75,62 @@ fn refused_text(requests: &RefusedRequests) -> String {
         Some(person) => format!("by {} {login}: {why}", escape(&person.0)),
         None => format!("{login}: {why}"),
     }
+}
+
+fn setting_name(setting: ComparedSetting) -> &'static str {
+    match setting {
+        ComparedSetting::Roles => "api.roles",
+        ComparedSetting::IsolateCommand => "isolate.command",
+        ComparedSetting::Receivers => "the receivers of alerts",
+    }
+}
+
+fn setting_names(settings: &[ComparedSetting]) -> String {
+    join_and(settings.iter().copied().map(setting_name))
+}
+
+pub(super) fn settings_summary(node: NodeId, changed: &[ComparedSetting]) -> String {
+    if changed.is_empty() {
+        return format!("{node} reported its settings file for the first time");
+    }
+    format!("{node} started with a change to {}", setting_names(changed))
+}
+
+pub(super) fn settings_lines(settings: &NodeSettings) -> Vec<String> {
+    let mut lines = Vec::new();
+    for setting in ComparedSetting::ALL {
+        let name = setting_name(setting);
+        lines.push(match settings.digests.get(&setting) {
+            Some(digest) => format!("  {name}: digest {}", digest.short()),
+            None => format!("  {name}: not set"),
+        });
+    }
+
+    for (person, role) in &settings.roles {
+        lines.push(format!("  {} has the role {role}", escape(&person.0)));
+    }
+    if settings.unlisted_roles > 0 {
+        lines.push(format!(
+            "  and {}",
+            count_text(settings.unlisted_roles, "more role")
+        ));
+    }
+    lines
+}
+
+/// Says in which settings the file of `node` differs from that of `other`, and what to do.
+pub fn settings_difference(node: NodeId, other: NodeId, settings: &[ComparedSetting]) -> String {
+    format!(
+        "The settings of {node} differ from those of {other} in {}. Make the files agree, and \
+         restart the node whose file you change.",
+        setting_names(settings)
+    )
+}
+
+/// Returns the alert for the sentences of [`settings_difference`].
+pub fn settings_differ(differences: Vec<String>) -> AlertText {
+    AlertText::new(
+        "the Tanist nodes have different settings",
+        texts(differences),
+    )
 }

@@ -152,6 +152,9 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
             text!("{} paused Tanist: {}", escape(&by.0), quoted(reason))
         }
         Body::PauseFileChanged { node, file } => sentences::pause_file(*node, *file).into(),
+        Body::NodeSettingsChanged { node, changed, .. } => {
+            access::settings_summary(*node, changed).into()
+        }
         Body::RequestsRefused { node, batch } => {
             access::refusals_summary(*node, &batch.refusals).into()
         }
@@ -282,6 +285,9 @@ pub(super) fn record(entry: &AuditEntry, style: Style) -> Text {
         Body::Decided(decision) => lines.extend(texts(decision_lines(decision, &names))),
         Body::Outcome(outcome) => lines.extend(texts(outcome_lines(outcome, &names))),
         Body::Review(review) => lines.extend(texts(question_lines(review))),
+        Body::NodeSettingsChanged { settings, .. } => {
+            lines.extend(texts(access::settings_lines(settings)));
+        }
         Body::RequestsRefused { batch, .. } => lines.extend(texts(access::refusal_lines(batch))),
         Body::PolicyChanged { settings } => {
             lines.extend(

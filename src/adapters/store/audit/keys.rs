@@ -73,6 +73,7 @@ impl MentionedIds {
             | Body::Resumed { .. }
             | Body::PauseFileChanged { .. }
             | Body::RequestsRefused { .. }
+            | Body::NodeSettingsChanged { .. }
             | Body::IncidentClosed { .. }
             | Body::Restart { .. }
             | Body::Change(_) => {}

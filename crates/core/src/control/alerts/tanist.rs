@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::brokers::controller_problem;
 use super::problem::{AlertProblem, KAFKA_CONTROLLERS, LOGIN, Situation};
+use crate::control::node_records::settings_differences;
 use crate::decide::policy::Mode;
 use crate::decide::timing::PERSISTENT_AFTER;
 use tanist_model::ids::NodeId;
@@ -13,6 +14,7 @@ use tanist_model::notification::AlertLevel;
 use tanist_model::observation::{ProbeError, ProbeKind, Reachability, Report};
 use tanist_model::record::ChangesDenied;
 use tanist_model::snapshot::MissingData;
+use tanist_text::render::access::settings_differ;
 use tanist_text::render::alerts::{
     AlertText, audit_log_rebuilt, certificate_expires, changes_denied, login_failed,
     no_active_controller, paused_for_long, silent_node,
@@ -25,6 +27,9 @@ const CONTROLLER_ELECTION_TIME: Duration = Duration::from_secs(5);
 const SLOW_CONTROLLER_MAX: Duration = Duration::from_secs(30);
 
 const SILENT_NODE_MAX: Duration = Duration::from_mins(10);
+
+/// Long enough to restart one node after the other with a new settings file.
+const DIFFERENT_SETTINGS_MAX: Duration = Duration::from_mins(5);
 
 const PAUSED_MAX: Duration = Duration::from_hours(4);
 
@@ -83,6 +88,16 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
             "rights",
             changes_denied(&denied),
             Duration::ZERO,
+        ));
+    }
+
+    let differences = settings_differences(&snapshot.voters, state);
+    if !differences.is_empty() {
+        let text = settings_differ(differences);
+        problems.push(AlertProblem::ticket(
+            "settings",
+            text,
+            DIFFERENT_SETTINGS_MAX,
         ));
     }
 

@@ -7,6 +7,7 @@ use crate::control::broker_views::observed_brokers;
 use crate::control::changes::views::open_changes;
 use crate::control::context::StepContext;
 use crate::control::event::{NodeRole, PauseFile};
+use crate::control::node_records::settings_differences;
 use crate::control::state::{Incident, PendingApproval};
 use crate::decide::detect::{current_kind, detect_broker, keeps_pausing};
 use crate::decide::plan::{healthy_for, is_all_restored};
@@ -83,7 +84,7 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         },
         missing: missing(context, snapshot.missing, role),
         unavailable_probes: unavailable_probes(context, snapshot.reports.get(&context.options.me)),
-        problems: Vec::new(),
+        problems: settings_differences(&context.options.voters, state),
     }
 }
 

@@ -6,8 +6,10 @@ use super::fixtures::{auto, failing_over, pause};
 use super::world::World;
 use crate::control::event::{Event, Unrecorded};
 use tanist_model::access::{Login, RefusalBatch, Refusals};
-use tanist_model::ids::{NodeId, Person, RequestId};
-use tanist_model::operator::{OperatorRequest, RequestBody};
+use tanist_model::ids::{Digest, NodeId, Person, RequestId};
+use tanist_model::node_settings::{ComparedSetting, NodeSettings};
+use tanist_model::operator::view::StatusView;
+use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
 use tanist_model::record::Body;
 
 #[test]
@@ -78,4 +80,40 @@ fn repeated_refusals_are_recorded_once_after_the_failover() {
 
     world.live(Duration::from_secs(5));
     assert_eq!(recorded_refusals(&world), [(NodeId(2), 5)]);
+}
+
+fn status(world: &mut World) -> StatusView {
+    world.request_body(99, RequestBody::Status);
+    match world.answers.pop() {
+        Some((_, OperatorResponse::Status(view))) => *view,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn different_settings_are_recorded_and_reported() {
+    let mut world = auto();
+    let with_command = NodeSettings {
+        digests: [(ComparedSetting::IsolateCommand, Digest([1; 32]))].into(),
+        ..NodeSettings::default()
+    };
+    world.controller = world.controller.with_settings(with_command.clone());
+    for node in [NodeId(2), NodeId(3)] {
+        world.unrecorded.entry(node).or_default().settings = Some(NodeSettings::default());
+    }
+
+    world.commit_for_seconds(305);
+    let view = status(&mut world);
+    let expected = "The settings of n1 differ from those of n2 in isolate.command.";
+    assert_eq!(view.problems.len(), 1);
+    assert!(view.problems[0].starts_with(expected), "{view:?}");
+    assert!(view.alerts.iter().any(|alert| alert.key == "settings"));
+    assert_eq!(world.count("node settings"), 3);
+
+    for reported in world.unrecorded.values_mut() {
+        reported.settings = Some(with_command.clone());
+    }
+    world.commit_for_seconds(2);
+    assert!(status(&mut world).problems.is_empty());
+    assert_eq!(world.count("node settings"), 5);
 }
