@@ -70,7 +70,7 @@ impl OutputStyle {
 
     pub(crate) fn alerts(self, view: &StatusView) -> String {
         match self.format {
-            OutputFormat::Table => render::open_alerts(&view.alerts, self.style).plain(),
+            OutputFormat::Table => render::open_alerts(view, self.style).plain(),
             OutputFormat::Json => render::json::line("alerts", json!({ "alerts": view.alerts })),
         }
     }

@@ -508,11 +508,15 @@ impl Controller {
     ) -> Changed {
         let role = self.role;
         let since_record = now.at.since(self.last_record_seen_at);
+        let own_alerts = self.notifications.sent_without_leader();
         let (mut context, leader) = self.parts(now);
 
         let answer = match &request.body {
             RequestBody::Status => {
                 let mut view = status(&mut context, role);
+                if let Some(alerts) = own_alerts {
+                    view.alerts = alerts;
+                }
                 if leader.is_none() {
                     // Without records, the time of the log stands still on this node.
                     view.advance(since_record);

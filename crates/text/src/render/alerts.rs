@@ -18,7 +18,7 @@ use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::observation::ProbeError;
 use tanist_model::operator::replication::PartitionProblem;
 use tanist_model::operator::risk::TopicCounts;
-use tanist_model::operator::view::Mode;
+use tanist_model::operator::view::{Mode, StatusView};
 use tanist_model::plan::PlanDigest;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::restart::RestartStop;
@@ -1477,16 +1477,22 @@ pub(super) fn alert_line(alert: &Notification) -> Text {
 }
 
 /// Returns the open alerts, the most urgent first.
-pub fn open_alerts(alerts: &[Notification], style: Style) -> Text {
-    if alerts.is_empty() {
+pub fn open_alerts(view: &StatusView, style: Style) -> Text {
+    if view.alerts.is_empty() && view.leader.is_some() {
         return "There are no open alerts.\n".into();
     }
-    let mut alerts: Vec<&Notification> = alerts.iter().collect();
+
+    let mut alerts: Vec<&Notification> = view.alerts.iter().collect();
     alerts.sort_by_key(|alert| std::cmp::Reverse(alert.level));
-    alerts
-        .into_iter()
-        .map(|alert| wrap(&alert_line(alert), style))
-        .collect()
+    let mut lines: Vec<Text> = alerts.into_iter().map(alert_line).collect();
+    if view.leader.is_none() {
+        lines.push(text!(
+            "This node knows no leader of Tanist, so alerts may be missing. To see why: {}",
+            actions::command("tanist status")
+        ));
+    }
+
+    lines.iter().map(|line| wrap(line, style)).collect()
 }
 
 /// Returns the title and the details as one text.

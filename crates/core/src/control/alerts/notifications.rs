@@ -55,6 +55,14 @@ impl NotificationSender {
         }
     }
 
+    /// Returns the alerts that this node sends although no leader can record them.
+    pub(crate) fn sent_without_leader(&self) -> Option<Vec<Notification>> {
+        match (&self.leaderless, &self.published) {
+            (Some(_), Some(alerts)) => Some(alerts.values().cloned().collect()),
+            _ => None,
+        }
+    }
+
     fn alerts_without_leader(
         &mut self,
         context: &mut StepContext<'_>,

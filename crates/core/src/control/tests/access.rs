@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use super::fixtures::{auto, failing_over, pause};
 use super::world::World;
-use crate::control::event::{Event, Unrecorded};
+use crate::control::event::{Event, NodeRole, Unrecorded};
 use tanist_model::access::{Login, RefusalBatch, Refusals};
-use tanist_model::ids::{Digest, NodeId, Person, RequestId};
+use tanist_model::ids::{Digest, NodeId, Person, RequestId, Term};
 use tanist_model::node_settings::{ComparedSetting, NodeSettings};
 use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
 use tanist_model::record::Body;
+use tanist_text::render::{Style, open_alerts};
 
 #[test]
 fn only_the_records_of_a_request_have_its_login() {
@@ -116,4 +117,17 @@ fn different_settings_are_recorded_and_reported() {
     world.commit_for_seconds(2);
     assert!(status(&mut world).problems.is_empty());
     assert_eq!(world.count("node settings"), 5);
+}
+
+#[test]
+fn connected_nodes_without_a_leader_send_and_show_an_alert() {
+    let mut world = auto();
+    world.event(Event::Role(NodeRole::Leaderless(Term(4))));
+    let text = open_alerts(&status(&mut world), Style::plain(200)).plain();
+    assert!(text.contains("alerts may be missing"), "{text}");
+
+    world.pass(Duration::from_secs(20));
+    let sent = world.notified.pop().flatten().unwrap();
+    assert!(sent.iter().any(|alert| alert.key == "no-majority"));
+    assert_eq!(status(&mut world).alerts, sent);
 }
