@@ -23,6 +23,7 @@ mod repeat;
 mod restart;
 mod simulate;
 mod test_alerts;
+mod verify_audit;
 mod watch;
 
 use std::ffi::OsString;
@@ -133,6 +134,7 @@ pub fn main() -> ExitStatus {
             Command::WhatIfInFile { file, question } => {
                 style.print(&dry_run::what_if_in(&file, &question)?, out)
             }
+            Command::VerifyAudit { path, head } => verify_audit::run(&path, head, output, out),
             Command::ReplayInFile { file, question } => {
                 style.print(&dry_run::replay_in(&file, &question)?, out)
             }

@@ -15,7 +15,7 @@ use tracing::{Instrument as _, Span};
 
 use crate::ports::{Actuator, Ledger, LedgerEvent, Probe, Reviewer};
 use tanist_core::control::event::{
-    CommittedRecord, Effect, Event, NodeRole, PauseFile, StepResult,
+    AuditReport, CommittedRecord, Effect, Event, NodeRole, PauseFile, StepResult,
 };
 use tanist_core::control::planning::{PlanningJob, RequestSender};
 use tanist_core::control::requests::router::{Routed, Router};
@@ -25,13 +25,14 @@ use tanist_core::control::{Controller, Now};
 use tanist_core::decide::policy::Mode;
 use tanist_model::access::Refusals;
 use tanist_model::chain::ChainHead;
+use tanist_model::chain::gap::AuditGap;
 use tanist_model::ids::{NodeId, RaftIndex};
 use tanist_model::login::LoginProblems;
 use tanist_model::maintenance::Maintenances;
 use tanist_model::notification::Notification;
 use tanist_model::observation::{Fact, Observation, ProbeRequest};
 use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestRefusal};
-use tanist_model::record::Record;
+use tanist_model::record::{Body, Record};
 use tanist_model::sent_alert::SentAlerts;
 use tanist_model::tanist_setting::ChangedSettings;
 use tanist_text::render::groups::GroupAlerts;
@@ -55,6 +56,7 @@ pub struct Inputs {
     pub pause_file: mpsc::Receiver<PauseFile>,
     /// Reports that the audit log was damaged and set aside.
     pub history_rebuilt: mpsc::Receiver<()>,
+    pub audit_report: watch::Receiver<AuditReport>,
     /// Reports every change of the problems with logins to Kafka.
     pub login_problems: mpsc::Receiver<LoginProblems>,
     pub group_alerts: mpsc::Receiver<GroupAlerts>,
@@ -73,7 +75,7 @@ pub struct Outputs {
     pub observations: mpsc::Sender<Observation>,
     /// The requests that the monitor answers, for this node and for the others.
     pub monitor_requests: mpsc::Sender<PendingRequest>,
-    /// The head of the record chain on this node and on the other nodes.
+    /// The last committed record of this node, and the last stored one of each node that it hears.
     pub audit_heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
     /// All active alerts, or `None` while another node sends them to people.
     pub notifications: watch::Sender<Option<Vec<Notification>>>,
@@ -110,6 +112,8 @@ pub enum HistoryUpdate {
     Record(Box<CommittedRecord>),
     /// A snapshot replaced the state. Fetch the missing records up to here from another node.
     FetchUpTo(ChainHead),
+    /// All gaps that committed records have named so far.
+    Gaps(Vec<AuditGap>),
 }
 
 /// The driver's access to Kafka, the Raft log and the language model. See [`crate::ports`].
@@ -229,6 +233,10 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 Some(question) = self.inputs.requests.recv() => self.handle_request(question),
                 Some(file) = self.inputs.pause_file.recv() => self.step(Event::PauseFile(file)),
                 Some(()) = self.inputs.history_rebuilt.recv() => self.step(Event::HistoryRebuilt),
+                Ok(()) = self.inputs.audit_report.changed() => {
+                    let report = self.inputs.audit_report.borrow().clone();
+                    self.step(Event::AuditReport(Box::new(report)))
+                }
                 Some(problems) = self.inputs.login_problems.recv() => {
                     self.step(Event::LoginProblems(problems))
                 }
@@ -237,6 +245,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 }
                 Some(refusals) = self.inputs.refusals.recv() => self.step(Event::Refused(refusals)),
                 _ = ticks.tick() => {
+                    self.publish_stored_heads();
                     let now = (self.now)();
                     let own = self.local_timings.record_tick(now.at);
                     self.step(Event::Observed(Observation {
@@ -290,6 +299,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                     self.publish_state();
                     // The receiver lives as long as the process.
                     let _ = self.outputs.history.send(HistoryUpdate::FetchUpTo(head));
+                    self.publish_gaps();
                 }
                 Err(error) => {
                     return Err(StopReason::Faulted(format!(
@@ -356,12 +366,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
 
     fn carry_out(&mut self, routed: Routed<oneshot::Sender<OperatorResponse>>) {
         match routed {
-            Routed::Event(event) => {
-                if let Event::Reported { from, report } = &event {
-                    self.publish_audit_head(*from, report.head);
-                }
-                self.step(event);
-            }
+            Routed::Event(event) => self.step(event),
             Routed::AskMonitor { ticket, request } => {
                 let (reply, answer) = oneshot::channel();
                 // If too many requests wait, dropping this one tells the operator that there is no
@@ -394,6 +399,19 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
         self.outputs.audit_heads.send_modify(|heads| {
             heads.insert(node, head);
         });
+    }
+
+    /// Publishes what the other nodes have stored, beside what this node knows to be committed.
+    fn publish_stored_heads(&self) {
+        let mut heads = self.controller.stored_heads((self.now)().at);
+        heads.insert(self.controller.me(), self.controller.state().head);
+        self.outputs.audit_heads.send_replace(heads);
+    }
+
+    fn publish_gaps(&self) {
+        let gaps = self.controller.state().audit_gaps.clone();
+        // The receiver lives as long as the process.
+        let _ = self.outputs.history.send(HistoryUpdate::Gaps(gaps));
     }
 
     fn publish_state(&self) {
@@ -431,9 +449,13 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
             Effect::StoreRecord(record) => {
                 let me = self.controller.me();
                 let head = record.head;
+                let names_gap = matches!(record.record.body, Body::AuditGap { .. });
                 self.publish_audit_head(me, head);
                 // The receiver lives as long as the process.
                 let _ = self.outputs.history.send(HistoryUpdate::Record(record));
+                if names_gap {
+                    self.publish_gaps();
+                }
             }
             Effect::Probe(request) => self.ports.probe.request(request),
             Effect::Send { to, message } => self.ports.ledger.send(to, message),

@@ -77,7 +77,7 @@ use services::permissions::{PermissionProblem, check_permissions};
 use services::record_log::log_records;
 use services::refusals::report_refusals;
 use tanist_core::consensus::{Members, PeerOptions};
-use tanist_core::control::event::{NodeRole, PauseFile};
+use tanist_core::control::event::{AuditReport, NodeRole, PauseFile};
 use tanist_core::control::state::State;
 use tanist_core::control::{Controller, ControllerOptions, LlmReview, Now};
 use tanist_core::decide::policy::Mode;
@@ -213,6 +213,8 @@ pub(super) async fn run_node(
         settings,
         ledger: started.handle.clone(),
         audit,
+        audit_report: watch::Sender::default(),
+        audit_heads: watch::Sender::default(),
         kafka,
         client,
         model,
@@ -232,7 +234,7 @@ pub(super) async fn run_node(
 
     let updates = monitor_records(ends.history_updates, parts.monitor.clone());
     let updates = log_records(updates, checkpoint.index);
-    let reader = parts.history_reader(cluster, ends.audit_heads, problems, &ends.notifier);
+    let reader = parts.history_reader(cluster, problems, &ends.notifier);
     let handler = parts.request_handler(reader, ends.questions, ends.groups, people.clone());
 
     tracing::info!(node = %me, mode = ?settings.policy.mode, "node started");
@@ -281,6 +283,8 @@ struct SharedParts<'a> {
     settings: &'a Settings,
     ledger: LedgerHandle,
     audit: AuditStore,
+    audit_report: watch::Sender<AuditReport>,
+    audit_heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
     kafka: KafkaAccess,
     client: Arc<Client<TcpNetwork>>,
     model: Option<Arc<LanguageModel>>,
@@ -307,7 +311,6 @@ struct DriverEnds {
     history_rebuilt: mpsc::Sender<()>,
     history_updates: mpsc::UnboundedReceiver<HistoryUpdate>,
     monitor_requests: mpsc::Receiver<PendingRequest>,
-    audit_heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
 }
 
 impl SharedParts<'_> {
@@ -400,6 +403,7 @@ impl SharedParts<'_> {
             requests,
             pause_file,
             history_rebuilt,
+            audit_report: self.audit_report.subscribe(),
             login_problems,
             group_alerts,
             refusals,
@@ -408,12 +412,11 @@ impl SharedParts<'_> {
 
         let (history, history_updates) = mpsc::unbounded_channel();
         let (monitor_requests, requests_to_monitor) = mpsc::channel(QUEUED_REQUESTS_MAX);
-        let (audit_heads, heads) = watch::channel(BTreeMap::new());
         let outputs = Outputs {
             history,
             observations,
             monitor_requests,
-            audit_heads,
+            audit_heads: self.audit_heads.clone(),
             notifications,
             sent_alerts,
             maintenance,
@@ -432,7 +435,6 @@ impl SharedParts<'_> {
             history_rebuilt: on_rebuilt,
             history_updates,
             monitor_requests: requests_to_monitor,
-            audit_heads: heads,
         };
         Ok((inputs, outputs, ends))
     }
@@ -440,12 +442,13 @@ impl SharedParts<'_> {
     fn history_reader(
         &self,
         cluster: ClusterId,
-        heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
         problems: SetupProblems,
         notifier: &Notifier,
     ) -> HistoryReader {
         let me = self.settings.node.id;
+        let heads = self.audit_heads.subscribe();
         HistoryReader {
+            report: self.audit_report.subscribe(),
             ledger: Some(self.ledger.clone()),
             reviewer_problem: problems.reviewer,
             permission_problem: problems.permissions,
@@ -505,15 +508,19 @@ impl SharedParts<'_> {
         let audit = self.audit.clone();
         let ledger = self.ledger.clone();
         let peers = self.peers();
+        let report = self.audit_report.clone();
+        let heads = self.audit_heads.subscribe();
+        let retention = self.settings.audit.retention;
 
         tokio::spawn(vital(async move {
             // This takes minutes for millions of records. No decision needs them, so the node runs
             // meanwhile.
-            let opened = open_audit_log(&audit, checkpoint, AUDIT_OPEN_RETRY_INTERVAL).await;
+            let opened =
+                open_audit_log(&audit, checkpoint, AUDIT_OPEN_RETRY_INTERVAL, &report).await;
             let history = History::new(
                 audit, ledger, updates, frames, peers, on_rebuilt, opened, checkpoint,
             );
-            history.run().await;
+            history.reporting(report, heads, retention).run().await;
         }))
     }
 

@@ -7,8 +7,13 @@ integers, and no escapes except those that JSON requires. The first line is the 
 "after" is the record before the first one in the file (0 and Z = 64 zeros for a complete log). Every other line is a
 record:
     {"hash":H,"index":N,"record":R}
-The indexes have no gaps. H is the SHA-256, in lower-case hex, of the previous hash (32 bytes), N (8 bytes, big-endian)
+Indexes rise by one. H is the SHA-256, in lower-case hex, of the previous hash (32 bytes), N (8 bytes, big-endian)
 and the bytes of R as they are in the line.
+
+Records that have expired or were lost are replaced by one line:
+    {"gap":{"after":{"hash":H,"index":N},"end":{"hash":H,"index":N},"reason":"expired" or "lost"}}
+"after" is the record before the gap, and the chain goes on from "end". A later record must contain the same gap, as
+body.audit_gap.gap or in body.audit_gap.earlier.
 
 Exit status: 0 the log is intact, 1 it is not (the output names the first bad record), 2 wrong usage. Missing records at
 the end can only be found with --head and a head that was stored elsewhere.
@@ -21,6 +26,7 @@ import sys
 
 FORMAT = "tanist-audit-1"
 ZEROS = "0" * 64
+REASONS = {"expired": "were deleted because of audit.retention", "lost": "were lost on all nodes"}
 RECORD_LINE = re.compile(rb'\{"hash":"([0-9a-f]{64})","index":(0|[1-9][0-9]*),"record":(.*)\}', re.DOTALL)
 
 
@@ -87,6 +93,28 @@ def read_record(raw):
     return int(match[2]), bytes.fromhex(match[1].decode()), match[3]
 
 
+def read_gap(raw, last, before):
+    """Returns a gap and the index and hash at its end. Raises ValueError unless it follows the given record."""
+    try:
+        line = read_canonical(raw)
+        gap = line["gap"]
+        if gap["after"] != {"hash": before.hex(), "index": last}:
+            raise ValueError("the gap there follows another record")
+        if len(line) != 1 or gap["end"]["index"] <= last or gap["reason"] not in REASONS:
+            raise ValueError("the gap there is invalid")
+        return gap, gap["end"]["index"], bytes.fromhex(gap["end"]["hash"])
+    except (TypeError, KeyError, RecursionError) as error:
+        raise ValueError("the gap there is invalid") from error
+
+
+def gaps_named_by(record):
+    try:
+        body = json.loads(record)["body"]["audit_gap"]
+        return [body["gap"], *body["earlier"]]
+    except (TypeError, KeyError):
+        return []
+
+
 def chain_hash(before, index, record):
     return hashlib.sha256(before + index.to_bytes(8, "big") + record).digest()
 
@@ -107,17 +135,25 @@ def verify(lines, head):
     """Returns a summary of an intact log, or raises Broken."""
     lines = iter(lines)
     cluster, (last, before) = read_header(next(lines, b"").rstrip(b"\n"))
-    first, at_head = last, None
+    count, at_head, notes, unrecorded = 0, None, "", []
     for number, raw in enumerate(lines, start=2):
         if head and head[0] == last:
             at_head = before
         wanted = last + 1
+        raw = raw[:-1] if raw.endswith(b"\n") else raw
         try:
-            index, stored, record = read_record(raw[:-1] if raw.endswith(b"\n") else raw)
+            if raw.startswith(b'{"gap":'):
+                gap, last, before = read_gap(raw, last, before)
+                unrecorded.append(gap)
+                notes += f"; records {wanted} to {last} {REASONS[gap['reason']]}"
+                continue
+            index, stored, record = read_record(raw)
         except ValueError as error:
             raise Broken(f"broken: record {wanted} should stand in line {number}, but {error}") from error
         if index == wanted and chain_hash(before, index, record) == stored:
             last, before = index, stored
+            count += 1
+            unrecorded = [gap for gap in unrecorded if gap not in gaps_named_by(record)]
             continue
         if index < wanted:
             raise Broken(f"broken: record {index} was inserted")
@@ -127,11 +163,15 @@ def verify(lines, head):
         raise Broken(f"broken: record {wanted} was {'re-ordered' if later else 'dropped'}")
     if head and head[0] == last:
         at_head = before
+    if unrecorded:
+        raise Broken(f"broken: record {unrecorded[0]['after']['index'] + 1} was dropped")
     if head and last < head[0]:
         raise Broken(f"broken: record {last + 1} was dropped, the last {head[0] - last} records are missing")
+    if head and at_head is None:
+        raise Broken(f"not verified: record {head[0]} is not in this log, so use a newer head")
     if head and at_head != head[1]:
         raise Broken(f"broken: the history differs from the given head at or before record {head[0]}")
-    return f"intact: {last - first} records of cluster {cluster}, head {last}:{before.hex()}"
+    return f"intact: {count} records of cluster {cluster}, head {last}:{before.hex()}{notes}"
 
 
 def head_argument(text):

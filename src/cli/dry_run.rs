@@ -15,9 +15,12 @@ use crate::command_language::respondent::Respondent as _;
 use tanist_core::decide::replay;
 use tanist_core::decide::what_if::{self, ClusterSnapshot};
 use tanist_model::canonical_json::from_canonical_bytes;
-use tanist_model::chain::export::{from_line, read_lines, verify_export};
+use tanist_model::chain::ChainHead;
+use tanist_model::chain::export::{
+    ExportCheck, from_line, gap_from_line, read_lines, verify_export,
+};
 use tanist_model::operator::dry_run::{Replay, WhatIf};
-use tanist_model::operator::{AuditEntry, OperatorResponse, RequestBody};
+use tanist_model::operator::{AuditEntry, MissingRecords, OperatorResponse, RequestBody};
 use tanist_model::record::{Body, Record};
 use tanist_text::render::{self, formatting::shell_word};
 
@@ -103,10 +106,23 @@ pub(super) fn replay_in(file: &Path, question: &Replay) -> anyhow::Result<Operat
             file.display()
         );
     }
+    if matches!(&check, ExportCheck::Good { header, .. } if header.after != ChainHead::GENESIS) {
+        bail!(
+            "{} lacks the first records: run `tanist audit export` again, without --from",
+            file.display()
+        );
+    }
 
     let mut entries = Vec::new();
+    let mut missing = MissingRecords::default();
     for line in lines()?.skip(1) {
-        let link = from_line(&line.with_context(unreadable)?)?;
+        let line = line.with_context(unreadable)?;
+        if let Some(gap) = gap_from_line(&line) {
+            missing.gaps.push(gap);
+            continue;
+        }
+
+        let link = from_line(&line)?;
         let record: Record = from_canonical_bytes(&link.bytes).with_context(|| {
             format!(
                 "cannot read record {}: use the version of Tanist that wrote it",
@@ -124,5 +140,5 @@ pub(super) fn replay_in(file: &Path, question: &Replay) -> anyhow::Result<Operat
         }
     }
 
-    Ok(replay::answer(question, &entries))
+    Ok(replay::answer(question, &entries).with_notice(missing))
 }

@@ -293,8 +293,12 @@ async fn export(
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
+    let first = from;
     loop {
-        let answer = node.ask(&RequestBody::AuditExport { from }).await?;
+        let with_header = from == first;
+        let answer = node
+            .ask(&RequestBody::AuditExport { from, with_header })
+            .await?;
         let OperatorResponse::ExportPage { lines, next } = answer else {
             return style.print(&answer, out);
         };
@@ -643,6 +647,7 @@ mod tests {
         let page = |request: OperatorRequest| {
             let RequestBody::AuditExport {
                 from: RecordIndex(from),
+                ..
             } = request.body
             else {
                 panic!("{request:?}")

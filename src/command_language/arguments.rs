@@ -18,6 +18,7 @@ use super::output::OutputFormat;
 use super::people::{PersonName, role_request, token_request};
 use super::restart::{RestartArguments, RestartCall};
 use super::simulate::{DemoArguments, SimulateArguments, Simulation};
+use tanist_model::chain::ChainHead;
 use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest};
 use tanist_model::ids::{BrokerId, IdError, IncidentId, Person, RecordIndex};
 use tanist_model::maintenance::MAINTENANCE_MAX;
@@ -551,7 +552,14 @@ enum AuditArguments {
         index: RecordIndex,
     },
     /// Check that no record was changed, removed or inserted
-    Verify,
+    Verify {
+        /// Check this export, or this data directory of a stopped node, instead of asking a node
+        #[arg(value_name = "PATH")]
+        path: Option<PathBuf>,
+        /// Also check that the log contains this record, which you have kept elsewhere
+        #[arg(long, value_name = "NUMBER:HASH")]
+        head: Option<ChainHead>,
+    },
     /// Print all records, each as one line of JSON
     Export {
         /// Begin with this record
@@ -708,6 +716,11 @@ pub enum Command {
     WhatIfInFile { file: PathBuf, question: WhatIf },
     /// Replay decisions from this export of the audit log.
     ReplayInFile { file: PathBuf, question: Replay },
+    /// Verify this export of the audit log, or the audit log in this folder.
+    VerifyAudit {
+        path: PathBuf,
+        head: Option<ChainHead>,
+    },
 }
 
 /// Whether `tanist config import` may overwrite files with secrets (`--force`).
@@ -874,6 +887,10 @@ impl CommandArguments {
             Self::Simulate(arguments) => {
                 return Ok(Command::Simulate(arguments.into_simulation()));
             }
+            Self::Audit(AuditArguments::Verify {
+                path: Some(path),
+                head,
+            }) => return Ok(Command::VerifyAudit { path, head }),
             Self::Audit(command) => command.into_query(),
             Self::Approve { id, reason } => Query::Single(id.approve(reason)),
             Self::Reject { id, reason } => Query::Single(id.reject(reason)),
@@ -1166,7 +1183,7 @@ impl AuditArguments {
             Self::List { search, csv: true } => return Query::Csv(search),
             Self::List { search, csv: false } => RequestBody::AuditList(search),
             Self::Show { index } => RequestBody::AuditShow { index },
-            Self::Verify => RequestBody::AuditVerify,
+            Self::Verify { head, .. } => RequestBody::AuditVerify { head },
             Self::Export { from } => return Query::Export { from },
         })
     }

@@ -69,6 +69,10 @@ pub fn chat_tools() -> Value {
 }
 
 pub(crate) fn is_refusal(answer: &OperatorResponse) -> bool {
+    if let OperatorResponse::Incomplete { answer, .. } = answer {
+        return is_refusal(answer);
+    }
+
     matches!(
         answer,
         OperatorResponse::NotFound(_)

@@ -51,6 +51,7 @@ impl ExitStatus {
     /// Returns the status with which a command ends after it has printed this answer.
     pub fn of_answer(answer: &OperatorResponse) -> Self {
         match answer {
+            OperatorResponse::Incomplete { answer, .. } => Self::of_answer(answer),
             // The query itself succeeded, but scripts must notice that Tanist cannot act.
             OperatorResponse::Status(view) if view.quorum == Quorum::Lost => Self::NoQuorum,
             OperatorResponse::Status(_)

@@ -57,7 +57,7 @@ const PARTS: [(&str, &[&str]); 8] = [
         &["approval.", "change.", "risks."],
     ),
     ("A language model", &["llm."]),
-    ("History", &["events."]),
+    ("History", &["events.", "audit."]),
 ];
 
 /// Returns all settings as TOML with explanations, for `tanist config print`.

@@ -36,6 +36,7 @@ pub struct Settings {
     pub metrics: MetricsSection,
     pub risks: RisksSection,
     pub events: EventsSection,
+    pub audit: AuditSection,
 }
 
 /// An entry of `peers`.
@@ -176,6 +177,7 @@ impl Settings {
             metrics: MetricsSection::default(),
             risks: RisksSection::default(),
             events: EventsSection::default(),
+            audit: AuditSection::default(),
         }
     }
 
@@ -226,6 +228,7 @@ impl Settings {
         entries.extend(self.metrics.entries("metrics"));
         entries.extend(self.risks.entries("risks"));
         entries.extend(self.events.entries("events"));
+        entries.extend(self.audit.entries("audit"));
         entries
     }
 }
@@ -521,5 +524,15 @@ settings! {
         /// oldest ones.
         size_max: Bytes, default Bytes(200_000_000),
             within Bytes(1_000_000)..=Bytes(100_000_000_000);
+    }
+}
+
+settings! {
+    /// The audit log.
+    pub struct AuditSection {
+        /// Tanist deletes older records from the audit log once a day, for example with "400d".
+        /// Zero keeps all records. If the nodes differ, the longest time applies.
+        retention: Duration, default Duration::ZERO,
+            within Duration::ZERO..=Duration::from_hours(24 * 36_500);
     }
 }

@@ -92,6 +92,7 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<LedgerEvent>) -> StopRe
         requests: mpsc::channel(1).1,
         pause_file: mpsc::channel(1).1,
         history_rebuilt: mpsc::channel(1).1,
+        audit_report: watch::Sender::default().subscribe(),
         login_problems: mpsc::channel(1).1,
         group_alerts: mpsc::channel(1).1,
         refusals: mpsc::channel(1).1,

@@ -22,7 +22,7 @@ use tanist_core::monitor::{
     BUCKETS, ClusterMetrics, DurationCounts, ReplicationMetrics, TopicMetrics,
 };
 use tanist_model::finding::FindingKind;
-use tanist_model::ids::BrokerId;
+use tanist_model::ids::{BrokerId, RecordIndex};
 use tanist_model::login::LoginProblems;
 use tanist_model::observation::LogDirState;
 use tanist_model::operator::replication::BrokerReplicasView;
@@ -68,6 +68,8 @@ pub struct Metrics {
     /// This node's version of Tanist.
     pub version: &'static str,
     pub dropped_log_lines: u64,
+    /// The last record in this node's audit log. `None` until that is open.
+    pub stored_record: Option<RecordIndex>,
     /// The number of reviews with each outcome. Empty without a language model.
     pub reviews: Vec<(&'static str, u64)>,
     /// `None` if this node does not show metrics of single topics.
@@ -110,6 +112,13 @@ impl Collector for Metrics {
         write_changes(&mut page, &self.cluster)?;
         write_logins(&mut page, &self.logins)?;
         write_process(&mut page, self)?;
+        if let Some(index) = self.stored_record {
+            page.number(
+                "tanist_audit_stored_record",
+                "Number of the last record that this node has stored in its audit log",
+                i64::try_from(index.0).unwrap_or(i64::MAX),
+            )?;
+        }
         page.counter(
             "tanist_llm_reviews",
             "Reviews that this node has asked the language model for: approved, doubted or failed",

@@ -31,7 +31,7 @@ use tanist_model::action::Action;
 use tanist_model::ids::{RecordIndex, RequestId};
 use tanist_model::operator::audit::AuditSearch;
 use tanist_model::operator::{
-    AuditEntry, OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal,
+    AuditEntry, MissingRecords, OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal,
 };
 use tanist_text::render::{self, Style};
 
@@ -105,7 +105,7 @@ async fn read(
     Extension(visitor): Sender,
     question: RequestBody,
 ) -> Response {
-    respond(&server.site.seen_by(visitor).ask(question).await)
+    respond(&server.site.seen_by(visitor).ask_once(question, None).await)
 }
 
 /// Carries out any request. The body contains its parameters as JSON.
@@ -202,7 +202,11 @@ async fn unknown() -> Response {
 }
 
 fn respond(answer: &OperatorResponse) -> Response {
-    let status = match answer {
+    let content = match answer {
+        OperatorResponse::Incomplete { answer, .. } => &**answer,
+        answer => answer,
+    };
+    let status = match content {
         OperatorResponse::NotFound(_) => StatusCode::NOT_FOUND,
         OperatorResponse::Refused(RequestRefusal::MissingRole { .. }) => StatusCode::FORBIDDEN,
         OperatorResponse::Refused(
@@ -326,12 +330,14 @@ fn describe() -> Value {
     });
     let mut generator = settings.into_generator();
     let actions = generator.subschema_for::<Vec<Action>>().to_value();
+    let missing = generator.subschema_for::<MissingRecords>().to_value();
     let answers: Vec<Value> = variants::<OperatorResponse>(&mut generator)
         .into_iter()
         .map(|(kind, content, _)| {
             let mut properties = json!({
                 "version": { "const": OPERATOR_VERSION },
                 "kind": { "const": kind },
+                "missing_records": missing,
                 "actions": actions,
             });
             let mut required = vec!["version".to_owned(), "kind".to_owned()];

@@ -11,10 +11,12 @@
 
 pub mod chunk;
 pub mod export;
+pub mod gap;
 
 use std::fmt;
 use std::str::FromStr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
@@ -31,7 +33,7 @@ pub fn sha256(bytes: &[u8]) -> Digest {
 }
 
 /// The number and hash of the last record of a chain.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChainHead {
     /// 0 if the chain has no records.
     pub index: RecordIndex,
@@ -103,6 +105,16 @@ pub struct ChainedRecord {
     pub bytes: Vec<u8>,
     /// The hash that was stored with the record. It may be wrong.
     pub hash: Digest,
+}
+
+impl ChainedRecord {
+    /// Returns the head of a chain that ends with this record.
+    pub fn head(&self) -> ChainHead {
+        ChainHead {
+            index: self.index,
+            hash: self.hash,
+        }
+    }
 }
 
 /// How the first wrong record of a chain was changed.

@@ -31,6 +31,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::Login;
 use super::action::PlacedAction;
+use super::chain::ChainHead;
 use super::change::advice::AdviceView;
 use super::change::{
     ChangeCommand, ChangeId, ChangeRefusal, ChangeRequest, ChangeSummary, ChangeView,
@@ -59,7 +60,7 @@ use replication::{BrokersView, PartitionQuery, PartitionsView};
 use restart_check::{RestartCheck, RestartCheckView};
 use risk::{FailureTarget, RisksView};
 use trend::{TrendQuery, TrendsView};
-pub use verification::{AuditVerification, ChainFault, HeadCopy, HeadSource};
+pub use verification::{AuditVerification, ChainFault, HeadCopy, HeadSource, MissingRecords};
 use view::{PlanDifference, PlanView, StatusView};
 
 /// The version of requests and responses. A server refuses newer ones.
@@ -113,9 +114,16 @@ pub enum RequestBody {
         index: RecordIndex,
     },
     /// Verifies this node's hash chain, and compares its head with redb and the other nodes.
-    AuditVerify,
+    AuditVerify {
+        /// A head that was kept elsewhere. The chain must contain it.
+        #[serde(default)]
+        head: Option<ChainHead>,
+    },
     AuditExport {
         from: RecordIndex,
+        /// Whether the page begins with a header although `from` is not the first record.
+        #[serde(default)]
+        with_header: bool,
     },
     /// Returns the incidents that began in this period, newest first.
     Incidents {
@@ -259,6 +267,13 @@ pub enum OperatorResponse {
     Records(Box<RecordList>),
     Record(Box<AuditEntry>),
     Verified(AuditVerification),
+    /// An answer from an audit log that lacks records. The HTTP API and `-o json` show the answer
+    /// as usual, with the field `missing_records` beside it.
+    #[schemars(skip)]
+    Incomplete {
+        answer: Box<OperatorResponse>,
+        missing: MissingRecords,
+    },
     ExportPage {
         /// NDJSON lines in the format of [`crate::chain::export`].
         lines: Vec<String>,
@@ -330,6 +345,25 @@ pub enum OperatorResponse {
 }
 
 impl OperatorResponse {
+    /// Adds the notice about missing records, if there are any.
+    pub fn with_notice(self, missing: MissingRecords) -> Self {
+        if missing == MissingRecords::default() {
+            return self;
+        }
+        Self::Incomplete {
+            answer: Box::new(self),
+            missing,
+        }
+    }
+
+    /// Removes the notice about missing records. The caller must show them in another way.
+    pub fn without_notice(self) -> Self {
+        match self {
+            Self::Incomplete { answer, .. } => *answer,
+            answer => answer,
+        }
+    }
+
     /// Returns what to tell somebody whose request got no answer in time. A question cannot have
     /// taken effect.
     pub fn unanswered(request: &RequestBody) -> Self {
@@ -594,7 +628,7 @@ impl RequestBody {
             | Self::Capacity(_) => (AnsweredBy::LeadersMonitor, UserRole::Reader),
             Self::AuditList { .. }
             | Self::AuditShow { .. }
-            | Self::AuditVerify
+            | Self::AuditVerify { .. }
             | Self::AuditExport { .. }
             | Self::Incidents { .. }
             | Self::ConsumerGroups { .. }

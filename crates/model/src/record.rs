@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{Login, RefusalBatch};
 use super::broker_record::Transition;
+use super::chain::gap::AuditGap;
 use super::change::ChangeRecord;
 use super::fast_failover::{OpenRequest, RequestEnd};
 use super::finding::{Finding, FindingKind};
@@ -189,6 +190,12 @@ pub enum Body {
     AuditLogRebuilt {
         node: NodeId,
     },
+    /// The audit log goes on without these records.
+    AuditGap {
+        gap: AuditGap,
+        /// The gaps so far. The records that have named them may be in the new gap.
+        earlier: Vec<AuditGap>,
+    },
     IncidentClosed {
         resolution: Resolution,
     },
@@ -285,6 +292,7 @@ impl Body {
             Self::Alert { .. } => "alert",
             Self::AlertEnded { .. } => "alert ended",
             Self::AuditLogRebuilt { .. } => "audit log rebuilt",
+            Self::AuditGap { .. } => "audit log gap",
             Self::IncidentClosed { .. } => "closed",
             Self::Change(_) => "change",
             Self::Restart { .. } => "restart",

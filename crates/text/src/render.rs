@@ -57,7 +57,7 @@ pub use events::{event_rows, past_partition};
 pub use formatting::{
     bytes_text as bytes, count_text, duration_text as duration, escape, time_text,
 };
-pub use history::record_log_line;
+pub use history::{missing_records, record_log_line};
 pub use impact::{add_leadership, impact_text, leadership_text};
 pub use incident::{
     IncidentStory, RecordText, Stage, WaitedFor, consumer_groups, incident_markdown,

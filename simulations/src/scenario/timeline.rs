@@ -157,6 +157,7 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
         | Body::IntentExtended { .. } => return None,
         // People get notifications.
         Body::Alert { .. } | Body::AlertEnded { .. } => return None,
+        Body::AuditGap { gap, .. } => ("trio", gap.to_string()),
         Body::AuditLogRebuilt { node } => ("trio", format!("{node} has rebuilt its audit log")),
     })
 }

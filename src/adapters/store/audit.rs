@@ -16,6 +16,7 @@ mod folder;
 mod history;
 mod keys;
 mod layout;
+mod offline;
 mod query;
 mod service;
 
@@ -28,11 +29,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 pub use error::{AuditError, OpenError};
-pub use export::Export;
+pub use export::{ChainPart, Export};
 pub use layout::IndexKeys;
+pub use offline::verify_folder;
 pub use query::{AuditQuery, PageLimit, RecordFilter, RecordsPage, SortOrder};
 use service::{Job, Service};
-use tanist_model::chain::{ChainCheck, ChainHead, ChainedRecord, verify};
+use tanist_model::chain::gap::{AuditGap, remove_recorded};
+use tanist_model::chain::{ChainCheck, ChainHead, ChainedRecord, Tampering, verify};
 use tanist_model::ids::{ClusterId, NodeId, RecordIndex};
 
 /// Limits the queue of requests. If it is full, callers wait.
@@ -185,19 +188,74 @@ impl AuditStore {
             .await
     }
 
-    /// Reads the whole history and checks that it is an unbroken chain. Otherwise returns the first
-    /// wrong record.
+    /// Returns the node that owns the store.
+    pub fn node(&self) -> NodeId {
+        self.options.identity.node
+    }
+
+    /// Returns the head after a record. `None` if the store does not know its hash.
+    pub async fn head_at(&self, index: RecordIndex) -> Result<Option<ChainHead>, AuditError> {
+        self.call(move |service| service.with(|history| history.head_at(index)))
+            .await
+    }
+
+    /// Returns the gap that contains `from`, or the records from there up to the next gap.
+    pub async fn part(&self, from: RecordIndex, limit: PageLimit) -> Result<ChainPart, AuditError> {
+        self.call(move |service| service.with(|history| ChainPart::read(history, from, limit)))
+            .await
+    }
+
+    /// Returns the ranges that are not stored, oldest first. Queries pass over them.
+    pub async fn gaps(&self) -> Result<Vec<AuditGap>, AuditError> {
+        self.call(|service| service.with(|history| Ok(history.gaps().to_vec())))
+            .await
+    }
+
+    /// Gives up the records of a gap, syncs the store and returns its head.
+    ///
+    /// Errors: [`AuditError::Conflict`] if the ends of the gap do not fit the stored records.
+    pub async fn add_gap(&self, gap: AuditGap) -> Result<ChainHead, AuditError> {
+        self.call(move |service| service.write(0, |history| history.add_gap(gap)))
+            .await
+    }
+
+    /// Deletes some of the records that are left in gaps, and returns their number.
+    pub async fn sweep(&self) -> Result<usize, AuditError> {
+        self.call(|service| service.write(0, |history| history.sweep()))
+            .await
+    }
+
+    /// Reads the whole history and checks that it is a chain, in which a record names each gap.
+    /// Otherwise returns the first wrong record.
     pub async fn verify(&self) -> Result<ChainCheck, AuditError> {
         let mut head = ChainHead::GENESIS;
+        let mut unrecorded = Vec::new();
         loop {
-            let page = self
-                .find(AuditQuery::range(head.next_index(), PageLimit::MAX))
-                .await?;
-            match verify(head, page.links) {
-                ChainCheck::Intact(next) if page.more => head = next,
-                done @ (ChainCheck::Intact(_) | ChainCheck::Broken { .. }) => return Ok(done),
+            let part = self.part(head.next_index(), PageLimit::MAX).await?;
+            if let Some(gap) = part.gap {
+                unrecorded.push(gap);
+                head = gap.end;
+            }
+            for link in &part.links {
+                remove_recorded(&mut unrecorded, &link.bytes);
+            }
+
+            match verify(head, part.links) {
+                ChainCheck::Intact(next) => head = next,
+                broken @ ChainCheck::Broken { .. } => return Ok(broken),
+            }
+            if !part.more {
+                break;
             }
         }
+
+        Ok(match unrecorded.first() {
+            Some(gap) => ChainCheck::Broken {
+                at: gap.after.next_index(),
+                tampering: Tampering::Dropped,
+            },
+            None => ChainCheck::Intact(head),
+        })
     }
 
     /// Begins an export of the records that follow `after`. Nothing is read yet.

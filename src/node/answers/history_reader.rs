@@ -18,11 +18,14 @@ use crate::adapters::store::audit::{AuditError, AuditQuery, AuditStore, PageLimi
 use crate::node::services::alerts::receiver_problems;
 use crate::node::services::permissions::PermissionProblem;
 use tanist_core::consensus::Members;
+use tanist_core::control::event::AuditReport;
 use tanist_model::canonical_json::from_canonical_bytes;
-use tanist_model::chain::export::{ExportHeader, to_line};
+use tanist_model::chain::export::ExportHeader;
 use tanist_model::chain::{ChainHead, ChainedRecord};
 use tanist_model::ids::{ClusterId, NodeId, RecordIndex};
-use tanist_model::operator::{AuditEntry, NotFound, OperatorResponse, RequestBody, RequestRefusal};
+use tanist_model::operator::{
+    AuditEntry, MissingRecords, NotFound, OperatorResponse, RequestBody, RequestRefusal,
+};
 
 /// How many of the newest records are always read. In a calm cluster this is about a day.
 const RECENT_RECORDS_MAX: usize = 500;
@@ -37,6 +40,7 @@ pub(crate) struct HistoryReader {
     pub(crate) cluster: ClusterId,
     pub(crate) store: AuditStore,
     pub(crate) heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
+    pub(crate) report: watch::Receiver<AuditReport>,
     /// A simulated node has none.
     pub(crate) ledger: Option<LedgerHandle>,
     /// A problem with the language model's server.
@@ -67,6 +71,7 @@ impl HistoryReader {
             cluster,
             store,
             heads,
+            report: watch::channel(AuditReport::default()).1,
             ledger: None,
             reviewer_problem,
             permission_problem,
@@ -85,8 +90,10 @@ impl HistoryReader {
     ) -> Option<OperatorResponse> {
         let answered = match body {
             RequestBody::AuditShow { index } => self.show(*index).await,
-            RequestBody::AuditVerify => self.verify().await,
-            RequestBody::AuditExport { from } => self.export(*from).await,
+            RequestBody::AuditVerify { head } => self.verify(*head).await,
+            RequestBody::AuditExport { from, with_header } => {
+                self.export(*from, *with_header).await
+            }
             RequestBody::Why { question } => self.why(question, session_timeout).await,
             RequestBody::Replay(question) => self.replay(question).await,
             _ => return None,
@@ -104,6 +111,7 @@ impl HistoryReader {
         };
         problems.extend(self.reviewer_problem.borrow().clone());
         problems.extend(self.wrong_address.borrow().clone());
+        problems.extend(self.report.borrow().problems.clone());
         problems.extend(self.permission_problem.borrow().text.clone());
         problems.extend(receiver_problems(&self.receiver_problems.borrow()));
         let committed = self.heads.borrow().get(&self.me).copied();
@@ -162,33 +170,58 @@ impl HistoryReader {
         })
     }
 
-    async fn export(&self, from: RecordIndex) -> Result<OperatorResponse, AuditError> {
-        let first = RecordIndex(from.0.max(1));
-        let mut lines = Vec::new();
-        if first.0 <= 1 {
-            let header = ExportHeader::new(&self.cluster.0, ChainHead::GENESIS).to_line();
-            let header = header.map_err(|error| AuditError::Down {
-                why: error.to_string(),
-            })?;
-            lines.push(String::from_utf8_lossy(&header).into_owned());
-        }
+    /// Returns the records that answers from this node's audit log cannot use.
+    pub(super) async fn missing_records(&self) -> Result<MissingRecords, AuditError> {
+        let head = self.store.head().await?;
+        let gaps = self.store.gaps().await?;
+        Ok(MissingRecords {
+            gaps,
+            unstored_from: self.is_behind(head).then_some(head.next_index()),
+        })
+    }
 
+    /// Returns whether committed records follow `stored`, other than those that are just being
+    /// written.
+    fn is_behind(&self, stored: ChainHead) -> bool {
+        let committed = self.heads.borrow().get(&self.me).copied();
+        let report = self.report.borrow();
+        (report.is_behind || report.stored.is_none())
+            && committed.is_some_and(|committed| committed.index > stored.index)
+    }
+
+    async fn export(
+        &self,
+        from: RecordIndex,
+        with_header: bool,
+    ) -> Result<OperatorResponse, AuditError> {
         let limit = PageLimit {
             records_max: PageLimit::MAX.records_max,
             bytes_max: EXPORT_PAGE_BYTES_MAX,
         };
-        let page = self.store.find(AuditQuery::range(first, limit)).await?;
-        let next = match page.links.last() {
-            Some(last) if page.more => Some(RecordIndex(last.index.0.saturating_add(1))),
-            _ => None,
-        };
+        let part = self.store.part(from, limit).await?;
+        let mut lines = part.lines()?;
 
-        lines.extend(
-            page.links
+        // An export that lacks the newest records must end with an error.
+        let has_more = part.more || self.is_behind(part.end);
+        if has_more && lines.is_empty() {
+            return Ok(OperatorResponse::Refused(RequestRefusal::AuditRebuilding));
+        }
+
+        if with_header || from.0 <= 1 {
+            let header = ExportHeader::new(&self.cluster.0, part.after).to_line();
+            let header = header.map_err(|error| AuditError::Down {
+                why: error.to_string(),
+            })?;
+            lines.insert(0, header);
+        }
+
+        Ok(OperatorResponse::ExportPage {
+            lines: lines
                 .iter()
-                .map(|link| String::from_utf8_lossy(&to_line(link)).into_owned()),
-        );
-        Ok(OperatorResponse::ExportPage { lines, next })
+                .map(|line| String::from_utf8_lossy(line).into_owned())
+                .collect(),
+            next: has_more.then_some(part.end.next_index()),
+        })
     }
 
     /// Returns the records of the first page of a query.

@@ -116,7 +116,9 @@ impl MonitoringPages {
                 .as_ref()
                 .map(|model| model.review_counts())
                 .unwrap_or_default();
+            let stored = handler.history_reader.report.borrow().stored;
             Metrics {
+                stored_record: stored.map(|head| head.index),
                 status,
                 cluster,
                 logins,

@@ -117,7 +117,28 @@ impl RequestHandler {
         } else {
             None
         };
-        unknown.map_or(answer, OperatorResponse::NotFound)
+        let answer = unknown.map_or(answer, OperatorResponse::NotFound);
+        if body.rule().answered_by == AnsweredBy::AuditLog {
+            self.with_missing_records(answer).await
+        } else {
+            answer
+        }
+    }
+
+    /// Adds which records an answer from the audit log could not use.
+    async fn with_missing_records(&self, answer: OperatorResponse) -> OperatorResponse {
+        // Exports and verifications contain their gaps.
+        if matches!(
+            answer,
+            OperatorResponse::ExportPage { .. } | OperatorResponse::Verified(_)
+        ) {
+            return answer;
+        }
+
+        match self.history_reader.missing_records().await {
+            Ok(missing) => answer.with_notice(missing),
+            Err(error) => history_unavailable(error),
+        }
     }
 
     async fn find_answer(&self, request: OperatorRequest) -> OperatorResponse {

@@ -5,21 +5,25 @@
 
 #[cfg(test)]
 mod fetch_tests;
+mod gaps;
+mod report;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
+use tokio::time::MissedTickBehavior;
 
 use crate::adapters::ledger::{Checkpoint, LedgerHandle};
 use crate::adapters::peers::PeerFrame;
 use crate::adapters::store::audit::{
-    AuditQuery, AuditStore, IndexKeys, NewRecord, OpenedStore, PageLimit, StoreCondition,
+    AuditError, AuditStore, IndexKeys, NewRecord, OpenError, OpenedStore, PageLimit, StoreCondition,
 };
 use crate::driver::HistoryUpdate;
 use tanist_core::consensus::wire::{HistoryChunk, HistoryRequest};
-use tanist_core::control::event::CommittedRecord;
+use tanist_core::control::event::{AuditReport, CommittedRecord};
 use tanist_model::canonical_json::from_canonical_bytes;
+use tanist_model::chain::gap::AuditGap;
 use tanist_model::chain::{ChainHead, ChainedRecord};
 use tanist_model::ids::{NodeId, RaftIndex, RecordIndex};
 use tanist_model::record::Record;
@@ -34,6 +38,15 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Size of one answer to another node in bytes. It must stay below the limit of a frame.
 const SERVED_BYTES_MAX: usize = 256 << 10;
 
+/// Limits one append, so that a long queue does not exceed the time limit of the store.
+const APPENDED_RECORDS_MAX: usize = 1000;
+
+/// Why the store cannot be written. The records wait, and each round makes one new attempt.
+struct Failure {
+    why: String,
+    needs_reopen: bool,
+}
+
 pub(crate) struct History {
     store: AuditStore,
     ledger: LedgerHandle,
@@ -45,13 +58,29 @@ pub(crate) struct History {
     /// The newest record that is known to be committed. Records between `head` and this one are
     /// missing here.
     committed_head: ChainHead,
-    pending_records: VecDeque<CommittedRecord>,
+    /// The newest record or snapshot that Raft has delivered since the start.
+    delivered_head: ChainHead,
+    /// The records that are not stored yet, each with the head before it.
+    pending_records: VecDeque<(ChainHead, CommittedRecord)>,
     /// The newest Raft entry whose record is stored.
     stored_raft_index: Option<RaftIndex>,
     checkpoint_head: ChainHead,
     open_fetch_id: Option<u64>,
     last_fetch_id: u64,
     rebuilt: mpsc::Sender<()>,
+    failure: Option<Failure>,
+    /// Whether the log has a line about the present series of failures.
+    is_failure_logged: bool,
+    recorded_gaps: Vec<AuditGap>,
+    /// Zero keeps all records.
+    retention: Duration,
+    /// The newest stored record up to which all are known to have expired.
+    expired: Option<ChainHead>,
+    report: watch::Sender<AuditReport>,
+    /// What the other nodes have stored.
+    heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
+    /// The nodes that lack records, with their head and for how many rounds it has not moved.
+    stalls: BTreeMap<NodeId, (ChainHead, u32)>,
 }
 
 impl History {
@@ -88,12 +117,37 @@ impl History {
             checkpoint_head: opened.head,
             open_fetch_id: None,
             last_fetch_id: 0,
+            delivered_head: ChainHead::GENESIS,
+            failure: None,
+            is_failure_logged: false,
+            recorded_gaps: Vec::new(),
+            retention: Duration::ZERO,
+            expired: None,
+            report: watch::Sender::default(),
+            heads: watch::channel(BTreeMap::new()).1,
+            stalls: BTreeMap::new(),
+        }
+    }
+
+    /// Makes the history compare itself with `heads`, and report its problems and expired records.
+    pub(crate) fn reporting(
+        self,
+        report: watch::Sender<AuditReport>,
+        heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
+        retention: Duration,
+    ) -> Self {
+        Self {
+            retention,
+            report,
+            heads,
+            ..self
         }
     }
 
     /// Runs until the driver ends, then writes the remaining records.
     pub(crate) async fn run(mut self) {
         let mut checkpoints = tokio::time::interval(CHECKPOINT_INTERVAL);
+        checkpoints.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut fetches = tokio::time::interval(FETCH_TIMEOUT);
         loop {
             tokio::select! {
@@ -102,7 +156,7 @@ impl History {
                     None => break,
                 },
                 Some((from, frame)) = self.frames.recv() => self.handle_frame(from, frame).await,
-                _ = checkpoints.tick() => self.checkpoint().await,
+                _ = checkpoints.tick() => self.run_round().await,
                 _ = fetches.tick() => self.fetch_missing(),
             }
         }
@@ -122,104 +176,143 @@ impl History {
     }
 
     fn enqueue(&mut self, update: HistoryUpdate) {
-        let head = match update {
+        match update {
             HistoryUpdate::Record(record) => {
-                let head = record.head;
-                self.pending_records.push_back(*record);
-                head
+                let before = std::mem::replace(&mut self.delivered_head, record.head);
+                self.pending_records.push_back((before, *record));
             }
-            HistoryUpdate::FetchUpTo(head) => head,
-        };
-        if self.committed_head.index < head.index {
-            self.committed_head = head;
+            HistoryUpdate::FetchUpTo(head) => self.delivered_head = head,
+            HistoryUpdate::Gaps(gaps) => self.recorded_gaps = gaps,
+        }
+        if self.committed_head.index < self.delivered_head.index {
+            self.committed_head = self.delivered_head;
+        }
+    }
+
+    /// Tries again after a failure, syncs the store and reports its condition.
+    async fn run_round(&mut self) {
+        if self
+            .failure
+            .take()
+            .is_some_and(|failure| failure.needs_reopen)
+        {
+            let opened = self.store.reopen(self.checkpoint_head).await;
+            self.use_opened(opened);
+        }
+
+        if self.failure.is_none()
+            && let Err(error) = self.apply_gaps().await
+        {
+            self.fail(&error);
+        }
+        self.store_pending().await;
+        self.checkpoint().await;
+        self.publish_report().await;
+
+        if self.failure.is_none() && std::mem::take(&mut self.is_failure_logged) {
+            tracing::info!("the audit log can be written again");
         }
     }
 
     /// Stores the pending records that directly follow the last stored one.
     async fn store_pending(&mut self) {
+        while self.failure.is_none() {
+            // Raft replays its log after a start, so the store may have had some of them before.
+            while let Some((_, stored)) = self.pending_records.front()
+                && stored.head.index <= self.head.index
+            {
+                self.stored_raft_index = Some(stored.raft_index);
+                self.pending_records.pop_front();
+            }
+
+            let Some(batch) = self.next_batch() else {
+                let reason = "its last record does not match the next record in the Raft log";
+                return self.quarantine(reason).await;
+            };
+            if batch.is_empty() {
+                return;
+            }
+            self.store(batch).await;
+        }
+    }
+
+    /// Returns the records that can be stored now, or `None` if they belong to another history.
+    fn next_batch(&self) -> Option<Vec<NewRecord>> {
         let mut batch = Vec::new();
         let mut head = self.head;
-        let mut raft_index = self.stored_raft_index;
-        while let Some(next) = self.pending_records.front() {
-            if next.head.index <= head.index {
-                // Raft replays its log after a start, so the store may have this record already.
-                raft_index = Some(next.raft_index);
-            } else if next.head.index == head.next_index() {
-                if head.extend(&next.bytes) != next.head {
-                    return self
-                        .quarantine(
-                            "its last record does not match the next record in the Raft log",
-                        )
-                        .await;
-                }
-                batch.push(new_record(next.head, next.bytes.clone(), &next.record));
-                head = next.head;
-                raft_index = Some(next.raft_index);
-            } else {
+        for (_, next) in self.pending_records.iter().take(APPENDED_RECORDS_MAX) {
+            if next.head.index != head.next_index() {
                 break;
             }
-
-            self.pending_records.pop_front();
-        }
-
-        self.store(batch, head, raft_index).await;
-    }
-
-    async fn store(
-        &mut self,
-        batch: Vec<NewRecord>,
-        head: ChainHead,
-        raft_index: Option<RaftIndex>,
-    ) {
-        if batch.is_empty() {
-            self.stored_raft_index = raft_index;
-            return;
-        }
-        match self.store.append(batch).await {
-            Ok(_) => (self.head, self.stored_raft_index) = (head, raft_index),
-            Err(error) => {
-                tracing::error!(%error, "cannot write to the audit log; opening it again");
-                self.reopen().await;
+            head = head.extend(&next.bytes);
+            if head != next.head {
+                return None;
             }
+            batch.push(new_record(head, next.bytes.clone(), &next.record));
+        }
+        Some(batch)
+    }
+
+    async fn store(&mut self, batch: Vec<NewRecord>) {
+        match self.store.append(batch).await {
+            Ok(head) => self.head = head,
+            Err(error) => self.fail(&error),
         }
     }
 
-    async fn reopen(&mut self) {
-        match self.store.reopen(self.checkpoint_head).await {
+    fn fail(&mut self, error: &AuditError) {
+        self.note_failure(match error {
+            // Without the number of free bytes, the alert keeps its text.
+            AuditError::DiskFull { .. } => Failure {
+                why: "the disk of node.data_dir is almost full: free some space".to_owned(),
+                needs_reopen: false,
+            },
+            // The store may only be busy, and each request can be repeated.
+            AuditError::Unanswered { .. } => Failure {
+                why: format!("{error}: check the disk"),
+                needs_reopen: false,
+            },
+            _ => Failure {
+                why: error.to_string(),
+                needs_reopen: true,
+            },
+        });
+    }
+
+    fn note_failure(&mut self, failure: Failure) {
+        if !std::mem::replace(&mut self.is_failure_logged, true) {
+            tracing::error!(
+                error = %failure.why,
+                "cannot write to the audit log; the Raft log grows until this works again"
+            );
+        }
+        self.failure = Some(failure);
+    }
+
+    async fn quarantine(&mut self, reason: &str) {
+        let opened = self
+            .store
+            .quarantine(reason.to_owned(), self.committed_head)
+            .await;
+        self.use_opened(opened);
+    }
+
+    fn use_opened(&mut self, opened: Result<OpenedStore, OpenError>) {
+        match opened {
             Ok(opened) => {
                 tracing::warn!("{opened}");
                 notify_if_quarantined(&self.rebuilt, &opened);
                 self.head = opened.head;
                 self.stored_raft_index = None;
+                self.expired = None;
+                if opened.condition != StoreCondition::Intact {
+                    self.checkpoint_head = opened.head;
+                }
             }
-            Err(error) => {
-                tracing::error!(
-                    %error,
-                    "cannot reopen the audit log; the next record starts another attempt"
-                )
-            }
-        }
-    }
-
-    async fn quarantine(&mut self, reason: &str) {
-        match self
-            .store
-            .quarantine(reason.to_owned(), self.committed_head)
-            .await
-        {
-            Ok(opened) => {
-                tracing::error!("{opened}");
-                notify_if_quarantined(&self.rebuilt, &opened);
-                self.head = opened.head;
-                self.checkpoint_head = opened.head;
-                self.stored_raft_index = None;
-            }
-            Err(error) => {
-                tracing::error!(
-                    %error,
-                    "cannot quarantine the damaged audit log; check the disk of node.data_dir"
-                )
-            }
+            Err(error) => self.note_failure(Failure {
+                why: error.to_string(),
+                needs_reopen: true,
+            }),
         }
     }
 
@@ -227,7 +320,7 @@ impl History {
         let Some(raft_index) = self.stored_raft_index else {
             return;
         };
-        if self.head == self.checkpoint_head {
+        if self.head == self.checkpoint_head || self.failure.is_some() {
             return;
         }
 
@@ -236,12 +329,7 @@ impl History {
                 self.checkpoint_head = head;
                 self.ledger.set_checkpoint(Checkpoint { raft_index, head });
             }
-            Err(error) => {
-                tracing::error!(
-                    %error,
-                    "cannot sync the audit log to disk; the Raft log grows until this works again"
-                )
-            }
+            Err(error) => self.fail(&error),
         }
     }
 
@@ -251,10 +339,14 @@ impl History {
         let gap_end = self
             .pending_records
             .front()
-            .map_or(self.committed_head.index, |record| {
+            .map_or(self.committed_head.index, |(_, record)| {
                 RecordIndex(record.head.index.0.saturating_sub(1))
             });
-        if gap_end < next || self.peers.is_empty() {
+
+        // The next round passes over a recorded gap.
+        let recorded = self.recorded_gaps.iter().find(|gap| gap.end.index >= next);
+        let gap_end = recorded.map_or(gap_end, |gap| gap_end.min(gap.after.index));
+        if gap_end < next || self.peers.is_empty() || self.failure.is_some() {
             self.open_fetch_id = None;
             return;
         }
@@ -292,7 +384,7 @@ impl History {
             bytes_max: SERVED_BYTES_MAX,
         };
         let from = RecordIndex(request.first_record_index);
-        let Ok(page) = self.store.find(AuditQuery::range(from, limit)).await else {
+        let Ok(page) = self.store.part(from, limit).await else {
             return;
         };
 
@@ -339,8 +431,7 @@ impl History {
             batch.push(new_record(head, bytes.to_vec(), &record));
         }
 
-        let raft_index = self.stored_raft_index;
-        self.store(batch, head, raft_index).await;
+        self.store(batch).await;
         self.store_pending().await;
         self.fetch_missing();
     }
@@ -351,6 +442,7 @@ pub(crate) async fn open_audit_log(
     store: &AuditStore,
     checkpoint: ChainHead,
     retry_interval: Duration,
+    report: &watch::Sender<AuditReport>,
 ) -> OpenedStore {
     loop {
         match store.reopen(checkpoint).await {
@@ -363,6 +455,8 @@ pub(crate) async fn open_audit_log(
                     %error,
                     "cannot open the audit log; trying again in {retry_interval:?}"
                 );
+                let problem = format!("{} cannot open its audit log: {error}.", store.node());
+                report.send_modify(|report| report.problems = vec![problem]);
             }
         }
         tokio::time::sleep(retry_interval).await;

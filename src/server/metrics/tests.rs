@@ -220,6 +220,7 @@ fn metrics(silence: Duration) -> Metrics {
         logins,
         version: "1.2.3",
         dropped_log_lines: 5,
+        stored_record: Some(tanist_model::ids::RecordIndex(12)),
         reviews: vec![("approved", 2), ("doubted", 1), ("failed", 0)],
         topics: monitor.topic_metrics(),
         groups: None,

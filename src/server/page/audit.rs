@@ -127,8 +127,9 @@ pub(super) async fn page(
         "Tanist records every decision, also the decision to do nothing. "
         code { "tanist audit verify" } " detects changed records."
     };
+    let verify = RequestBody::AuditVerify { head: None };
     let buttons = html! {
-        (parts::button(&site.visitor, &RequestBody::AuditVerify, "Check it now", false)) " "
+        (parts::button(&site.visitor, &verify, "Check it now", false)) " "
         a.button href="/audit/export" download { "Export all" }
     };
     let found = html! {
@@ -247,7 +248,13 @@ async fn read_on(
     site: &Site,
     from: RecordIndex,
 ) -> Result<(Bytes, Option<RecordIndex>), PageError> {
-    match site.ask(RequestBody::AuditExport { from }).await {
+    match site
+        .ask(RequestBody::AuditExport {
+            from,
+            with_header: false,
+        })
+        .await
+    {
         OperatorResponse::ExportPage { lines, next } => {
             let text: String = lines.iter().flat_map(|line| [line, "\n"]).collect();
             Ok((Bytes::from(text), next.filter(|next| from < *next)))

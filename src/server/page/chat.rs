@@ -200,7 +200,7 @@ impl Talk {
 
 impl Respondent for &Site {
     async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
-        Ok(Site::ask(self, body.clone()).await)
+        Ok(self.ask_once(body.clone(), None).await)
     }
 
     async fn ask_or_preview(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {

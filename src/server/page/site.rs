@@ -1,12 +1,12 @@
 //! Which pages there are, and how they get their data.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use futures::future::BoxFuture;
-use maud::Markup;
+use maud::{Markup, html};
 
 use super::frame::{self, Tab};
 use super::{
@@ -21,8 +21,9 @@ use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::replication::PartitionQuery;
 use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{
-    OperatorRequest, OperatorResponse, RequestBody, RequestRefusal, TopicName,
+    MissingRecords, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal, TopicName,
 };
+use tanist_text::render;
 
 /// Answers a request with the code that also answers the command line.
 pub type Answer =
@@ -34,6 +35,8 @@ pub struct Site {
     answer: Answer,
     pub(crate) visitor: Visitor,
     pub(crate) options: Arc<SiteOptions>,
+    /// While a page is built: the records that its answers lack. The page names them once.
+    missing: Arc<OnceLock<MissingRecords>>,
 }
 
 /// What the pages show of the settings.
@@ -105,6 +108,7 @@ impl Site {
             answer,
             visitor,
             options: Arc::new(options),
+            missing: Arc::default(),
         }
     }
 
@@ -117,7 +121,11 @@ impl Site {
     }
 
     pub(crate) async fn ask(&self, body: RequestBody) -> OperatorResponse {
-        self.ask_once(body, None).await
+        let answer = self.ask_once(body, None).await;
+        if let OperatorResponse::Incomplete { missing, .. } = &answer {
+            self.missing.get_or_init(|| missing.clone());
+        }
+        answer.without_notice()
     }
 
     /// Sends a request. A node carries out requests with the same ID only once.
@@ -138,7 +146,7 @@ impl Site {
     /// Sends a request. If Tanist only observes, returns what the change would do.
     pub(crate) async fn ask_or_preview(&self, body: RequestBody) -> OperatorResponse {
         let preview = body.to_preview();
-        match (self.ask(body).await, preview) {
+        match (self.ask_once(body, None).await, preview) {
             (OperatorResponse::Refused(RequestRefusal::ObserveOnly), Some(preview)) => {
                 self.ask(preview).await
             }
@@ -147,6 +155,23 @@ impl Site {
     }
 
     pub(super) async fn show(&self, screen: &Screen) -> Result<FramedPage, PageError> {
+        let site = Self {
+            missing: Arc::default(),
+            ..self.clone()
+        };
+        let mut framed = site.build(screen).await?;
+
+        if let Some(missing) = site.missing.get() {
+            framed.page.parts.push(html! {
+                section.part id="missing-records" {
+                    @for notice in render::missing_records(missing) { p { (notice) } }
+                }
+            });
+        }
+        Ok(framed)
+    }
+
+    async fn build(&self, screen: &Screen) -> Result<FramedPage, PageError> {
         let status = match self.ask(RequestBody::Status).await {
             OperatorResponse::Status(status) => status,
             other => return Err(PageError::Unanswered(Box::new(other))),

@@ -7,8 +7,13 @@ use std::io::BufReader;
 use std::path::Path;
 use std::process::Command;
 
+use tanist::adapters::store::audit::{
+    AuditQuery, AuditStore, IndexKeys, NewRecord, RecordFilter, StoreCondition, verify_folder,
+};
+use tanist_model::canonical_json::to_canonical_bytes;
 use tanist_model::chain::export::{read_lines, verify_export};
-use tanist_model::chain::{ChainCheck, ChainHead};
+use tanist_model::chain::gap::{AuditGap, AuditGapReason};
+use tanist_model::chain::{ChainCheck, ChainHead, ChainedRecord};
 
 use crate::audit::fixture::{after, head_of, open, run};
 
@@ -194,5 +199,101 @@ fn export_can_start_after_any_record() {
         &edit(&text, |lines| drop(lines.remove(1))),
         None,
         Err("record 101 was dropped"),
+    );
+}
+
+async fn text_of(store: &AuditStore) -> String {
+    let mut export = store.export(ChainHead::GENESIS);
+    let mut bytes = Vec::new();
+    while let Some(block) = export.next().await.expect("a block") {
+        bytes.extend_from_slice(&block);
+    }
+    String::from_utf8(bytes).expect("utf-8")
+}
+
+#[test]
+fn gaps_are_valid_only_with_their_record() {
+    let expired = AuditGap {
+        after: ChainHead::GENESIS,
+        end: head_of(4),
+        reason: AuditGapReason::Expired,
+    };
+    let lost = AuditGap {
+        after: head_of(10),
+        end: head_of(20),
+        reason: AuditGapReason::Lost,
+    };
+    let body = serde_json::json!({ "audit_gap": { "gap": lost, "earlier": [expired] } });
+    let bytes = to_canonical_bytes(&serde_json::json!({ "body": body })).expect("canonical");
+    let head = lost.end.extend(&bytes);
+    let record = NewRecord {
+        link: ChainedRecord {
+            index: head.index,
+            bytes,
+            hash: head.hash,
+        },
+        keys: IndexKeys::default(),
+    };
+
+    let text = run(async {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (store, _) = open(dir.path(), ChainHead::GENESIS).await.expect("opened");
+        store
+            .append(after(ChainHead::GENESIS, 10))
+            .await
+            .expect("appended");
+        assert_eq!(store.add_gap(expired).await, Ok(head_of(10)));
+        assert_eq!(store.add_gap(lost).await, Ok(lost.end));
+        assert!(matches!(
+            store.verify().await,
+            Ok(ChainCheck::Broken { .. })
+        ));
+        check(&text_of(&store).await, None, Err("record 1 was dropped"));
+
+        store.append(vec![record]).await.expect("appended");
+        store.checkpoint().await.expect("synced");
+        // The store opens before and after the expired records are deleted.
+        for left in [4, 0] {
+            let opened = store.reopen(head).await.expect("opened");
+            assert_eq!(opened.condition, StoreCondition::Intact);
+            assert_eq!(store.verify().await, Ok(ChainCheck::Intact(head)));
+            let page = store
+                .find(AuditQuery::newest_first(RecordFilter::All, 100))
+                .await;
+            assert_eq!(page.expect("found").links.len(), 7);
+            assert_eq!(store.sweep().await, Ok(left));
+        }
+
+        let text = text_of(&store).await;
+        let copy = dir.path().join("copy");
+        assert!(verify_folder(dir.path(), &copy, None).is_err(), "in use");
+        store.close().await.expect("closed");
+        // sled releases its lock a moment later.
+        File::open(dir.path().join("store/db"))
+            .and_then(|file| file.lock_shared())
+            .expect("locked");
+        assert!(
+            verify_folder(dir.path(), &copy, Some(head))
+                .expect("read")
+                .is_good()
+        );
+        text
+    });
+
+    check(&text, Some(lost.end), Ok("records 11 to 20 were lost"));
+    check(
+        &text,
+        Some(head_of(15)),
+        Err("record 15 is not in this log"),
+    );
+    check(
+        &text.replacen("\"lost\"", "\"expired\"", 1),
+        None,
+        Err("record 11 was dropped"),
+    );
+    check(
+        &edit(&text, |lines| drop(lines.remove(7))),
+        None,
+        Err("the gap there follows another record"),
     );
 }

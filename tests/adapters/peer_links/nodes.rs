@@ -138,6 +138,7 @@ impl Node {
             requests: request_receiver,
             pause_file: mpsc::channel(1).1,
             history_rebuilt: mpsc::channel(1).1,
+            audit_report: watch::Sender::default().subscribe(),
             login_problems: mpsc::channel(1).1,
             group_alerts: mpsc::channel(1).1,
             refusals: mpsc::channel(1).1,

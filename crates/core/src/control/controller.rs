@@ -1,7 +1,7 @@
 //! The controller of one node, without I/O. The driver and the simulator call only
 //! [`Controller::step`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::alerts::notifications::NotificationSender;
@@ -19,6 +19,7 @@ use super::state::{State, UnappliedEntry};
 use crate::decide::policy::{Mode, Policy};
 use crate::decide::tanist_settings::with_changed_settings;
 use crate::decide::tracker::{BrokerTracker, TrackerUpdate};
+use tanist_model::chain::ChainHead;
 use tanist_model::chain::chunk::ChunkError;
 use tanist_model::change::ChangeCommand;
 use tanist_model::ids::{Digest, NodeId, RaftIndex, Term};
@@ -166,6 +167,11 @@ impl Controller {
         &self.state
     }
 
+    /// Returns the last record that each node has stored. Silent nodes are left out.
+    pub fn stored_heads(&self, now: Timestamp) -> BTreeMap<NodeId, ChainHead> {
+        self.observations.stored_heads(now)
+    }
+
     #[cfg(test)]
     pub(super) fn state_mut(&mut self) -> &mut State {
         &mut self.state
@@ -301,6 +307,10 @@ impl Controller {
                 request,
                 planned,
             } => self.receive_plan(now, sender, *request, *planned),
+            Event::AuditReport(report) => {
+                self.observations.audit = report;
+                Changed::Nothing
+            }
             Event::HistoryRebuilt => {
                 self.observations.history_rebuilt = true;
                 Changed::OwnView

@@ -10,6 +10,7 @@ use super::planning::{FinishedJob, Planned, PlanningJob, RequestSender};
 use crate::kafka::{Applied, ApplyError};
 use tanist_model::access::{RefusalBatch, Refusals};
 use tanist_model::chain::ChainHead;
+use tanist_model::chain::gap::AuditGap;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, Digest, IncidentId, NodeId, RaftIndex, Term};
 use tanist_model::login::LoginProblems;
@@ -83,6 +84,8 @@ pub enum Event {
     Refused(Refusals),
     /// The audit log of this node was damaged and is being rebuilt.
     HistoryRebuilt,
+    /// The condition of this node's audit log has changed.
+    AuditReport(Box<AuditReport>),
     /// The problems of this node with its logins to Kafka have changed.
     LoginProblems(LoginProblems),
     /// This node has read the consumer groups. Nothing but the alerts depends on it.
@@ -136,6 +139,8 @@ pub struct PeerReport {
     pub policy: Digest,
     /// Whether its audit log is being rebuilt, and no record says so yet.
     pub history_rebuilt: bool,
+    #[serde(default)]
+    pub audit: Box<AuditReport>,
     /// The newest version of records that it can read.
     #[serde(default)]
     pub record_version: u16,
@@ -146,6 +151,19 @@ pub struct PeerReport {
 pub struct Unrecorded {
     pub settings: Option<NodeSettings>,
     pub refusals: Option<RefusalBatch>,
+}
+
+/// The condition of a node's audit log. No decision about Kafka depends on it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditReport {
+    /// The last record that the node has stored. `None` until its audit log is open.
+    pub stored: Option<ChainHead>,
+    /// Whether committed records wait for the disk or for records from another node.
+    pub is_behind: bool,
+    /// The records that the node lacks, or that have expired by its own settings and clock.
+    pub proposed_gap: Option<AuditGap>,
+    /// What is wrong with its own copy or that of another node, as full sentences.
+    pub problems: Vec<String>,
 }
 
 /// A message between nodes, apart from Raft.

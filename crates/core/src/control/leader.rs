@@ -722,7 +722,7 @@ impl Leader {
     }
 
     /// Records what has changed apart from findings: the cluster ID, pause files, rebuilt audit
-    /// logs, expired approvals.
+    /// logs and their gaps, expired approvals.
     fn write_changes(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
         let state = context.state;
         let observations = &context.observations;
@@ -751,6 +751,12 @@ impl Leader {
                 self.records
                     .write(IncidentRef::None, Body::AuditLogRebuilt { node: *node });
             }
+        }
+
+        if let Some(gap) = observations.agreed_gap(context.now.at, &state.audit_gaps) {
+            let earlier = state.audit_gaps.clone();
+            self.records
+                .write(IncidentRef::None, Body::AuditGap { gap, earlier });
         }
 
         for (plan, pending) in &state.pending_approvals {

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::event::{Changed, PauseFile, PeerReport};
+use super::event::{AuditReport, Changed, PauseFile, PeerReport};
 use super::node_records::NodeRecords;
 use super::state::State;
 use crate::decide::timing::ROUND_INTERVAL;
 use crate::decide::tracker::BrokerTracker;
 use tanist_model::chain::ChainHead;
+use tanist_model::chain::gap::{AuditGap, AuditGapReason};
 use tanist_model::ids::{Digest, NodeId};
 use tanist_model::login::LoginProblems;
 use tanist_model::observation::{ProbeKind, Report};
@@ -24,6 +25,9 @@ const REPORT_KEPT_FOR: Duration = Duration::from_secs(10);
 /// After how long without metadata a node logs a warning. Restarts of a broker or of this node take
 /// less.
 const MISSING_METADATA_AFTER: Duration = Duration::from_secs(5);
+
+/// After this time without a report, the audit log of a node is unknown. That is eight reports.
+const AUDIT_REPORT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// How long a refused change counts. An operator may have granted the right since.
 const DENIED_FOR: Duration = Duration::from_mins(10);
@@ -40,6 +44,7 @@ pub(super) struct Observations {
     pub(super) pause_file: PauseFile,
     /// Whether this node's audit log was damaged, and no record says so yet.
     pub(super) history_rebuilt: bool,
+    pub(super) audit: Box<AuditReport>,
     pub(super) login_problems: LoginProblems,
     pub(super) group_alerts: GroupAlerts,
     pub(super) node_records: NodeRecords,
@@ -62,6 +67,7 @@ impl Observations {
             reports: BTreeMap::new(),
             pause_file,
             history_rebuilt: false,
+            audit: Box::default(),
             login_problems: LoginProblems::default(),
             group_alerts: GroupAlerts::new(),
             node_records: NodeRecords::default(),
@@ -108,8 +114,47 @@ impl Observations {
             head,
             policy,
             history_rebuilt: self.history_rebuilt,
+            audit: self.audit.clone(),
             record_version: RECORD_VERSION,
         }
+    }
+
+    fn audit_report(&self, node: NodeId, now: Timestamp) -> Option<&AuditReport> {
+        let (at, report) = self.reports.get(&node)?;
+        (now.since(*at) < AUDIT_REPORT_AGE_MAX).then_some(&*report.audit)
+    }
+
+    /// Returns the last stored record of each node that reports one.
+    pub(super) fn stored_heads(&self, now: Timestamp) -> BTreeMap<NodeId, ChainHead> {
+        self.voters
+            .iter()
+            .filter_map(|node| Some((*node, self.audit_report(*node, now)?.stored?)))
+            .collect()
+    }
+
+    /// Returns the records that every node proposes as a gap, unless `recorded` has them already.
+    ///
+    /// A majority is not enough: a silent node may have the only copy. And a wrong clock or setting
+    /// on one node must not delete records.
+    pub(super) fn agreed_gap(&self, now: Timestamp, recorded: &[AuditGap]) -> Option<AuditGap> {
+        let mut gap = self.audit.proposed_gap?;
+        for node in &self.voters {
+            let other = self.audit_report(*node, now)?.proposed_gap?;
+            if other.after != gap.after || other.reason != gap.reason {
+                return None;
+            }
+            if other.end.index < gap.end.index {
+                gap = other;
+            }
+        }
+
+        // The nodes repeat their proposals until they have applied the record.
+        let is_outdated = recorded.iter().any(|old| {
+            old.covers(&gap)
+                || (gap.overlaps(old) && !gap.covers(old))
+                || (gap.reason == AuditGapReason::Lost && old.after == gap.after)
+        });
+        (!is_outdated).then_some(gap)
     }
 
     /// Returns the newest version of records that a node can read, or 0 if the node is silent.

@@ -19,6 +19,7 @@ use tanist_model::broker_record::{BrokerRecord, Proof, Transition};
 use tanist_model::canonical_json::{CanonicalError, from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::ChainHead;
 use tanist_model::chain::chunk::Assembler;
+use tanist_model::chain::gap::{AuditGap, AuditGapReason};
 use tanist_model::change::{Change, ChangeId};
 use tanist_model::demotion::{Demotions, ReplicaOrders};
 use tanist_model::node_settings::NodeSettings;
@@ -119,6 +120,12 @@ pub struct State {
     pub closed_incidents: BTreeMap<BrokerId, ClosedIncident>,
     /// The nodes whose audit log was damaged, and when they rebuilt it.
     pub rebuilt_audit_logs: BTreeMap<NodeId, LogTime>,
+    /// The ranges of records that the audit log does not store, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub audit_gaps: Vec<AuditGap>,
+    /// The newest loss of records, and when it was recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit_loss: Option<(LogTime, AuditGap)>,
     /// The requested changes. Only the newest that have ended are kept.
     pub changes: BTreeMap<ChangeId, Change>,
     /// When assistants have suggested changes, oldest first.
@@ -445,6 +452,7 @@ impl State {
                 self.closed_incidents
                     .retain(|_, closed| closed.alert.to_string() != *key);
             }
+            Body::AuditGap { gap, .. } => self.apply_gap(record.at, *gap),
             Body::AuditLogRebuilt { node } => {
                 self.rebuilt_audit_logs.insert(*node, record.at);
             }
@@ -457,6 +465,13 @@ impl State {
             Body::Restart { event, by, .. } => self.apply_restart(record, event, by),
             Body::LeaderElected => self.leader_elected_at = record.at,
             Body::LeadershipTransferred { .. } | Body::IntentExtended { .. } => {}
+        }
+    }
+
+    fn apply_gap(&mut self, at: LogTime, gap: AuditGap) {
+        self.audit_gaps = gap.added_to(&self.audit_gaps);
+        if gap.reason == AuditGapReason::Lost {
+            self.audit_loss = Some((at, gap));
         }
     }
 

@@ -8,6 +8,8 @@
 //! Every other line is `{"hash":H,"index":N,"record":R}`. `R` contains the original bytes of the
 //! record: everything between `"record":` and the last `}` of the line. `H` is the hash of the
 //! record in the chain (see [`super`]).
+//!
+//! A line `{"gap":G}` stands for records that are not stored (see [`super::gap`]).
 
 use std::fmt;
 use std::io::{self, BufRead, Read};
@@ -16,8 +18,10 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::chunk::{ENTRY_BYTES_MAX, PIECES_MAX};
+use super::gap::{AuditGap, remove_recorded};
 use super::{
-    ChainCheck, ChainHead, ChainedRecord, GENESIS_HASH, HeadComparison, compare_heads, verify,
+    ChainCheck, ChainHead, ChainedRecord, GENESIS_HASH, HeadComparison, Tampering, compare_heads,
+    verify,
 };
 use crate::canonical_json::{
     CanonicalError, from_canonical_bytes, require_canonical, to_canonical_bytes,
@@ -65,6 +69,27 @@ pub fn to_line(link: &ChainedRecord) -> Vec<u8> {
     line.extend_from_slice(&link.bytes);
     line.push(b'}');
     line
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct GapLine {
+    gap: AuditGap,
+}
+
+/// Returns the line of a gap without its newline.
+pub fn gap_to_line(gap: AuditGap) -> Result<Vec<u8>, CanonicalError> {
+    to_canonical_bytes(&GapLine { gap })
+}
+
+/// Parses the line of a gap. Returns `None` for any other line.
+pub fn gap_from_line(line: &[u8]) -> Option<AuditGap> {
+    if !line.starts_with(b"{\"gap\":") {
+        return None;
+    }
+
+    let GapLine { gap } = from_canonical_bytes::<GapLine>(line).ok()?;
+    (gap.records() > 0).then_some(gap)
 }
 
 /// Parses the line of one record, without verifying its hash.
@@ -128,7 +153,10 @@ pub enum ExportCheck {
     Good {
         header: ExportHeader,
         head: ChainHead,
+        gaps: Vec<AuditGap>,
     },
+    /// The requested head is in a gap or before the first record, so it proves nothing.
+    HeadNotStored(RecordIndex),
     BadHeader(String),
     Broken(ChainCheck),
     BadLine {
@@ -155,14 +183,21 @@ impl ExportCheck {
 impl fmt::Display for ExportCheck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Good { header, head } => {
-                let records = head.index.0.saturating_sub(header.after.index.0);
+            Self::Good { header, head, gaps } => {
+                let left_out: u64 = gaps.iter().map(AuditGap::records).sum();
+                let all = head.index.0.saturating_sub(header.after.index.0);
+                let records = all.saturating_sub(left_out);
                 write!(
                     f,
                     "intact: {records} records of cluster {}, head {head}",
                     header.cluster
-                )
+                )?;
+                gaps.iter().try_for_each(|gap| write!(f, "; {gap}"))
             }
+            Self::HeadNotStored(index) => write!(
+                f,
+                "not verified: record {index} is not in this log, so use a newer head"
+            ),
             Self::BadHeader(error) => write!(f, "not an audit export: {error}"),
             Self::Broken(verdict) => write!(f, "{verdict}"),
             Self::BadLine { at, line, why } => write!(
@@ -219,54 +254,73 @@ pub fn verify_export(
         Some(Err(error)) => return Ok(ExportCheck::BadHeader(error)),
         Some(Ok(header)) => header,
     };
-    let mut stop = Ok(None);
+
+    let mut lines = (2_u64..).zip(lines);
+    let mut head = header.after;
+    let mut gaps = Vec::new();
+    let mut unrecorded: Vec<AuditGap> = Vec::new();
     let mut hash_at_wanted = None;
-    let links = (2_u64..).zip(lines).map_while(|(line, bytes)| {
-        let read = bytes.map(|bytes| from_line(&bytes));
-        match read {
-            Ok(Ok(link)) => {
-                hash_at_wanted = wanted
-                    .filter(|wanted| wanted.index == link.index)
-                    .map(|_| link.hash)
-                    .or(hash_at_wanted);
-                return Some(link);
+    let mut note_head = |seen: ChainHead| {
+        if wanted.is_some_and(|wanted| wanted.index == seen.index) {
+            hash_at_wanted = Some(seen.hash);
+        }
+    };
+
+    // Each round verifies the records up to the next line that is not a record.
+    loop {
+        note_head(head);
+        let mut stop = Ok(None);
+        let links = lines.by_ref().map_while(|(line, bytes)| {
+            match bytes.map(|bytes| (from_line(&bytes), bytes)) {
+                Ok((Ok(link), _)) => {
+                    note_head(link.head());
+                    remove_recorded(&mut unrecorded, &link.bytes);
+                    return Some(link);
+                }
+                Ok((Err(why), bytes)) => stop = Ok(Some((line, why, gap_from_line(&bytes)))),
+                Err(error) => stop = Err(error),
             }
-            Ok(Err(why)) => stop = Ok(Some((line, why))),
-            Err(error) => stop = Err(error),
-        }
 
-        None
-    });
+            None
+        });
 
-    let verdict = verify(header.after, links);
-    let head = match (verdict, stop?) {
-        (broken @ ChainCheck::Broken { .. }, _) => return Ok(ExportCheck::Broken(broken)),
-        (ChainCheck::Intact(head), Some((line, why))) => {
-            return Ok(ExportCheck::BadLine {
-                at: head.next_index(),
-                line,
-                why,
-            });
-        }
-        (ChainCheck::Intact(head), None) => head,
-    };
+        let verdict = verify(head, links);
+        let stop = stop?;
+        let ChainCheck::Intact(last) = verdict else {
+            return Ok(ExportCheck::Broken(verdict));
+        };
+        head = last;
 
-    let hash_at = |index| {
-        if index == header.after.index {
-            Some(header.after.hash)
-        } else {
-            hash_at_wanted
+        let (line, why) = match stop {
+            None => break,
+            Some((_, _, Some(gap))) if gap.after == head => {
+                head = gap.end;
+                gaps.push(gap);
+                unrecorded.push(gap);
+                continue;
+            }
+            Some((line, _, Some(_))) => (line, LineError("the gap there follows another record")),
+            Some((line, why, None)) => (line, why),
+        };
+        let at = head.next_index();
+        return Ok(ExportCheck::BadLine { at, line, why });
+    }
+
+    if let Some(gap) = unrecorded.first() {
+        return Ok(ExportCheck::Broken(ChainCheck::Broken {
+            at: gap.after.next_index(),
+            tampering: Tampering::Dropped,
+        }));
+    }
+
+    let comparison = wanted.map(|wanted| compare_heads(head, wanted, |_| hash_at_wanted));
+    Ok(match comparison {
+        None | Some(HeadComparison::Contains { .. }) => ExportCheck::Good { header, head, gaps },
+        Some(HeadComparison::Differs { at }) if hash_at_wanted.is_none() => {
+            ExportCheck::HeadNotStored(at)
         }
-    };
-    Ok(
-        match wanted.map(|wanted| compare_heads(head, wanted, hash_at)) {
-            None | Some(HeadComparison::Contains { .. }) => ExportCheck::Good { header, head },
-            Some(
-                comparison @ (HeadComparison::RecordsMissing { .. }
-                | HeadComparison::Differs { .. }),
-            ) => ExportCheck::HeadMismatch { head, comparison },
-        },
-    )
+        Some(comparison) => ExportCheck::HeadMismatch { head, comparison },
+    })
 }
 
 fn read_header(line: &[u8]) -> Result<ExportHeader, String> {

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::chain::gap::AuditGap;
 use crate::ids::{Digest, NodeId, RecordIndex};
 
 /// The result of checking a node's hash chain, and of comparing its head with other copies.
@@ -15,6 +16,15 @@ pub struct AuditVerification {
     /// Empty if the chain is intact and all heads agree.
     pub faults: Vec<ChainFault>,
     pub other_heads: Vec<HeadCopy>,
+    pub gaps: Vec<AuditGap>,
+}
+
+/// The records that an answer from the audit log could not use.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MissingRecords {
+    pub gaps: Vec<AuditGap>,
+    /// The first committed record that this node has not stored. `None` if it keeps up.
+    pub unstored_from: Option<RecordIndex>,
 }
 
 /// A head of the chain that is stored in another place.
@@ -36,6 +46,8 @@ pub enum HeadSource {
     /// This node's state: the newest record that it knows to be committed.
     Committed,
     Peer(NodeId),
+    /// The person who asks has kept it outside of Tanist.
+    Given,
 }
 
 /// A defect that the verification of an audit log has found.
@@ -59,6 +71,11 @@ pub enum ChainFault {
         last: RecordIndex,
         source: HeadSource,
         source_last: RecordIndex,
+    },
+    /// The head of `source` is in a gap, so it proves nothing.
+    NotStored {
+        index: RecordIndex,
+        source: HeadSource,
     },
     /// `source` has another hash for this record.
     Differs {

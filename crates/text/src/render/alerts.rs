@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::risks;
 use tanist_model::broker_record::Isolation;
+use tanist_model::chain::gap::AuditGap;
 use tanist_model::change::effect::ChangeEffect;
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStatus};
 use tanist_model::demotion::DemotionEnd;
@@ -1453,6 +1454,24 @@ pub fn audit_log_rebuilt(node: NodeId) -> AlertText {
         vec![text!(
             "Check the disk of {node}. This alert ends after a day."
         )],
+    )
+}
+
+/// Says that a node does not store records, or that the nodes store different ones.
+pub fn audit_copies_differ(problems: BTreeSet<String>) -> AlertText {
+    AlertText::new(
+        "the audit log is not stored correctly on every node".to_owned(),
+        problems.into_iter().map(Text::from).collect(),
+    )
+}
+
+/// Says that no node has some records any more.
+pub fn audit_records_lost(gap: AuditGap) -> AlertText {
+    let advice = "Tanist stores new records again. Keep your earlier exports, and find out what \
+                  happened to the folder audit in node.data_dir. This alert ends after a day.";
+    AlertText::new(
+        format!("the audit log has a gap: {gap}"),
+        vec![advice.into()],
     )
 }
 

@@ -23,7 +23,7 @@ use super::formatting::{
     utc_minute_text, wrap,
 };
 use super::groups::{self, groups};
-use super::history::{plan_name, record, verification};
+use super::history::{missing_records, plan_name, record, verification};
 use super::impact::impact_text;
 use super::incident::incidents;
 use super::plans::{plan, plans};
@@ -63,6 +63,13 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
         OperatorResponse::Records(list) => records(list, style),
         OperatorResponse::Record(entry) => record(entry, style),
         OperatorResponse::Verified(found) => verification(found, style),
+        OperatorResponse::Incomplete { answer, missing } => {
+            // The notice comes first, because long answers for assistants are cut off.
+            let notices = missing_records(missing)
+                .into_iter()
+                .map(|notice| line(notice.into()));
+            notices.chain([answer_text(answer, style)]).collect()
+        }
         OperatorResponse::ExportPage { lines, .. } => {
             lines.iter().map(|line| format!("{line}\n")).collect()
         }
@@ -381,7 +388,7 @@ fn refusal_text(why: &RequestRefusal) -> Text {
                 .into()
         }
         RequestRefusal::AuditRebuilding => {
-            "this node is checking or rebuilding its audit log: ask another node".into()
+            "this node is checking its audit log, or lacks records: ask another node".into()
         }
     }
 }

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use tanist_model::change::ChangeId;
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::finding_of;
-use tanist_model::operator::{AuditEntry, AuditVerification, ChainFault, HeadSource};
+use tanist_model::operator::{
+    AuditEntry, AuditVerification, ChainFault, HeadSource, MissingRecords,
+};
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{
     Body, DecidedAction, Decision, Outcome, OutcomeStatus, Record, StepOutcome, StepRefusal,
@@ -181,6 +183,7 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
         }
         Body::Alert { alert } => text!("{}: {}", level_name(alert.level), alert_text(alert)),
         Body::AlertEnded { key } => text!("alert {key} has ended"),
+        Body::AuditGap { gap, .. } => gap.to_string().into(),
         Body::AuditLogRebuilt { node } => {
             text!("the audit log of {node} was damaged, and Tanist rebuilt it")
         }
@@ -365,9 +368,26 @@ pub(super) fn outcome_lines(outcome: &Outcome, names: &TopicNames) -> Vec<String
     outcome.steps.iter().map(text).collect()
 }
 
+/// Returns a sentence for each range of records that an answer could not use.
+pub fn missing_records(missing: &MissingRecords) -> Vec<String> {
+    let gaps = missing
+        .gaps
+        .iter()
+        .map(|gap| format!("The audit log is incomplete: {gap}."));
+    let unstored = missing.unstored_from.map(|first| {
+        format!("This node has not stored the records from {first} on: ask another node.")
+    });
+    gaps.chain(unstored).collect()
+}
+
 /// Says whether the audit log of a node is complete and unchanged.
 pub(super) fn verification(found: &AuditVerification, style: Style) -> Text {
     let mut lines = vec![match found.faults.len() {
+        0 if !found.gaps.is_empty() => format!(
+            "the audit log of {} has {}, and its other records are unchanged",
+            found.node,
+            count_text(found.gaps.len(), "gap")
+        ),
         0 => format!(
             "the audit log of {} is complete and unchanged ({})",
             found.node,
@@ -387,6 +407,7 @@ pub(super) fn verification(found: &AuditVerification, style: Style) -> Text {
             .iter()
             .map(|fault| format!("  {}", chain_fault_text(fault))),
     );
+    lines.extend(found.gaps.iter().map(|gap| format!("  {gap}")));
     lines.push(format!("last record {}, hash {}", found.last, found.head));
     lines.push("compared with".to_owned());
     for copy in &found.other_heads {
@@ -397,8 +418,8 @@ pub(super) fn verification(found: &AuditVerification, style: Style) -> Text {
                 "NOT compared, because the disk does not answer".to_owned()
             }
             (None, HeadSource::Committed) => "no record since the node started".to_owned(),
-            (None, HeadSource::Peer(_)) => {
-                "NOT compared, because it has sent nothing since this node started".to_owned()
+            (None, HeadSource::Peer(_) | HeadSource::Given) => {
+                "NOT compared, because it is unreachable or its audit log is closed".to_owned()
             }
         };
         lines.push(format!("  {}: {result}", head_source_text(copy.source)));
@@ -412,6 +433,7 @@ fn head_source_text(source: HeadSource) -> String {
         HeadSource::Checkpoint => "the last checkpoint on disk".to_owned(),
         HeadSource::Committed => "the records that Raft has committed".to_owned(),
         HeadSource::Peer(node) => node.to_string(),
+        HeadSource::Given => "the given head".to_owned(),
     }
 }
 
@@ -431,6 +453,10 @@ fn chain_fault_text(fault: &ChainFault) -> String {
                  {source_last} according to {source}"
             )
         }
+        ChainFault::NotStored { index, source } => format!(
+            "record {index} is in a gap, so it cannot be compared with {}",
+            head_source_text(*source)
+        ),
         ChainFault::Differs { index, source } => {
             format!("record {index} differs from {}", head_source_text(*source))
         }

@@ -13,6 +13,11 @@ use tanist_model::operator::{OPERATOR_VERSION, OperatorResponse};
 ///
 /// Errors: those of the serializer.
 pub fn answer(answer: &OperatorResponse) -> Result<String, serde_json::Error> {
+    let (answer, missing) = match answer {
+        OperatorResponse::Incomplete { answer, missing } => (&**answer, Some(missing)),
+        answer => (answer, None),
+    };
+
     let mut fields = match serde_json::to_value(answer)? {
         // The only key is the name of the variant.
         Value::Object(tagged) => tagged
@@ -24,6 +29,10 @@ pub fn answer(answer: &OperatorResponse) -> Result<String, serde_json::Error> {
             ("kind".to_owned(), kind),
         ]),
     };
+
+    if let Some(missing) = missing {
+        fields.insert("missing_records".to_owned(), serde_json::to_value(missing)?);
+    }
 
     let actions = actions_of(answer);
     if !actions.is_empty() {

@@ -1,10 +1,76 @@
 //! Exports the audit log in the format of `tanist_model::chain::export`, as blocks that can be
 //! streamed.
 
+use super::history::{History, HistoryError};
 use super::{AuditError, AuditQuery, AuditStore, PageLimit};
-use tanist_model::chain::ChainHead;
-use tanist_model::chain::export::{ExportHeader, to_line};
-use tanist_model::ids::ClusterId;
+use tanist_model::chain::export::{ExportHeader, gap_to_line, to_line};
+use tanist_model::chain::gap::AuditGap;
+use tanist_model::chain::{ChainHead, ChainedRecord};
+use tanist_model::ids::{ClusterId, RecordIndex};
+
+/// A part of the chain that leaves nothing out: a gap, or records that follow each other.
+#[derive(Debug)]
+pub struct ChainPart {
+    /// The head before this part.
+    pub after: ChainHead,
+    /// If this is a gap, `links` is empty.
+    pub gap: Option<AuditGap>,
+    pub links: Vec<ChainedRecord>,
+    /// The head after this part.
+    pub end: ChainHead,
+    /// Whether the store goes on after `end`.
+    pub more: bool,
+}
+
+impl ChainPart {
+    pub(super) fn read(
+        history: &History,
+        from: RecordIndex,
+        limit: PageLimit,
+    ) -> Result<Self, HistoryError> {
+        let head = history.head();
+        let from = from.max(RecordIndex(1));
+        let mut query = AuditQuery::range(from, limit);
+        if let Some(gap) = history.gaps().iter().find(|gap| gap.end.index >= from) {
+            if gap.contains(from) {
+                return Ok(Self {
+                    after: gap.after,
+                    gap: Some(*gap),
+                    links: Vec::new(),
+                    end: gap.end,
+                    more: gap.end.index < head.index,
+                });
+            }
+            query.to = gap.after.index;
+        }
+
+        let after = history.head_at(RecordIndex(from.0 - 1))?.unwrap_or(head);
+        let links = history.find(&query)?.links;
+        let end = links.last().map_or(after, ChainedRecord::head);
+        Ok(Self {
+            after,
+            gap: None,
+            links,
+            end,
+            more: end.index < head.index,
+        })
+    }
+
+    /// Returns the lines for an export, without newlines.
+    pub fn lines(&self) -> Result<Vec<Vec<u8>>, AuditError> {
+        let gap = self
+            .gap
+            .map(gap_to_line)
+            .transpose()
+            .map_err(|error| AuditError::Down {
+                why: error.to_string(),
+            })?;
+        Ok(gap
+            .into_iter()
+            .chain(self.links.iter().map(to_line))
+            .collect())
+    }
+}
 
 /// An export in progress. It reads block by block, so the log need not fit into memory.
 #[derive(Debug)]
@@ -41,24 +107,18 @@ impl Export {
             block.push(b'\n');
         }
 
-        let page = self
+        let part = self
             .store
-            .find(AuditQuery::range(self.head.next_index(), PageLimit::MAX))
+            .part(self.head.next_index(), PageLimit::MAX)
             .await?;
-        for link in &page.links {
-            block.extend_from_slice(&to_line(link));
+        for line in part.lines()? {
+            block.extend_from_slice(&line);
             block.push(b'\n');
         }
 
-        if let Some(last) = page.links.last() {
-            self.head = ChainHead {
-                index: last.index,
-                hash: last.hash,
-            };
-        }
-
+        self.head = part.end;
         self.header = None;
-        self.done = !page.more;
+        self.done = !part.more;
         Ok(Some(block))
     }
 

@@ -65,6 +65,13 @@ impl Folder {
         self.store().symlink_metadata().is_ok()
     }
 
+    /// Returns the Kafka cluster of the store. `None` if its identity file is missing, damaged or
+    /// has another format.
+    pub(super) fn cluster(&self) -> Option<String> {
+        let found = read_identity(&fs::read(self.store().join("identity")).ok()?)?;
+        (found.format == FORMAT).then_some(found.cluster)
+    }
+
     /// Returns an error if less than `wanted_bytes` is free.
     pub(super) fn require_space(&self, wanted_bytes: u64) -> Result<(), SpaceShortage> {
         match free_bytes(&self.dir) {

@@ -4,6 +4,8 @@
 //! the store counts as damaged. Records after the expected head may exist or not. The only repair
 //! is to remove the rest of an unfinished append.
 
+mod gaps;
+
 use std::path::Path;
 
 use sha2::{Digest as _, Sha256};
@@ -13,6 +15,8 @@ use super::engine::{Engine, EngineError};
 use super::layout::{self, Prefix};
 use super::query::{AuditQuery, RecordFilter, RecordsPage, SortOrder};
 use super::{AuditError, NewRecord};
+use gaps::{gap_at, read_gaps, stored_ranges};
+use tanist_model::chain::gap::AuditGap;
 use tanist_model::chain::{ChainHead, ChainedRecord, HeadComparison, compare_heads};
 use tanist_model::ids::{IncidentId, RecordIndex};
 
@@ -36,6 +40,8 @@ impl From<EngineError> for HistoryError {
 pub(super) struct History {
     engine: Engine,
     head: ChainHead,
+    /// Oldest first. Records in a gap count as deleted, even if they are still in the tree.
+    gaps: Vec<AuditGap>,
 }
 
 impl History {
@@ -45,6 +51,10 @@ impl History {
             .with("read the history", scan)?
             .map_err(EngineError::Damaged)?;
         let hash_at = |index| {
+            if let Some(gap) = gap_at(&scan.gaps, index) {
+                return (gap.end.index == index).then_some(gap.end.hash);
+            }
+
             engine
                 .with("get", |tree| read(tree, index))
                 .ok()
@@ -76,6 +86,7 @@ impl History {
         Ok(Self {
             engine,
             head: scan.head,
+            gaps: scan.gaps,
         })
     }
 
@@ -143,6 +154,10 @@ impl History {
     }
 
     pub(super) fn get(&self, index: RecordIndex) -> Result<Option<ChainedRecord>, HistoryError> {
+        if gap_at(&self.gaps, index).is_some() {
+            return Ok(None);
+        }
+
         match self.engine.with("get", |tree| read(tree, index))? {
             None => Ok(None),
             Some(Ok((link, _))) => Ok(Some(link)),
@@ -153,7 +168,13 @@ impl History {
     pub(super) fn find(&self, query: &AuditQuery) -> Result<RecordsPage, HistoryError> {
         let records_max = query.limit.records();
         let mut indexes = self.engine.with("find", |tree| {
-            indexes(tree, query, self.head, records_max.saturating_add(1))
+            indexes(
+                tree,
+                query,
+                self.head,
+                &self.gaps,
+                records_max.saturating_add(1),
+            )
         })?;
         let mut more = indexes.len() > records_max;
         indexes.truncate(records_max);
@@ -253,14 +274,27 @@ fn read(tree: &Tree, index: RecordIndex) -> sled::Result<ReadResult> {
 
 struct Scan {
     head: ChainHead,
+    gaps: Vec<AuditGap>,
     orphans: Vec<Vec<u8>>,
 }
 
 /// Reads and checks the whole store: first the chain, then what follows it, then the indexes.
 fn scan(tree: &Tree) -> sled::Result<Result<Scan, String>> {
+    let Some(gaps) = read_gaps(tree)? else {
+        return Ok(Err("the list of gaps is damaged".to_owned()));
+    };
+
+    let mut gaps_ahead = gaps.iter().peekable();
     let mut head = ChainHead::GENESIS;
     let mut expected_entries = IndexChecksum::default();
-    while let Some(record) = read(tree, head.next_index())? {
+    loop {
+        while let Some(gap) = gaps_ahead.next_if(|gap| gap.after == head) {
+            head = gap.end;
+        }
+        let Some(record) = read(tree, head.next_index())? else {
+            break;
+        };
+
         let (link, prefixes) = match record {
             Ok(record) => record,
             Err(problem) => return Ok(Err(problem)),
@@ -273,6 +307,13 @@ fn scan(tree: &Tree) -> sled::Result<Result<Scan, String>> {
             .iter()
             .for_each(|prefix| expected_entries.add(&layout::entry_key(prefix, link.index)));
         head = next;
+    }
+
+    if let Some(gap) = gaps_ahead.next() {
+        return Ok(Err(format!(
+            "the records do not lead to the gap after record {}",
+            gap.after.index
+        )));
     }
 
     let mut orphans = Vec::new();
@@ -294,7 +335,9 @@ fn scan(tree: &Tree) -> sled::Result<Result<Scan, String>> {
         let (key, _) = pair?;
         match layout::entry_index(&key) {
             Some(index) if head.index < index => orphans.push(key.to_vec()),
+            Some(index) if gap_at(&gaps, index).is_some() => {}
             Some(_) => actual_entries.add(&key),
+            None if *key == *layout::GAPS_KEY => {}
             None => return Ok(Err("the store contains an unknown key".to_owned())),
         }
     }
@@ -306,7 +349,11 @@ fn scan(tree: &Tree) -> sled::Result<Result<Scan, String>> {
         )));
     }
 
-    Ok(Ok(Scan { head, orphans }))
+    Ok(Ok(Scan {
+        head,
+        gaps,
+        orphans,
+    }))
 }
 
 /// The number and sum of index entries. Compares two sets of any size without sorting them.
@@ -330,6 +377,7 @@ fn indexes(
     tree: &Tree,
     query: &AuditQuery,
     head: ChainHead,
+    gaps: &[AuditGap],
     max: usize,
 ) -> sled::Result<Vec<RecordIndex>> {
     let within = query.from.max(RecordIndex(1))..=query.to.min(head.index);
@@ -344,13 +392,13 @@ fn indexes(
 
     let keys = match query.filter {
         RecordFilter::All => {
-            let all = from.0..=to.0;
+            let all = stored_ranges(gaps, from, to).into_iter().flatten();
             return Ok(match query.order {
                 SortOrder::OldestFirst => all.take(max).map(RecordIndex).collect(),
                 SortOrder::NewestFirst => all.rev().take(max).map(RecordIndex).collect(),
             });
         }
-        RecordFilter::Openings => return openings(tree, from, to, max),
+        RecordFilter::Openings => return openings(tree, gaps, from, to, max),
         RecordFilter::Incident(incident) => with_prefix(&layout::incident_prefix(incident)),
         RecordFilter::Broker(broker) => with_prefix(&layout::broker_prefix(broker)),
         RecordFilter::Partition(id) => with_prefix(&layout::partition_prefix(id)),
@@ -378,9 +426,11 @@ fn indexes(
         SortOrder::NewestFirst => Box::new(pairs.rev()),
     };
     let indexes = pairs.map(|pair| pair.map(|(key, _)| layout::entry_index(&key)));
-    let indexes = indexes
-        .filter_map(Result::transpose)
-        .filter(|index| index.as_ref().map_or(true, |index| within.contains(index)));
+    let indexes = indexes.filter_map(Result::transpose).filter(|index| {
+        index.as_ref().map_or(true, |index| {
+            within.contains(index) && gap_at(gaps, *index).is_none()
+        })
+    });
     if matches!(query.filter, RecordFilter::WallTimeEnds { .. }) {
         let all = indexes.collect::<sled::Result<Vec<RecordIndex>>>()?;
         let ends = [all.iter().min(), all.iter().max()];
@@ -394,6 +444,7 @@ fn indexes(
 /// incident.
 fn openings(
     tree: &Tree,
+    gaps: &[AuditGap],
     from: RecordIndex,
     to: RecordIndex,
     max: usize,
@@ -414,7 +465,9 @@ fn openings(
         let Some(incident) = layout::entry_incident(&key) else {
             break;
         };
-        found.push(RecordIndex(incident.0));
+        if gap_at(gaps, RecordIndex(incident.0)).is_none() {
+            found.push(RecordIndex(incident.0));
+        }
         end = layout::incident_prefix(incident);
     }
 

@@ -56,6 +56,7 @@ impl MentionedIds {
             Body::Alert { .. }
             | Body::AlertEnded { .. }
             | Body::AuditLogRebuilt { .. }
+            | Body::AuditGap { .. }
             | Body::Initialized { .. }
             | Body::LeaderElected
             | Body::LeadershipTransferred { .. }

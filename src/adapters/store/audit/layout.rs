@@ -10,6 +10,7 @@
 //! p | topic ID (16) | partition (4)| index (8) -> nothing
 //! t | log time in ms (8)           | index (8) -> nothing
 //! w | wall-clock time in ms (8)    | index (8) -> nothing
+//! g                                           -> all gaps, as JSON
 //! ```
 //!
 //! The value of a record is `total length (4) | hash (32) | number of index entries (4) | for each
@@ -110,6 +111,9 @@ pub(super) fn entry_incident(key: &[u8]) -> Option<IncidentId> {
     let (incident, _index) = key.strip_prefix(b"c")?.split_first_chunk::<8>()?;
     Some(IncidentId(u64::from_be_bytes(*incident)))
 }
+
+/// The key of the list of gaps.
+pub(super) const GAPS_KEY: &[u8] = b"g";
 
 /// The first byte of the keys that contain records.
 pub(super) const RECORD_TAG: u8 = b'r';

@@ -75,6 +75,15 @@ impl Service {
             .map(|record| u64::try_from(record.link.bytes.len()).unwrap_or(u64::MAX))
             .sum();
 
+        self.write(bytes, |history| history.append(records))
+    }
+
+    /// Runs an operation that writes this many bytes of records, if the disk has room for it.
+    pub(super) fn write<T>(
+        &mut self,
+        bytes: u64,
+        operation: impl FnOnce(&mut History) -> Result<T, HistoryError>,
+    ) -> Result<T, AuditError> {
         // sled writes about twice the size of the records, and the index entries need space too.
         let needed_bytes = RESERVE_BYTES.saturating_add(bytes.saturating_mul(3));
         if let Err(SpaceShortage {
@@ -89,7 +98,7 @@ impl Service {
             });
         }
 
-        self.with(|history| history.append(records))
+        self.with(operation)
     }
 
     /// Runs an operation. After an engine failure, the store is out of use.

@@ -77,7 +77,7 @@ impl TestNode {
     }
 
     async fn verification_fails(&self, reason: &str) {
-        let (status, text) = self.ask(RequestBody::AuditVerify).await;
+        let (status, text) = self.ask(RequestBody::AuditVerify { head: None }).await;
         assert_eq!(status, ExitStatus::No, "{text}");
         assert!(
             text.contains("the audit log of n1 is DAMAGED (1 fault)") && text.contains(reason),
@@ -103,7 +103,7 @@ async fn verification_names_the_nodes_that_were_not_compared() {
         raft_index: RaftIndex(9),
         head: node.head,
     });
-    let (status, text) = node.ask(RequestBody::AuditVerify).await;
+    let (status, text) = node.ask(RequestBody::AuditVerify { head: None }).await;
     assert_eq!(status, ExitStatus::Yes, "{text}");
     let short = node.head.hash.short();
 
@@ -111,7 +111,7 @@ async fn verification_names_the_nodes_that_were_not_compared() {
         "the audit log of n1 is complete and unchanged (5 records)\n".to_owned(),
         format!("the last checkpoint on disk: record 5, hash {short}\n"),
         format!("the records that Raft has committed: record 5, hash {short}\n"),
-        "n2: NOT compared, because it has sent nothing since this node started\n".to_owned(),
+        "n2: NOT compared, because it is unreachable or its audit log is closed\n".to_owned(),
         format!("n3: record 5, hash {short}\n"),
     ] {
         assert!(text.contains(&part), "{part:?} is not in\n{text}");
@@ -154,6 +154,51 @@ async fn history_that_differs_from_other_node_fails_verification() {
     let node = TestNode::with(&five_records()).await;
     node.set_head(NodeId(3), beyond(ChainHead::GENESIS, 4));
     node.verification_fails("record 4 differs from n3").await;
+}
+
+#[tokio::test]
+async fn given_head_must_be_in_the_history() {
+    let node = TestNode::with(&five_records()).await;
+    for (head, expected) in [
+        (node.head, ExitStatus::Yes),
+        (beyond(ChainHead::GENESIS, 4), ExitStatus::No),
+    ] {
+        let (status, text) = node
+            .ask(RequestBody::AuditVerify { head: Some(head) })
+            .await;
+        assert_eq!(status, expected, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn unstored_records_fail_the_export_and_get_a_notice() {
+    let node = TestNode::with(&five_records()).await;
+    let export = |from| RequestBody::AuditExport {
+        from: RecordIndex(from),
+        with_header: true,
+    };
+    let (_, text) = node.ask(export(3)).await;
+    let lines = text.lines().map(|line| Ok(line.as_bytes().to_vec()));
+    let check = tanist_model::chain::export::verify_export(lines, Some(node.head)).unwrap();
+    assert!(
+        check.to_string().starts_with("intact: 3 records"),
+        "{check}"
+    );
+
+    node.set_head(ME, beyond(node.head, 1));
+    assert_eq!(node.ask(export(6)).await.0, ExitStatus::No);
+
+    let missing = node.reader.missing_records().await.unwrap();
+    let answer = node
+        .reader
+        .show(RecordIndex(1))
+        .await
+        .unwrap()
+        .with_notice(missing);
+    let text = tanist_text::render::answer(&answer, Style::plain(200));
+    assert!(text.starts_with("This node has not stored the records from 6 on"));
+    let json = tanist_text::render::json::answer(&answer).unwrap();
+    assert!(json.contains(r#""kind":"record""#) && json.contains(r#""unstored_from":6"#));
 }
 
 #[test]

@@ -19,10 +19,15 @@ const HEADS_REACHED_TIMEOUT: Duration = Duration::from_secs(3);
 const HEAD_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl HistoryReader {
-    pub(super) async fn verify(&self) -> Result<OperatorResponse, AuditError> {
+    pub(super) async fn verify(
+        &self,
+        given: Option<ChainHead>,
+    ) -> Result<OperatorResponse, AuditError> {
         // Read the other heads first. The store must then reach at least as far.
-        let other_heads = self.other_heads().await;
+        let mut other_heads = self.other_heads().await;
         self.wait_for_heads(&other_heads).await?;
+        other_heads.extend(given.map(|head| (HeadSource::Given, Some(head))));
+
         let (head, mut faults) = match self.store.verify().await? {
             ChainCheck::Intact(head) => (head, Vec::new()),
             ChainCheck::Broken { at, tampering } => {
@@ -32,7 +37,7 @@ impl HistoryReader {
 
         for (source, other) in &other_heads {
             let Some(other) = *other else { continue };
-            let stored_hash = self.store.get(other.index).await?.map(|link| link.hash);
+            let stored_hash = self.store.head_at(other.index).await?.map(|head| head.hash);
             match compare_heads(head, other, |_| stored_hash) {
                 HeadComparison::Contains { .. } => {}
                 HeadComparison::RecordsMissing { .. } => {
@@ -40,6 +45,12 @@ impl HistoryReader {
                         last: head.index,
                         source: *source,
                         source_last: other.index,
+                    });
+                }
+                HeadComparison::Differs { at } if stored_hash.is_none() => {
+                    faults.push(ChainFault::NotStored {
+                        index: at,
+                        source: *source,
                     });
                 }
                 HeadComparison::Differs { at } => faults.push(ChainFault::Differs {
@@ -60,6 +71,7 @@ impl HistoryReader {
             head: head.hash,
             faults,
             other_heads: compared,
+            gaps: self.store.gaps().await?,
         }))
     }
 

@@ -9,6 +9,7 @@ use crate::adapters::ledger::SentFrames;
 use crate::node::test_parts::{audit_options, record};
 use tanist_model::canonical_json::to_canonical_bytes;
 use tanist_model::chain::ChainCheck;
+use tanist_model::chain::gap::AuditGapReason;
 use tanist_model::ids::{Person, RequestId};
 use tanist_model::record::Body;
 
@@ -247,8 +248,134 @@ async fn audit_log_opens_once_its_folder_is_usable() {
     std::fs::write(&dir, "in the way").unwrap();
     let store = AuditStore::new(audit_options(&dir, 1));
     assert!(store.reopen(ChainHead::GENESIS).await.is_err());
-    let opening = super::open_audit_log(&store, ChainHead::GENESIS, Duration::from_millis(1));
+    let report = watch::Sender::default();
+    let opening = super::open_audit_log(
+        &store,
+        ChainHead::GENESIS,
+        Duration::from_millis(1),
+        &report,
+    );
     let clear = async { std::fs::remove_file(&dir).unwrap() };
     let (opened, ()) = tokio::join!(opening, clear);
     assert_eq!(opened.condition, StoreCondition::Created);
+}
+
+/// Returns a history that has received `records`. The test runs its rounds.
+async fn stepped(folder: &TempDir, records: &[CommittedRecord]) -> History {
+    let (store, opened) = AuditStore::open(audit_options(folder.path(), 1), ChainHead::GENESIS)
+        .await
+        .unwrap();
+    let mut node = History::new(
+        store,
+        SentFrames::with_handle().1,
+        mpsc::unbounded_channel().1,
+        mpsc::channel(1).1,
+        Vec::new(),
+        mpsc::channel(1).0,
+        opened,
+        ChainHead::GENESIS,
+    );
+    for record in records {
+        node.enqueue(HistoryUpdate::Record(Box::new(record.clone())));
+    }
+    node
+}
+
+async fn next_report(node: &mut History) -> AuditReport {
+    node.run_round().await;
+    node.report.borrow().clone()
+}
+
+/// Commits the record of a gap, and checks that the node ends with it and has a valid chain.
+async fn commit_gap(node: &mut History, gap: AuditGap) {
+    let earlier = Vec::new();
+    let record = record(
+        crate::adapters::clock::wall_ms(),
+        Body::AuditGap { gap, earlier },
+    );
+    let bytes = to_canonical_bytes(&record).unwrap();
+    let head = node.delivered_head.extend(&bytes);
+    node.enqueue(HistoryUpdate::Record(Box::new(CommittedRecord {
+        raft_index: RaftIndex(99),
+        head,
+        bytes,
+        record,
+    })));
+    node.enqueue(HistoryUpdate::Gaps(vec![gap]));
+
+    let healthy = AuditReport {
+        stored: Some(head),
+        ..AuditReport::default()
+    };
+    assert_eq!(next_report(node).await, healthy);
+    assert_eq!(node.store.verify().await, Ok(ChainCheck::Intact(head)));
+    assert_eq!(node.store.get(gap.end.index).await, Ok(None));
+}
+
+#[tokio::test]
+async fn lost_records_are_skipped_only_after_their_record() {
+    let folder = tempfile::tempdir().unwrap();
+    let records = history("true", 9);
+    let mut node = stepped(&folder, &records[..3]).await;
+    node.committed_head = end(&records);
+    assert_eq!(
+        next_report(&mut node).await.proposed_gap,
+        None,
+        "Raft may still replay them"
+    );
+
+    node.enqueue(HistoryUpdate::FetchUpTo(end(&records[..8])));
+    node.enqueue(HistoryUpdate::Record(Box::new(records[8].clone())));
+    let gap = next_report(&mut node).await.proposed_gap.unwrap();
+    assert_eq!(gap.to_string(), "records 4 to 8 were lost on all nodes");
+
+    for _ in 0..20 {
+        node.run_round().await;
+    }
+    let report = next_report(&mut node).await;
+    assert!(report.problems[0].starts_with("n1 has not stored the records from 4 on"));
+    commit_gap(&mut node, gap).await;
+}
+
+#[tokio::test]
+async fn old_records_expire_only_with_a_retention() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = stepped(&folder, &history("true", 5)).await;
+    assert_eq!(next_report(&mut node).await.proposed_gap, None);
+
+    node.retention = Duration::from_hours(24);
+    let gap = next_report(&mut node).await.proposed_gap.unwrap();
+    assert_eq!((gap.reason, gap.records()), (AuditGapReason::Expired, 5));
+    commit_gap(&mut node, gap).await;
+}
+
+#[tokio::test]
+async fn other_history_on_another_node_is_reported() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = stepped(&folder, &history("true", 5)).await;
+    let heads = [
+        (NodeId(2), end(&history("true", 4))),
+        (NodeId(3), end(&history("false", 4))),
+    ];
+    node.heads = watch::channel(BTreeMap::from(heads)).1;
+
+    let problems = next_report(&mut node).await.problems;
+    assert_eq!(problems.len(), 1, "{problems:?}");
+    assert!(problems[0].starts_with("n1 and n3 have stored different histories"));
+}
+
+#[tokio::test]
+async fn records_wait_for_a_store_that_has_failed() {
+    let folder = tempfile::tempdir().unwrap();
+    let records = history("true", 5);
+    let mut node = stepped(&folder, &records).await;
+    // This store refuses everything until it is opened.
+    node.store = AuditStore::new(audit_options(&folder.path().join("closed"), 1));
+    node.store_pending().await;
+    node.publish_report().await;
+    assert!(node.report.borrow().problems[0].starts_with("n1 cannot store records"));
+
+    let report = next_report(&mut node).await;
+    assert_eq!(report.stored, Some(end(&records)));
+    assert!(report.problems.is_empty());
 }

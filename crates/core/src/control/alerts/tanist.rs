@@ -16,8 +16,8 @@ use tanist_model::record::ChangesDenied;
 use tanist_model::snapshot::MissingData;
 use tanist_text::render::access::settings_differ;
 use tanist_text::render::alerts::{
-    AlertText, audit_log_rebuilt, certificate_expires, changes_denied, login_failed,
-    no_active_controller, paused_for_long, silent_node,
+    AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost, certificate_expires,
+    changes_denied, login_failed, no_active_controller, paused_for_long, silent_node,
 };
 
 /// How long Kafka needs to elect a new active controller.
@@ -33,6 +33,9 @@ const DIFFERENT_SETTINGS_MAX: Duration = Duration::from_mins(5);
 
 const PAUSED_MAX: Duration = Duration::from_hours(4);
 
+/// A node opens its audit log again after an error, which mostly helps within this time.
+const AUDIT_PROBLEM_MAX: Duration = Duration::from_secs(10);
+
 /// For how long an alert about a damaged audit log stays.
 const AUDIT_LOG_ALERT_TIME: Duration = Duration::from_hours(24);
 
@@ -40,7 +43,6 @@ const AUDIT_LOG_ALERT_TIME: Duration = Duration::from_hours(24);
 pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
     let Situation {
         snapshot,
-        state,
         policy,
         minority,
         reports,
@@ -106,6 +108,41 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
             "paused",
             paused_for_long(),
             PAUSED_MAX,
+        ));
+    }
+
+    problems.extend(audit_problems(situation));
+    problems
+}
+
+fn audit_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
+    let Situation {
+        snapshot,
+        state,
+        reports,
+        ..
+    } = situation;
+    let mut problems = Vec::new();
+
+    let texts: BTreeSet<String> = reports
+        .values()
+        .flat_map(|(_, report)| report.audit.problems.iter().cloned())
+        .collect();
+    if !texts.is_empty() {
+        problems.push(AlertProblem::ticket(
+            "audit-log-copies",
+            audit_copies_differ(texts),
+            AUDIT_PROBLEM_MAX,
+        ));
+    }
+
+    if let Some((at, gap)) = state.audit_loss
+        && snapshot.taken_at.since(at) < AUDIT_LOG_ALERT_TIME
+    {
+        problems.push(AlertProblem::ticket(
+            "audit-log-gap",
+            audit_records_lost(gap),
+            Duration::ZERO,
         ));
     }
 

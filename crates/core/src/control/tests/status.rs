@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use super::fixtures::{auto, failing_over, in_mode, policy, record_of_n2};
 use super::world::World;
-use crate::control::event::Event;
+use crate::control::event::{AuditReport, Event};
 use crate::decide::policy::Mode;
 use tanist_model::canonical_json::to_canonical_bytes;
+use tanist_model::chain::ChainHead;
+use tanist_model::chain::gap::{AuditGap, AuditGapReason};
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 use tanist_model::operator::view::{IncidentState, StatusView};
 use tanist_model::operator::{OperatorResponse, RequestBody};
@@ -142,4 +144,58 @@ fn rebuilt_audit_log_is_recorded_once() {
     world.event(Event::HistoryRebuilt);
     world.live(Duration::from_secs(2));
     assert_eq!(records(&world, 1), 2, "it was damaged again");
+}
+
+/// Returns the report of a node that lacks its first `count` records.
+fn lacks(count: u8) -> AuditReport {
+    let after = ChainHead::GENESIS;
+    let end = (0..count).fold(after, |head, n| head.extend(&[n]));
+    let reason = AuditGapReason::Lost;
+    AuditReport {
+        proposed_gap: Some(AuditGap { after, end, reason }),
+        ..AuditReport::default()
+    }
+}
+
+fn has_alert(world: &World, key: &str) -> bool {
+    world
+        .records
+        .iter()
+        .any(|record| matches!(&record.body, Body::Alert { alert } if alert.key == key))
+}
+
+#[test]
+fn gap_is_recorded_once_when_all_nodes_lack_records() {
+    let gaps = |world: &World| -> Vec<u64> {
+        world
+            .records
+            .iter()
+            .filter_map(|record| match &record.body {
+                Body::AuditGap { gap, .. } => Some(gap.records()),
+                _ => None,
+            })
+            .collect()
+    };
+
+    let mut world = auto();
+    world.event(Event::AuditReport(Box::new(lacks(3))));
+    world.audit.insert(NodeId(2), lacks(2));
+    world.live(Duration::from_secs(3));
+    assert!(gaps(&world).is_empty(), "n3 may have the records");
+
+    world.audit.insert(NodeId(3), lacks(3));
+    world.live(Duration::from_secs(5));
+    assert_eq!(gaps(&world), [2_u64]);
+    assert!(has_alert(&world, "audit-log-gap"));
+}
+
+#[test]
+fn lasting_problem_of_an_audit_log_raises_an_alert() {
+    let mut world = auto();
+    world.audit.entry(NodeId(2)).or_default().problems = vec!["The disk is full.".to_owned()];
+    world.live(Duration::from_secs(5));
+    assert!(!has_alert(&world, "audit-log-copies"));
+
+    world.live(Duration::from_secs(10));
+    assert!(has_alert(&world, "audit-log-copies"));
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::control::event::{
-    Effect, Event, NodeRole, OperationId, PauseFile, PeerMessage, PeerReport, ReadBackResult,
-    StepResult, Unrecorded,
+    AuditReport, Effect, Event, NodeRole, OperationId, PauseFile, PeerMessage, PeerReport,
+    ReadBackResult, StepResult, Unrecorded,
 };
 use crate::control::planning::PlanningJob;
 use crate::control::state::State;
@@ -109,6 +109,7 @@ pub(super) struct World {
     pub(super) rebuilt: BTreeSet<NodeId>,
     /// What the other nodes report about their logins.
     pub(super) login_problems: BTreeMap<NodeId, LoginProblems>,
+    pub(super) audit: BTreeMap<NodeId, AuditReport>,
     /// Whether changes reach Kafka's active controller.
     pub(super) controller_reachable: bool,
     /// The nodes to which leadership was transferred.
@@ -181,6 +182,7 @@ impl World {
             silent: BTreeSet::new(),
             rebuilt: BTreeSet::new(),
             login_problems: BTreeMap::new(),
+            audit: BTreeMap::new(),
             controller_reachable: true,
             transfers: Vec::new(),
         };
@@ -477,6 +479,7 @@ impl World {
                 head: ChainHead::GENESIS,
                 policy: self.controller.policy_digest,
                 history_rebuilt: self.rebuilt.contains(&from),
+                audit: Box::new(self.audit.get(&from).cloned().unwrap_or_default()),
                 record_version: RECORD_VERSION,
             };
 

@@ -172,6 +172,7 @@ fn verification_of_a_damaged_audit_log_names_every_fault() {
         node: NodeId(2),
         last: RecordIndex(40),
         head: Digest([0x11; 32]),
+        gaps: Vec::new(),
         faults: vec![
             ChainFault::Broken {
                 index: RecordIndex(17),
@@ -203,7 +204,7 @@ fn verification_of_a_damaged_audit_log_names_every_fault() {
             last record 40, hash 1111111111111111111111111111111111111111111111111111111111111111
             compared with
               the last checkpoint on disk: record 40, hash 111111111111
-              n3: NOT compared, because it has sent nothing since this node started
+              n3: NOT compared, because it is unreachable or its audit log is closed
         "#]],
     );
 }

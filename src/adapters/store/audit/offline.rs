@@ -1,0 +1,80 @@
+//! Verifies the store of a stopped node. sled writes whenever it opens a folder, so this works on a
+//! copy and leaves the evidence as it is.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+
+use super::engine::EngineError;
+use super::folder::Folder;
+use super::history::{History, HistoryError};
+use super::{ChainPart, PageLimit};
+use tanist_model::chain::ChainHead;
+use tanist_model::chain::export::{ExportCheck, ExportHeader, verify_export};
+use tanist_model::ids::RecordIndex;
+
+/// Verifies the audit log in `dir` like an export of it. Creates the folder `copy`, which the
+/// caller deletes.
+///
+/// Errors: [`io::ErrorKind::InvalidData`] if the store is damaged, others if it cannot be read.
+pub fn verify_folder(
+    dir: &Path,
+    copy: &Path,
+    wanted: Option<ChainHead>,
+) -> io::Result<ExportCheck> {
+    let folder = Folder::new(dir.to_owned());
+    copy_store(&folder.store(), copy)?;
+    let cluster = folder.cluster().ok_or_else(|| {
+        let why = "the identity file is damaged, or another version has written it";
+        io::Error::new(io::ErrorKind::InvalidData, why)
+    })?;
+    let history = History::open(copy, ChainHead::GENESIS).map_err(engine_error)?;
+
+    let mut next = Some(RecordIndex(1));
+    let parts = std::iter::from_fn(|| {
+        let lines = match ChainPart::read(&history, next.take()?, PageLimit::MAX) {
+            Ok(part) => {
+                next = part.more.then_some(part.end.next_index());
+                part.lines().map_err(io::Error::other)
+            }
+            Err(HistoryError::Engine(error)) => Err(engine_error(error)),
+            Err(HistoryError::Refused(error)) => Err(io::Error::other(error)),
+        };
+        Some(match lines {
+            Ok(lines) => lines.into_iter().map(Ok).collect::<Vec<_>>(),
+            Err(error) => vec![Err(error)],
+        })
+    });
+
+    let header = ExportHeader::new(&cluster, ChainHead::GENESIS)
+        .to_line()
+        .map_err(io::Error::other);
+    verify_export(std::iter::once(header).chain(parts.flatten()), wanted)
+}
+
+fn copy_store(store: &Path, copy: &Path) -> io::Result<()> {
+    let data = File::open(store.join("db"))?;
+    data.try_lock_shared().map_err(|error| match error {
+        TryLockError::WouldBlock => io::Error::other("its node is running"),
+        TryLockError::Error(error) => error,
+    })?;
+
+    fs::DirBuilder::new().mode(0o700).create(copy)?;
+    for entry in fs::read_dir(store)? {
+        let entry = entry?;
+        // The only folder is `blobs`, which `PIECE_BYTES` keeps empty.
+        if entry.path().is_file() {
+            let mut target = File::create(copy.join(entry.file_name()))?;
+            io::copy(&mut File::open(entry.path())?, &mut target)?;
+        }
+    }
+    Ok(())
+}
+
+fn engine_error(error: EngineError) -> io::Error {
+    match error {
+        EngineError::Damaged(why) => io::Error::new(io::ErrorKind::InvalidData, why),
+        other => io::Error::other(other),
+    }
+}

@@ -1,0 +1,120 @@
+//! Proposes gaps of the audit log, and applies those that the leader has recorded.
+//!
+//! A node never leaves out records by itself. The leader records a gap once all nodes propose it.
+
+use std::time::Duration;
+
+use super::History;
+use crate::adapters::clock;
+use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit};
+use tanist_model::canonical_json::from_canonical_bytes;
+use tanist_model::chain::ChainHead;
+use tanist_model::chain::gap::{AuditGap, AuditGapReason};
+use tanist_model::record::Record;
+
+/// Each deletion is a record, so expired records are collected for this long.
+const DELETION_INTERVAL: Duration = Duration::from_hours(24);
+
+/// New records wait while a round looks for expired ones.
+const CHECKED_RECORDS_MAX: usize = 500;
+
+impl History {
+    /// Adds the recorded gaps that are due to the store, and deletes some of their records.
+    pub(super) async fn apply_gaps(&mut self) -> Result<(), AuditError> {
+        let stored = self.store.gaps().await?;
+        // A request that timed out may have succeeded since.
+        self.head = self.store.head().await?;
+
+        for gap in self.recorded_gaps.clone() {
+            let is_lost = gap.reason == AuditGapReason::Lost;
+            if stored.iter().any(|other| other.covers(&gap))
+                || (is_lost && !gap.contains(self.head.next_index()))
+            {
+                continue;
+            }
+
+            if is_lost && self.head != gap.after {
+                // Somebody has put an old folder back. Its records may be the only copy.
+                self.quarantine("it does not end where a recorded gap begins")
+                    .await;
+                return Ok(());
+            }
+
+            match self.store.add_gap(gap).await {
+                Ok(head) => self.head = head,
+                Err(AuditError::Conflict { .. }) => {
+                    self.quarantine("its records do not fit a recorded gap")
+                        .await;
+                    return Ok(());
+                }
+                Err(error) => return Err(error),
+            }
+            self.expired = None;
+            tracing::info!(%gap, "the audit log goes on after a gap");
+        }
+
+        // This also notices a full disk while there is nothing to store.
+        self.store.sweep().await?;
+        Ok(())
+    }
+
+    /// Returns the records that this node lacks, or else those that have expired.
+    pub(super) async fn proposed_gap(&mut self) -> Result<Option<AuditGap>, AuditError> {
+        // Raft delivers in order, so the records up to here can only come from another node.
+        let end = self
+            .pending_records
+            .front()
+            .map_or(self.delivered_head, |(before, _)| *before);
+        if end.index > self.head.index {
+            return Ok(Some(AuditGap {
+                after: self.head,
+                end,
+                reason: AuditGapReason::Lost,
+            }));
+        }
+
+        Ok(self.last_expired().await?.map(|end| AuditGap {
+            after: ChainHead::GENESIS,
+            end,
+            reason: AuditGapReason::Expired,
+        }))
+    }
+
+    /// Returns the record up to which all have expired. `None` if no deletion is due, or if the
+    /// search goes on in the next round.
+    ///
+    /// This reads every record instead of the index of times. Otherwise, one record from a leader
+    /// with a wrong clock would delete all records before it.
+    async fn last_expired(&mut self) -> Result<Option<ChainHead>, AuditError> {
+        if self.retention.is_zero() {
+            return Ok(None);
+        }
+
+        for _ in 0..CHECKED_RECORDS_MAX {
+            let (after, age_min) = match self.expired {
+                Some(head) => (head, self.retention),
+                None => (ChainHead::GENESIS, self.retention + DELETION_INTERVAL),
+            };
+            let limit = PageLimit {
+                records_max: 1,
+                ..PageLimit::MAX
+            };
+            let page = self
+                .store
+                .find(AuditQuery::range(after.next_index(), limit))
+                .await?;
+
+            match page.links.first() {
+                Some(link) if is_older(&link.bytes, age_min) => self.expired = Some(link.head()),
+                _ => return Ok(self.expired),
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn is_older(record: &[u8], age: Duration) -> bool {
+    from_canonical_bytes::<Record>(record).is_ok_and(|record| {
+        Duration::from_millis(clock::wall_ms().saturating_sub(record.wall_ms)) > age
+    })
+}

@@ -1,0 +1,95 @@
+//! Compares what the nodes have stored, and reports the condition of this node's audit log.
+
+use super::History;
+use crate::adapters::store::audit::AuditError;
+use tanist_core::control::event::AuditReport;
+
+/// For how many rounds of a second a node may lack records without storing one. In this time, it
+/// asks each other node several times.
+const STALLED_ROUNDS_MAX: u32 = 20;
+
+impl History {
+    pub(super) async fn publish_report(&mut self) {
+        let mut report = AuditReport {
+            stored: Some(self.head),
+            is_behind: self.head.index < self.committed_head.index,
+            proposed_gap: None,
+            problems: self.count_stalls(),
+        };
+        if self.failure.is_none()
+            && let Err(error) = self.check_store(&mut report).await
+        {
+            self.fail(&error);
+        }
+        if let Some(failure) = &self.failure {
+            let me = self.store.node();
+            report
+                .problems
+                .push(format!("{me} cannot store records: {}.", failure.why));
+        }
+
+        if *self.report.borrow() != report {
+            self.report.send_replace(report);
+        }
+    }
+
+    /// Returns a sentence for each node that has lacked the same record for too long.
+    fn count_stalls(&mut self) -> Vec<String> {
+        let mut behind = self.heads.borrow().clone();
+        behind.insert(self.store.node(), self.head);
+        behind.retain(|_, head| head.index < self.committed_head.index);
+        self.stalls
+            .retain(|node, (head, _)| behind.get(node).copied() == Some(*head));
+
+        let mut problems = Vec::new();
+        for (node, head) in behind {
+            let (_, rounds) = self.stalls.entry(node).or_insert((head, 0));
+            *rounds = rounds.saturating_add(1);
+            if *rounds > STALLED_ROUNDS_MAX {
+                problems.push(format!(
+                    "{node} has not stored the records from {} on: check its disk and its log, and \
+                     start all nodes that are stopped.",
+                    head.next_index()
+                ));
+            }
+        }
+        problems
+    }
+
+    async fn check_store(&mut self, report: &mut AuditReport) -> Result<(), AuditError> {
+        let me = self.store.node();
+        let heads = self.heads.borrow().clone();
+        for (node, head) in heads {
+            // A node that is ahead of this one makes the comparison itself.
+            let own = self.store.head_at(head.index).await?;
+            if node != me && own.is_some_and(|own| own != head) {
+                report.problems.push(format!(
+                    "{} and {} have stored different histories: export both audit logs, then \
+                     replace the node that differs from the other two.",
+                    me.min(node),
+                    me.max(node)
+                ));
+            }
+        }
+
+        // While Raft replays its log, the newest gaps are not known yet.
+        if self.delivered_head.index >= self.head.index {
+            for gap in self.store.gaps().await? {
+                if !self.recorded_gaps.contains(&gap) {
+                    report.problems.push(format!(
+                        "{me} lacks records {} to {}, and no record says why: stop {me}, move the \
+                         folder audit out of its node.data_dir, and start it.",
+                        gap.after.next_index(),
+                        gap.end.index
+                    ));
+                }
+            }
+        }
+
+        // Nothing expires while the copies differ, because people need them as evidence.
+        if report.problems.is_empty() || report.is_behind {
+            report.proposed_gap = self.proposed_gap().await?;
+        }
+        Ok(())
+    }
+}
