@@ -122,7 +122,7 @@ pub fn main() -> ExitStatus {
                 }
                 init::init(&settings, output).await
             }
-            Command::Rejoin(config) => init::rejoin(&load(&config)?, output).await,
+            Command::InitNewTrio(config) => init::init_new_trio(&load(&config)?, output).await,
             Command::Ask { query, target } => {
                 run_query(query, find_endpoint(target)?, style, out).await
             }

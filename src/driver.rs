@@ -286,6 +286,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 ),
                 None => return self.apply_committed(index, entry),
             },
+            LedgerEvent::MemberStores(stores) => self.step(Event::MemberStores(stores)),
             LedgerEvent::ProposalDropped => self.step(Event::ProposalDropped),
             LedgerEvent::InstallSnapshot { index, state } => match State::decode_snapshot(&state) {
                 Ok(state) => {

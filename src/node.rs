@@ -76,7 +76,7 @@ use services::pause_file;
 use services::permissions::{PermissionProblem, check_permissions};
 use services::record_log::log_records;
 use services::refusals::report_refusals;
-use tanist_core::consensus::{Members, PeerOptions};
+use tanist_core::consensus::{Admission, PeerOptions, SnapshotData, TrioId, raft_id};
 use tanist_core::control::event::{AuditReport, NodeRole, PauseFile};
 use tanist_core::control::state::State;
 use tanist_core::control::{Controller, ControllerOptions, LlmReview, Now};
@@ -564,23 +564,24 @@ async fn start_ledger(
         node: settings.node.id,
     };
     let store = RaftStore::open(&raft_dir(settings), &owner)?;
-    check_members(settings, &store.recover(0)?.snapshot.members)?;
+    let stored = store.recover(0)?;
+    check_members(settings, &stored.snapshot)?;
     let checkpoint =
         ledger::read_checkpoint(&store)?.map_or(ChainHead::GENESIS, |checkpoint| checkpoint.head);
-    let known = ledger::known_store_ids(&store, settings.other_peers().map(|peer| peer.id))?;
     let (events, inbound) = mpsc::channel(1024);
 
     let (links, peer) = if settings.is_single_node() {
         (None, PeerOptions::for_single_node(settings.node.id))
     } else {
+        let id = raft_id(settings.node.id, &store.store_id());
         let links = PeerLinks::start(
-            link_options(settings, cluster, store.store_id(), known),
+            link_options(settings, cluster, stored.admission(id)),
             events,
         )
         .await?;
         (
             Some(links),
-            PeerOptions::for_trio(settings.node.id, Uuid::new_v4().as_u64_pair().0),
+            PeerOptions::for_trio(id, Uuid::new_v4().as_u64_pair().0),
         )
     };
 
@@ -593,9 +594,10 @@ async fn start_ledger(
 }
 
 /// Refuses the data of a single node for a trio, and the other way round.
-fn check_members(settings: &Settings, stored: &Members) -> Result<(), CommandError> {
+fn check_members(settings: &Settings, stored: &SnapshotData) -> Result<(), CommandError> {
     let dir = settings.node.data_dir.display();
-    let message = match (stored.voters.len() == 1, settings.is_single_node()) {
+    let is_of_single_node = !stored.members.voters.is_empty() && stored.trio == TrioId::default();
+    let message = match (is_of_single_node, settings.is_single_node()) {
         (true, false) => format!(
             "{dir} belongs to a single node, but three nodes begin with a new audit log. To keep \
              the old one, run this node once more with `peers = []`, and save the output of \
@@ -757,12 +759,7 @@ fn peer_address(peer: &Peer) -> String {
     format!("{}:{}", peer.address.host, peer.address.port)
 }
 
-fn link_options(
-    settings: &Settings,
-    cluster: &ClusterId,
-    store_id: [u8; 16],
-    known_stores: BTreeMap<NodeId, [u8; 16]>,
-) -> LinkOptions {
+fn link_options(settings: &Settings, cluster: &ClusterId, admission: Admission) -> LinkOptions {
     // All nodes must have the same cluster ID and member list, and other code checks both. The
     // fingerprint covers no settings, because operators change them on one node after the other.
     let config_fingerprint = Sha256::digest(b"tanist-trio-1").into();
@@ -770,7 +767,6 @@ fn link_options(
         identity: PeerIdentity {
             cluster: cluster.clone(),
             node: settings.node.id,
-            store_id,
             config_fingerprint,
         },
         listen: settings.listen_address(),
@@ -783,7 +779,7 @@ fn link_options(
             certificate: settings.node.tls_cert.clone(),
             key: settings.node.tls_key.clone(),
         },
-        known_store_ids: known_stores,
+        admission,
     }
 }
 
@@ -794,27 +790,27 @@ const PEER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) async fn refusal_by_peer(
     settings: &Settings,
     cluster: &ClusterId,
-    store_id: [u8; 16],
+    admission: Admission,
     peer: &Peer,
-) -> Option<Refusal> {
-    let mut options = link_options(settings, cluster, store_id, BTreeMap::new());
+) -> anyhow::Result<Option<Refusal>> {
+    let mut options = link_options(settings, cluster, admission);
     options.listen = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
     options.peers = BTreeMap::from([(peer.id, peer_address(peer))]);
     let (events, mut inbound) = mpsc::channel(16);
-    let _links = PeerLinks::start(options, events).await.ok()?;
+    let _links = PeerLinks::start(options, events).await?;
     let answer = async {
         while let Some(event) = inbound.recv().await {
             match event {
                 LinkEvent::Up(_) | LinkEvent::Down { .. } => return None,
                 LinkEvent::Refused { refusal, .. } => return Some(refusal),
-                LinkEvent::Frame { .. } | LinkEvent::FirstContact { .. } => {}
+                LinkEvent::Frame { .. } => {}
             }
         }
         None
     };
 
-    tokio::time::timeout(PEER_CHECK_TIMEOUT, answer)
+    Ok(tokio::time::timeout(PEER_CHECK_TIMEOUT, answer)
         .await
         .ok()
-        .flatten()
+        .flatten())
 }

@@ -3,7 +3,7 @@
 //!
 //! `Probe` only reads and `Actuator` only writes, so `observe` mode needs no special code.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
 
@@ -79,6 +79,8 @@ pub trait Ledger: Send {
 #[derive(Debug, Clone)]
 pub enum LedgerEvent {
     Role(NodeRole),
+    /// The data directory of each voter.
+    MemberStores(BTreeMap<NodeId, String>),
     Committed {
         index: RaftIndex,
         entry: Vec<u8>,

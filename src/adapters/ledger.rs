@@ -17,12 +17,17 @@ use crate::adapters::peers::{LinkEvent, LinkStatus, PeerFrame, PeerLinks};
 use crate::adapters::store::redb_log::{RaftStore, StoreError};
 use crate::adapters::vital::vital;
 use crate::ports::{Ledger, LedgerEvent, PeerMessage};
-use tanist_core::consensus::{Members, Peer, PeerOptions, PeerStatus, RaftRole, StartError};
+use tanist_core::consensus::{
+    Members, Peer, PeerOptions, PeerStatus, RaftRole, StartError, name_of,
+};
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{NodeId, RaftIndex};
 use tanist_model::trio::NodeRole;
 
 const CHECKPOINT_NOTE: &str = "audit-checkpoint";
+
+/// Says why this store must never take part in its trio again.
+const FAULT_NOTE: &str = "fault";
 
 /// How long a node delays its shutdown for the transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -107,6 +112,9 @@ pub enum LedgerError {
     Thread(#[source] std::io::Error),
     #[error("cannot read the checkpoint of the audit log: {0}")]
     Note(String),
+    /// An earlier process has found that the store contradicts the other nodes.
+    #[error("{0}")]
+    Faulted(String),
 }
 
 /// Reads the last checkpoint of the audit log. Returns `None` if there is none yet.
@@ -119,27 +127,6 @@ pub fn read_checkpoint(store: &RaftStore) -> Result<Option<Checkpoint>, LedgerEr
         .map_err(|error| LedgerError::Note(error.to_string()))
 }
 
-fn store_id_note(node: NodeId) -> String {
-    format!("store-of-{node}")
-}
-
-/// Reads the store IDs of the other nodes that this node has met.
-pub fn known_store_ids(
-    store: &RaftStore,
-    peers: impl IntoIterator<Item = NodeId>,
-) -> Result<BTreeMap<NodeId, [u8; 16]>, LedgerError> {
-    let mut known = BTreeMap::new();
-    for node in peers {
-        if let Some(id) = store
-            .note(&store_id_note(node))?
-            .and_then(|bytes| <[u8; 16]>::try_from(bytes.as_ref()).ok())
-        {
-            known.insert(node, id);
-        }
-    }
-    Ok(known)
-}
-
 /// Starts the ledger with the data in `store`. `inbound` receives events from the connections in
 /// `links`. A single node has none.
 pub fn start(
@@ -148,23 +135,26 @@ pub fn start(
     links: Option<PeerLinks>,
     inbound: mpsc::Receiver<LinkEvent>,
 ) -> Result<StartedLedger, LedgerError> {
+    if let Some(fault) = store.note(FAULT_NOTE)? {
+        return Err(LedgerError::Faulted(
+            String::from_utf8_lossy(&fault).into_owned(),
+        ));
+    }
+
     let recovered = store.recover(options.recover_bytes_max)?;
     let members = recovered.snapshot.members.clone();
     let tick = options.peer.tick;
+    let peer_options = PeerOptions {
+        names: options.configured_members,
+        ..options.peer
+    };
     let (peer, first_outputs) =
-        Peer::start_with_logger(options.peer, recovered, &raft_logger::logger())?;
+        Peer::start_with_logger(peer_options, recovered, &raft_logger::logger())?;
     let disk = disk::Disk::start(store).map_err(LedgerError::Thread)?;
     let (commands, command_receiver) = mpsc::unbounded_channel();
     let (event_sender, events) = mpsc::unbounded_channel();
     let (history_sender, history) = mpsc::channel(HISTORY_QUEUE_MAX);
-    let task = task::LedgerTask::new(
-        peer,
-        disk,
-        links,
-        event_sender,
-        history_sender,
-        options.configured_members,
-    );
+    let task = task::LedgerTask::new(peer, disk, links, event_sender, history_sender);
 
     tokio::spawn(vital(task.run(
         first_outputs,
@@ -210,13 +200,14 @@ pub async fn transfer_leadership(
         .peer
         .matched
         .iter()
-        .filter(|(node, _)| up(node) && votes(node));
+        .filter(|(node, _)| up(&name_of(**node)) && votes(node));
     let Some((target, _)) = candidates.max_by_key(|(node, index)| (**index, **node)) else {
         return;
     };
 
+    let target = name_of(*target);
     tracing::info!("transferring the Raft leadership to {target}");
-    ledger.command(LedgerCommand::TransferLeadership(*target));
+    ledger.command(LedgerCommand::TransferLeadership(target));
     let another_leads = role.wait_for(|role| matches!(role, NodeRole::Follower { .. }));
     if tokio::time::timeout(TRANSFER_TIMEOUT, another_leads)
         .await

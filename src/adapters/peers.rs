@@ -29,7 +29,8 @@ use self::outbox::Outbox;
 pub use self::outbox::SendOutcome;
 pub use self::tls::TlsFiles;
 use crate::adapters::renewed::Renewed;
-use tanist_model::ids::NodeId;
+use tanist_core::consensus::{Admission, Standing, TrioId, wire};
+use tanist_model::ids::{NodeId, RaftIndex};
 
 /// Who this node is, where it listens, and which nodes it accepts.
 #[derive(Debug, Clone)]
@@ -39,8 +40,8 @@ pub struct LinkOptions {
     /// The addresses of the other nodes, as `host:port`. Only these nodes may connect.
     pub peers: BTreeMap<NodeId, String>,
     pub tls: TlsFiles,
-    /// The store IDs of the other nodes, as reported by [`LinkEvent::FirstContact`].
-    pub known_store_ids: BTreeMap<NodeId, [u8; 16]>,
+    /// Applies until the first call of [`PeerLinks::set_admission`].
+    pub admission: Admission,
 }
 
 /// A frame from another node, or news about the connection to it.
@@ -56,9 +57,6 @@ pub enum LinkEvent {
     /// The connection to this node has closed or could not be opened. Frames that were on their way
     /// may be lost.
     Down { node: NodeId, why: String },
-    /// The first contact with this node. Store its ID and pass it in
-    /// [`LinkOptions::known_store_ids`] at the next start.
-    FirstContact { node: NodeId, store_id: [u8; 16] },
     /// One node has refused the other.
     Refused {
         /// The other node, if it is known.
@@ -95,7 +93,7 @@ pub enum LinkError {
 struct Shared {
     identity: PeerIdentity,
     tls: Renewed<tls::LoadedTls>,
-    known_store_ids: Mutex<BTreeMap<NodeId, [u8; 16]>>,
+    admission: Mutex<Admission>,
     outgoing: Mutex<BTreeMap<NodeId, OutgoingLink>>,
     incoming: Mutex<BTreeMap<NodeId, AbortHandle>>,
     events: mpsc::Sender<LinkEvent>,
@@ -125,7 +123,7 @@ impl PeerLinks {
             listen,
             peers,
             tls,
-            known_store_ids,
+            admission,
         } = options;
         let tls = tls::LoadedTls::renewed(tls)?;
         let failed = |source| LinkError::Listen {
@@ -138,7 +136,7 @@ impl PeerLinks {
         let shared = Arc::new(Shared {
             identity,
             tls,
-            known_store_ids: Mutex::new(known_store_ids),
+            admission: Mutex::new(admission),
             outgoing: Mutex::new(BTreeMap::new()),
             incoming: Mutex::new(BTreeMap::new()),
             events,
@@ -208,6 +206,18 @@ impl PeerLinks {
         }
     }
 
+    /// Sets what later handshakes say about this node, and which nodes they accept.
+    pub fn set_admission(&self, admission: Admission) {
+        *lock(&self.shared.admission) = admission;
+    }
+
+    /// Closes the connection from a node, so that it has to pass the handshake again.
+    pub fn disconnect(&self, node: NodeId) {
+        if let Some(task) = lock(&self.shared.incoming).remove(&node) {
+            task.abort();
+        }
+    }
+
     /// Closes all connections. When this returns, the address can be used again.
     pub async fn stop(mut self) {
         self.listener.abort();
@@ -237,40 +247,35 @@ impl Drop for PeerLinks {
 }
 
 impl Shared {
-    /// Checks whether a node may connect. Remembers its store ID at the first contact.
-    async fn admit(&self, peer: &PeerIdentity) -> Result<(), Refusal> {
-        let known = lock(&self.outgoing).contains_key(&peer.node);
-        if !known {
+    /// Returns this node's hello for the node that is expected at the other end.
+    fn hello(&self, expected: NodeId) -> wire::Hello {
+        let own = lock(&self.admission).own;
+        wire::Hello {
+            raft_id: own.raft_id.0,
+            trio: own.trio.0,
+            applied: own.applied.0,
+            ..self.identity.to_wire(expected)
+        }
+    }
+
+    /// Checks whether the node that has sent this hello belongs to the trio, or may join it.
+    fn admit(&self, hello: &wire::Hello) -> Result<(), Refusal> {
+        let node = NodeId(hello.node_id);
+        if !lock(&self.outgoing).contains_key(&node) {
             return Err(Refusal::new(
                 handshake::Reason::UnknownNode,
-                format!("{} is not in `peers` of this node", peer.node),
+                format!("{node} is not in `peers` of this node"),
             ));
         }
 
-        let first_contact = {
-            let mut store_ids = lock(&self.known_store_ids);
-            match store_ids.get(&peer.node) {
-                Some(known_id) if *known_id != peer.store_id => {
-                    let detail = format!(
-                        "{} had another data directory before: run `tanist node rejoin` on it",
-                        peer.node
-                    );
-                    return Err(Refusal::new(handshake::Reason::StoreChanged, detail));
-                }
-                Some(_) => false,
-                None => store_ids.insert(peer.node, peer.store_id).is_none(),
-            }
+        let standing = Standing {
+            raft_id: NodeId(hello.raft_id),
+            trio: TrioId(hello.trio),
+            applied: RaftIndex(hello.applied),
         };
-
-        if first_contact {
-            self.emit(LinkEvent::FirstContact {
-                node: peer.node,
-                store_id: peer.store_id,
-            })
-            .await;
-        }
-
-        Ok(())
+        lock(&self.admission)
+            .check(standing)
+            .map_err(|why| Refusal::new(handshake::Reason::NotAMember, why.to_string()))
     }
 
     async fn emit(&self, event: LinkEvent) {

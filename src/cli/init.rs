@@ -1,12 +1,10 @@
-//! `tanist node init` and `tanist node rejoin`: prepare an empty data directory.
+//! `tanist node init`: prepares an empty data directory.
 
 use std::io::Write;
 
 use anyhow::Context;
-use futures::future::join_all;
 use uuid::Uuid;
 
-use crate::adapters::peers::Refusal;
 use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::OutputFormat;
@@ -14,16 +12,16 @@ use crate::config::Settings;
 use crate::node;
 use crate::node::data_dir::{CLUSTER_FILE, raft_dir};
 use crate::node::kafka_access::{KafkaAccess, query_cluster_id};
-use tanist_core::consensus::{Members, RecoveredState};
+use tanist_core::consensus::{Admission, Members, RecoveredState, raft_id};
 use tanist_model::ids::ClusterId;
 use tanist_text::render;
 
-/// Prepares a node of a new trio.
+/// Prepares an empty node. Once it runs, it joins its trio, or founds one with two other empty
+/// nodes.
 pub(super) async fn init(settings: &Settings, output: OutputFormat) -> anyhow::Result<ExitStatus> {
     let cluster = find_cluster_id(settings).await?;
-    let store_id = *Uuid::new_v4().as_bytes();
-    ask_peers(settings, &cluster, store_id, |_| false).await?;
-    prepare_new(settings, &cluster, store_id)?;
+    ask_peers(settings, &cluster).await?;
+    prepare_new(settings, &cluster, *Uuid::new_v4().as_bytes())?;
     let words = format!(
         "{} is ready for node {} of Kafka cluster {cluster}; start the node with `tanist run`",
         settings.node.data_dir.display(),
@@ -32,27 +30,25 @@ pub(super) async fn init(settings: &Settings, output: OutputFormat) -> anyhow::R
     print_prepared(settings, &cluster, words, output)
 }
 
-/// Prepares a node that replaces a lost one. It waits until the trio admits it under its new ID.
-pub(super) async fn rejoin(
+/// Prepares a node that begins a trio without waiting for the other two.
+pub(super) async fn init_new_trio(
     settings: &Settings,
     output: OutputFormat,
 ) -> anyhow::Result<ExitStatus> {
+    if settings.is_single_node() {
+        return init(settings, output).await;
+    }
+
     let cluster = find_cluster_id(settings).await?;
+    refuse_if_old_node_runs(settings, &cluster).await?;
     let store_id = *Uuid::new_v4().as_bytes();
-    // The other nodes learn the new ID when they restart.
-    ask_peers(settings, &cluster, store_id, Refusal::is_unknown_node).await?;
-    prepare(
-        settings,
-        &cluster,
-        store_id,
-        &RecoveredState::awaiting_admission(),
-    )?;
+    let first = RecoveredState::new_trio([raft_id(settings.node.id, &store_id)].into());
+    prepare(settings, &cluster, store_id, &first)?;
 
     let words = format!(
-        "{} is ready: start node {} with `tanist run`. It joins as a learner and votes once it \
-         has caught up",
-        settings.node.data_dir.display(),
-        settings.node.id
+        "{} is ready for a new trio; start the node with `tanist run`. Prepare the other two \
+         nodes with `tanist node init`, without --new-trio",
+        settings.node.data_dir.display()
     );
     print_prepared(settings, &cluster, words, output)
 }
@@ -81,18 +77,18 @@ fn print_prepared(
     Ok(ExitStatus::Yes)
 }
 
-/// Writes the data directory of a new trio's node, or of a single node.
+/// Writes the data directory of an empty node of a trio, or of a single node.
 pub(super) fn prepare_new(
     settings: &Settings,
     cluster: &ClusterId,
     store_id: [u8; 16],
 ) -> anyhow::Result<()> {
-    prepare(
-        settings,
-        cluster,
-        store_id,
-        &RecoveredState::bootstrap(Members::voters(settings.node_ids())),
-    )
+    let first = if settings.is_single_node() {
+        RecoveredState::bootstrap(Members::voters([settings.node.id]))
+    } else {
+        RecoveredState::awaiting_admission()
+    };
+    prepare(settings, cluster, store_id, &first)
 }
 
 fn prepare(
@@ -142,37 +138,48 @@ async fn find_cluster_id(settings: &Settings) -> anyhow::Result<ClusterId> {
         })
 }
 
-/// Fails if another node refuses this one, for example because it knows this node ID with a
-/// different data directory. Votes from that directory may still count.
-///
-/// The other nodes remember the `store_id` of this check, so the new directory must use the same
-/// one.
-async fn ask_peers(
-    settings: &Settings,
-    cluster: &ClusterId,
-    store_id: [u8; 16],
-    is_expected: fn(&Refusal) -> bool,
-) -> anyhow::Result<()> {
-    let ask = |peer| node::refusal_by_peer(settings, cluster, store_id, peer);
-    let mut answers = settings
-        .other_peers()
-        .map(|peer| peer.id)
-        .zip(join_all(settings.other_peers().map(ask)).await);
-    let refused =
-        answers.find_map(|(peer, refusal)| Some((peer, refusal.filter(|it| !is_expected(it))?)));
-    let Some((peer, reason)) = refused else {
-        return Ok(());
-    };
+/// Fails if a running node refuses this one, for example because it watches another Kafka cluster.
+async fn ask_peers(settings: &Settings, cluster: &ClusterId) -> anyhow::Result<()> {
+    for peer in settings.other_peers() {
+        let answer = node::refusal_by_peer(settings, cluster, Admission::default(), peer).await;
 
-    let message = format!(
-        "node {peer} refuses node {}: {reason}. If this node replaces one that has lost its data \
-         directory, give it a new id in the settings of all three nodes and run `tanist node \
-         rejoin`",
-        settings.node.id
-    );
-    Err(CommandError {
+        // The certificates may come later, and the other nodes learn a new name when they restart.
+        if let Ok(Some(refusal)) = answer
+            && !refusal.is_unknown_node()
+        {
+            return Err(refused(format!("cannot join {}: {refusal}", peer.id)));
+        }
+    }
+
+    Ok(())
+}
+
+/// Fails if another node runs and is not empty. Two trios must never act on one Kafka cluster.
+async fn refuse_if_old_node_runs(settings: &Settings, cluster: &ClusterId) -> anyhow::Result<()> {
+    // Only an empty node accepts a member of an unknown trio.
+    let id = raft_id(settings.node.id, Uuid::new_v4().as_bytes());
+    let stranger = RecoveredState::new_trio([id].into());
+
+    for peer in settings.other_peers() {
+        let refusal =
+            node::refusal_by_peer(settings, cluster, stranger.admission(id), peer).await?;
+        if refusal.is_some() {
+            return Err(refused(format!(
+                "{} still runs with its data, so nothing was changed. If two nodes have their \
+                 data, start both, and run `tanist node init` for the third. Otherwise stop all \
+                 nodes first",
+                peer.id
+            )));
+        }
+    }
+
+    Ok(())
+}
+
+fn refused(message: String) -> anyhow::Error {
+    CommandError {
         status: ExitStatus::No,
         message,
     }
-    .into())
+    .into()
 }

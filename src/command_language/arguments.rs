@@ -644,14 +644,15 @@ enum ConfigArguments {
 
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 enum NodeArguments {
-    /// Prepare an empty data directory for a new node
+    /// Prepare an empty data directory for a node that is new or has lost its data
     Init {
         /// Do nothing if it is prepared already
         #[arg(long)]
         if_needed: bool,
+        /// Begin a new trio without waiting for the other two nodes. Use it on one node only
+        #[arg(long, conflicts_with = "if_needed")]
+        new_trio: bool,
     },
-    /// Prepare an empty data directory for a node that has lost its data and got a new ID
-    Rejoin,
     /// Create the certificates with which the nodes recognise each other, or renew them
     Certificates {
         /// The machines of nodes 1, 2 and 3, for example tanist-1,tanist-2,tanist-3
@@ -678,8 +679,8 @@ pub enum Command {
     Run(PathBuf),
     /// Prepare an empty data directory. With `if_needed`, accept one that is prepared already.
     Init { config: PathBuf, if_needed: bool },
-    /// Prepare the data directory of a node whose data was lost.
-    Rejoin(PathBuf),
+    /// Prepare the data directory of a node that begins a trio alone.
+    InitNewTrio(PathBuf),
     /// Check a settings file.
     CheckConfig(PathBuf),
     /// Print the settings of a file, or the defaults.
@@ -985,11 +986,13 @@ impl CommandArguments {
 impl NodeArguments {
     fn into_command(self, target: Target) -> Result<Command, UsageError> {
         Ok(match self {
-            Self::Init { if_needed } => Command::Init {
+            Self::Init { new_trio: true, .. } => {
+                Command::InitNewTrio(config_for(target, "node init")?)
+            }
+            Self::Init { if_needed, .. } => Command::Init {
                 config: config_for(target, "node init")?,
                 if_needed,
             },
-            Self::Rejoin => Command::Rejoin(config_for(target, "node rejoin")?),
             Self::Certificates { hosts, folder } => Command::CreateCertificates { hosts, folder },
         })
     }
@@ -1402,8 +1405,8 @@ mod tests {
             Command::Run(config.clone())
         );
         assert!(matches!(
-            meant("-o json node rejoin --config n").unwrap(),
-            Command::Rejoin(_)
+            meant("-o json node init --new-trio --config n").unwrap(),
+            Command::InitNewTrio(_)
         ));
 
         assert_eq!(

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use http::Uri;
 
+use tanist_core::consensus::NAME_MAX;
 use tanist_core::decide::policy::Mode;
 use tanist_model::ids::NodeId;
 use tanist_model::login::SaslMechanism;
@@ -48,6 +49,7 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
             "node.id",
             "no entry of peers has this id: add this node",
         ),
+        (node.id.0 > NAME_MAX, "node.id", "must be at most 65535"),
         (
             is_single && node.id == NodeId(0),
             "node.id",

@@ -30,8 +30,7 @@ pub(crate) fn read_cluster_id(settings: &Settings) -> anyhow::Result<ClusterId> 
     let file = settings.node.data_dir.join(CLUSTER_FILE);
     let text = std::fs::read_to_string(&file).with_context(|| {
         format!(
-            "cannot read {}: run `tanist node init` to prepare a new node, or `tanist node \
-             rejoin` if the data of this node was lost",
+            "cannot read {}: run `tanist node init` if this node is new or has lost its data",
             file.display()
         )
     })?;

@@ -14,7 +14,7 @@ use crate::adapters::peers::tls::certificate_name;
 use crate::adapters::peers::{LinkEvent, LinkOptions, PeerIdentity, PeerLinks, TlsFiles};
 use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity, NewRecord, OpenedStore};
 use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
-use tanist_core::consensus::{Members, PeerOptions, RecoveredState};
+use tanist_core::consensus::{Admission, Members, PeerOptions, RecoveredState};
 use tanist_model::canonical_json::to_canonical_bytes;
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{ClusterId, Digest, NodeId, Term};
@@ -87,7 +87,6 @@ pub(super) async fn links(node: u64, peers: BTreeMap<NodeId, String>) -> Links {
         certificates::issue(&hosts, folder.path()).unwrap();
         folder
     });
-    let store_id = store_id(node);
     let node = NodeId(node);
     let file = |kind: &str| {
         FOLDER
@@ -103,7 +102,6 @@ pub(super) async fn links(node: u64, peers: BTreeMap<NodeId, String>) -> Links {
     let identity = PeerIdentity {
         cluster: cluster(),
         node,
-        store_id,
         config_fingerprint: [0; 32],
     };
 
@@ -113,7 +111,7 @@ pub(super) async fn links(node: u64, peers: BTreeMap<NodeId, String>) -> Links {
         listen,
         peers,
         tls,
-        known_store_ids: BTreeMap::new(),
+        admission: Admission::default(),
     };
     let (events, inbound) = mpsc::channel(64);
     (PeerLinks::start(options, events).await.unwrap(), inbound)

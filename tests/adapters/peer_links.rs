@@ -13,6 +13,7 @@ use bytes::Bytes;
 use tanist::adapters::peers::handshake::Reason;
 use tanist::adapters::peers::{LinkEvent, PeerFrame, PeerLinks, SendOutcome};
 use tanist_core::consensus::wire::RaftPeerMessage;
+use tanist_core::consensus::{RecoveredState, raft_id};
 use tanist_lab::Direction;
 use tanist_lab::link::{Gate, Link};
 use tanist_model::ids::{ClusterId, NodeId};
@@ -152,30 +153,21 @@ async fn restarted_node_is_connected_again() {
 }
 
 #[tokio::test]
-async fn node_with_another_store_id_is_refused() {
+async fn replaced_store_and_other_trio_are_refused() {
     let at_a = free_address();
-    let at_b = free_address();
-    let mut a = Node::start(options(A, at_a, &[(B, at_b)], certificate(A))).await;
-    let b = Node::start(options(B, at_b, &[(A, at_a)], certificate(B))).await;
-    a.until(|event| {
-        *event
-            == LinkEvent::FirstContact {
-                node: B,
-                store_id: [2; 16],
-            }
-    })
-    .await;
+    let a = Node::start(options(A, at_a, &[(B, free_address())], certificate(A))).await;
+    let trio = RecoveredState::new_trio([A, raft_id(B, b"new")].into());
+    a.links.set_admission(trio.admission(A));
 
-    b.stop().await;
-    let mut wiped = options(B, at_b, &[(A, at_a)], certificate(B));
-    wiped.identity.store_id = [77; 16];
-    let mut b = Node::start(wiped).await;
-    let refusal = b.refused(A).await;
-    assert_eq!(refusal.reason, Reason::StoreChanged);
-    assert!(
-        refusal.to_string().contains("tanist node rejoin"),
-        "{refusal}"
-    );
+    let old = raft_id(B, b"old");
+    let other = RecoveredState::new_trio([old].into());
+    for (stored, expected) in [(trio, "has replaced"), (other, "different trios")] {
+        let mut returning = options(B, free_address(), &[(A, at_a)], certificate(B));
+        returning.admission = stored.admission(old);
+        let refusal = Node::start(returning).await.refused(A).await;
+        assert_eq!(refusal.reason, Reason::NotAMember);
+        assert!(refusal.to_string().contains(expected), "{refusal}");
+    }
 }
 
 #[tokio::test]

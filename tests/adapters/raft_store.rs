@@ -10,7 +10,7 @@ mod writer;
 use std::fs;
 
 use tanist::adapters::store::redb_log::{RaftStore, StoreError, StoreOwner};
-use tanist_core::consensus::{Members, RecoveredState, SnapshotData, SnapshotWrite};
+use tanist_core::consensus::{Members, RecoveredState, SnapshotData, SnapshotWrite, TrioId};
 use tanist_model::ids::{ClusterId, NodeId, RaftIndex, Term};
 use writer::{first, owner, persist, prepared};
 
@@ -63,6 +63,7 @@ fn log_stays_consistent_after_snapshot_and_compaction() {
         index: RaftIndex(60),
         term: Term(1),
         members,
+        trio: TrioId(7),
         state: vec![5; 300_000].into(),
     };
     let mut snapshot = persist(100);
@@ -137,7 +138,7 @@ fn notes_do_not_change_the_log() {
 }
 
 #[test]
-fn unprepared_directory_error_names_init_and_rejoin() {
+fn unprepared_directory_error_names_init() {
     let dir = tempfile::tempdir().unwrap();
     for dir in [dir.path().to_owned(), dir.path().join("missing")] {
         let error = RaftStore::open(&dir, &owner()).unwrap_err();
@@ -146,10 +147,7 @@ fn unprepared_directory_error_names_init_and_rejoin() {
             "{error}"
         );
         let message = error.to_string();
-        assert!(
-            message.contains("tanist node init") && message.contains("tanist node rejoin"),
-            "{message}"
-        );
+        assert!(message.contains("tanist node init"), "{message}");
     }
 }
 

@@ -87,7 +87,7 @@ fn invariants_hold_under_network_and_disk_faults() {
 }
 
 #[test]
-fn wiped_node_is_replaced_under_a_new_id() {
+fn wiped_node_joins_again_under_its_name() {
     let mut replaced = 0;
     for seed in 0..seeds() / 4 {
         replaced += u64::from(must_hold(seed, Chaos::FullWithWipe).rejoin.is_done());

@@ -98,7 +98,7 @@ fn setup_mistakes_give_one_clear_message() {
         let trio = Trio::prepare(&testbed.cluster, folder.path(), options("auto")).unwrap();
         let config = trio.config(1).unwrap();
         let good = fs::read_to_string(config).unwrap();
-        fails(&trio, 1, &["run"], 2, &["node init", "node rejoin"]).await;
+        fails(&trio, 1, &["run"], 2, &["node init"]).await;
 
         edit(config, "failback_after", "failback_aftr");
         let file = config.display().to_string();

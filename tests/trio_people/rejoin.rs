@@ -1,161 +1,89 @@
-//! A node that has lost its data directory cannot return under its old ID. With a new ID, it must
-//! catch up before it votes.
+//! Nodes lose their data directories. After each kind of recovery, a real failover must work.
 
 use std::fs;
 
-use nix::sys::signal::Signal;
-use tanist::adapters::clock;
 use tanist_lab::trio::NODE_IDS;
 
-use crate::test_trio::{TestTrio, options};
-use crate::testbed::{PATIENCE, until, with_testbed};
+use crate::test_trio::{TestTrio, is_done, options};
+use crate::testbed::{BEFORE_KAFKA, PATIENCE, until, with_testbed};
 
-/// The new ID of the lost node. No node has used it before.
-const NEW: u64 = 4;
+const REASON: &str = "something to remember";
 
-/// Replaces the ID of the lost node in the settings of all three nodes.
-fn rename(nodes: &TestTrio, lost: u8) {
-    for id in NODE_IDS {
-        let config = nodes.trio.config(id).unwrap();
-        let text = fs::read_to_string(config).unwrap();
-        let renamed = text.replace(&format!("id = {lost}"), &format!("id = {NEW}"));
-        assert_ne!(renamed, text);
-        fs::write(config, renamed).unwrap();
-    }
-}
+/// Pauses a trio and runs `recover`. Then checks the records of node 3, and a failover that needs
+/// its vote.
+fn check(recover: impl AsyncFnOnce(&TestTrio)) {
+    with_testbed(async |testbed| {
+        let topic = testbed.topic().await;
+        let nodes = TestTrio::open(testbed, options("auto")).await;
+        let (leader, _) = nodes.await_ready().await;
+        nodes
+            .run_expecting(leader, &["pause", "--reason", REASON], 0)
+            .await;
+        nodes.await_same_head(1, leader).await;
 
-/// Creates the certificate for the new ID, as docs/install.md says.
-async fn replace_certificate(nodes: &TestTrio, lost: u8) {
-    let config = nodes.trio.config(lost).unwrap();
-    let folder = config.parent().unwrap().with_file_name("certificates");
-    let hosts = ["localhost"; 4].join(",");
-    nodes
-        .run_expecting(
-            lost,
-            &[
-                "node",
-                "certificates",
-                "--for",
-                &hosts,
-                "--folder",
-                folder.to_str().unwrap(),
-            ],
-            0,
-        )
+        recover(&nodes).await;
+        for id in NODE_IDS.into_iter().rev() {
+            await_problems(&nodes, id, "[]").await;
+        }
+        nodes.await_same_head(3, 1).await;
+        nodes
+            .await_record(3, "the old pause", |entry| {
+                entry["record"]["body"]["paused"]["reason"] == REASON
+            })
+            .await;
+        until("a second record that n3 has joined", PATIENCE, async || {
+            let mut records = nodes.records(3).await;
+            records.retain(|entry| entry["record"]["body"]["member_joined"]["node"] == 3);
+            (records.len() == 2).then_some(())
+        })
         .await;
+        assert!(!nodes.status(3).await.unwrap()["paused"].is_null());
 
-    let text = fs::read_to_string(config).unwrap();
-    fs::write(
-        config,
-        text.replace(&format!("node-{lost}."), &format!("node-{NEW}.")),
-    )
-    .unwrap();
+        nodes.await_ready().await;
+        nodes.trio.kill_node(1).unwrap();
+        let leader = nodes.another_leads(3, 1).await;
+        nodes.run_expecting(3, &["resume"], 0).await;
+
+        let fault = testbed.freeze_victim();
+        let took = testbed.recovered(&topic, fault).await;
+        assert!(took < BEFORE_KAFKA, "{took:?}");
+        nodes.await_record(leader, "an outcome", is_done).await;
+    });
 }
 
-async fn problems(nodes: &TestTrio, id: u8) -> Option<String> {
-    Some(nodes.status(id).await?["problems"].to_string())
+async fn await_problems(nodes: &TestTrio, id: u8, part: &str) {
+    until(
+        &format!("the problems {part} on n{id}"),
+        PATIENCE,
+        async || {
+            let problems = nodes.status(id).await?["problems"].to_string();
+            problems.contains(part).then_some(())
+        },
+    )
+    .await;
+}
+
+fn lose_disk(nodes: &TestTrio, id: u8) {
+    nodes.trio.kill_node(id).unwrap();
+    fs::remove_dir_all(nodes.trio.data_dir(id).unwrap()).unwrap();
+}
+
+/// Starts a node as the Helm chart does.
+async fn start(nodes: &TestTrio, id: u8) {
+    nodes
+        .run_expecting(id, &["node", "init", "--if-needed"], 0)
+        .await;
+    nodes.trio.start_node(id).unwrap();
 }
 
 #[test]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
-fn wiped_node_can_only_return_under_a_new_id() {
-    with_testbed(async |testbed| {
-        testbed.topic().await;
-        let nodes = TestTrio::open(testbed, options("auto")).await;
-        let (leader, lost) = nodes.await_ready().await;
-        let other = NODE_IDS
-            .into_iter()
-            .find(|id| ![leader, lost].contains(id))
-            .unwrap();
+fn wiped_node_joins_again_by_itself() {
+    check(async |nodes| {
+        lose_disk(nodes, 3);
         nodes
-            .run_expecting(leader, &["pause", "--reason", "something to remember"], 0)
+            .run_expecting(3, &["node", "init", "--new-trio"], 1)
             .await;
-        nodes.trio.kill_node(lost).unwrap();
-        fs::remove_dir_all(nodes.trio.data_dir(lost).unwrap()).unwrap();
-
-        let refused = nodes.run_expecting(lost, &["run"], 2).await;
-        assert!(refused.stderr.contains("node rejoin"), "{}", refused.stderr);
-        let refused = nodes.run_expecting(lost, &["node", "init"], 1).await;
-        assert!(
-            refused.stderr.contains("new id") && refused.stderr.contains("node rejoin"),
-            "{}",
-            refused.stderr
-        );
-        assert!(
-            !nodes.trio.data_dir(lost).unwrap().exists(),
-            "a refused init must not leave a data directory"
-        );
-
-        rename(&nodes, lost);
-        replace_certificate(&nodes, lost).await;
-        let refused = nodes.run_expecting(lost, &["node", "init"], 1).await;
-        assert!(refused.stderr.contains("node rejoin"), "{}", refused.stderr);
-        let ready = nodes.run_expecting(lost, &["node", "rejoin"], 0).await;
-        assert!(ready.stdout.contains("learner"), "{}", ready.stdout);
-        nodes.trio.start_node(lost).unwrap();
-        let waits = until(
-            "the new node to wait for its admission",
-            PATIENCE,
-            async || {
-                problems(&nodes, lost)
-                    .await
-                    .filter(|text| text.contains("have not admitted this node"))
-            },
-        )
-        .await;
-
-        println!("before its admission: {waits}");
-        // Restart one node after the other, as an operator would, so that a majority of the nodes
-        // always has the data.
-        for id in [other, leader] {
-            nodes.trio.kill_node(id).unwrap();
-            nodes.trio.start_node(id).unwrap();
-        }
-
-        let learns = until("the new node to be a learner", PATIENCE, async || {
-            problems(&nodes, other)
-                .await
-                .filter(|text| text.contains("is a learner"))
-        })
-        .await;
-        println!("then: {learns}");
-        until(
-            "the new node to replace the lost one as a voter",
-            PATIENCE,
-            async || {
-                let on_old_node = problems(&nodes, other).await?;
-                let on_new_node = problems(&nodes, lost).await?;
-                ([on_old_node, on_new_node].iter().all(|text| text == "[]")).then_some(())
-            },
-        )
-        .await;
-
-        nodes.await_same_head(lost, other).await;
-        let records = nodes.records(lost).await;
-        let has_old_record = records
-            .iter()
-            .any(|entry| entry["record"]["body"]["paused"]["reason"] == "something to remember");
-        assert!(has_old_record, "an earlier record is missing: {records:#?}");
-
-        // Without one of the old nodes, the new node's vote is needed for a majority. A leader
-        // transfers its leadership when it gets SIGTERM.
-        let stopped = clock::now();
-        nodes.trio.signal(leader, Signal::SIGTERM).unwrap();
-        let led_by = until(
-            "both remaining nodes to follow a new leader",
-            PATIENCE,
-            async || {
-                let old = nodes.status(other).await?["leader"].as_u64()?;
-                let new = nodes.status(lost).await?["leader"].as_u64()?;
-                (old == new && old != u64::from(leader)).then_some(old)
-            },
-        )
-        .await;
-
-        println!(
-            "n{leader} stopped: n{led_by} leads, seen after {:?}",
-            stopped.elapsed()
-        );
-        nodes.run_expecting(lost, &["resume"], 0).await;
+        start(nodes, 3).await;
     });
 }

@@ -14,12 +14,17 @@
 //! - It reads its storage synchronously, so [`log::MemLog`] keeps the log in memory.
 //! - It forwards proposals without reporting their outcome, so only the leader accepts proposals.
 //!
+//! Inputs and outputs call other nodes by their names. [`Members`], votes and the contents of
+//! messages use Raft IDs: see [`raft_id`].
+//!
 //! If raft-rs panics, an invariant is broken. The process must then end; do not catch the panic.
 
 pub mod check;
 mod convert;
 mod election;
+mod identity;
 pub mod io;
+mod joining;
 pub mod log;
 pub mod members;
 mod peer;
@@ -30,6 +35,7 @@ pub mod wire;
 
 pub use check::Rejected;
 pub use convert::{snapshot_from_wire, snapshot_to_wire};
+pub use identity::{Admission, NAME_MAX, NotAdmitted, Standing, TrioId, name_of, raft_id};
 pub use io::{
     CommittedEntries, DropReason, HardState, Input, Leadership, LogEntry, LogPosition, Output,
     PeerFault, Persist, PersistToken, RaftProposal, RaftRole, SnapshotWrite,

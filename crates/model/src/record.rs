@@ -68,6 +68,12 @@ pub enum Body {
         cluster: ClusterId,
     },
     LeaderElected,
+    /// A node has become a voter, for the first time or with a new data directory.
+    MemberJoined {
+        node: NodeId,
+        /// Identifies the data directory.
+        store: String,
+    },
     /// The Raft leader has asked another node to lead.
     LeadershipTransferred {
         to: NodeId,
@@ -266,6 +272,7 @@ impl Body {
         match self {
             Self::Initialized { .. } => "initialized",
             Self::LeaderElected => "leader elected",
+            Self::MemberJoined { .. } => "member joined",
             Self::LeadershipTransferred { .. } => "leadership transferred",
             Self::PolicyChanged { .. } => "policy",
             Self::IncidentOpened(_) => "opened",

@@ -158,6 +158,7 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
         // People get notifications.
         Body::Alert { .. } | Body::AlertEnded { .. } => return None,
         Body::AuditGap { gap, .. } => ("trio", gap.to_string()),
+        Body::MemberJoined { node, .. } => ("trio", format!("{node} votes with its new disk")),
         Body::AuditLogRebuilt { node } => ("trio", format!("{node} has rebuilt its audit log")),
     })
 }

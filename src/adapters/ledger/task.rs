@@ -8,10 +8,10 @@ use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 
 use super::disk::{Disk, DiskResult};
-use super::{LedgerCommand, LedgerStatus, store_id_note};
+use super::{FAULT_NOTE, LedgerCommand, LedgerStatus};
 use crate::adapters::peers::{LinkEvent, PeerFrame, PeerLinks, SendOutcome};
 use crate::ports::{LedgerEvent, PeerMessage};
-use tanist_core::consensus::{Input, Output, Peer, RaftProposal, RaftRole, next_change};
+use tanist_core::consensus::{Input, Output, Peer, PeerFault, RaftProposal, Rejected};
 use tanist_model::ids::NodeId;
 
 const MEMBERS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,7 +23,8 @@ pub(super) struct LedgerTask {
     events: mpsc::UnboundedSender<LedgerEvent>,
     history: mpsc::Sender<(NodeId, PeerFrame)>,
     refusals: BTreeMap<NodeId, String>,
-    configured_members: BTreeSet<NodeId>,
+    /// Ends this task as soon as the disk has stored it.
+    fault: Option<PeerFault>,
     pending_change_token: Option<u64>,
     last_token: u64,
     /// Nodes to which a Raft message could not be sent.
@@ -38,10 +39,9 @@ impl LedgerTask {
         links: Option<PeerLinks>,
         events: mpsc::UnboundedSender<LedgerEvent>,
         history: mpsc::Sender<(NodeId, PeerFrame)>,
-        configured_members: BTreeSet<NodeId>,
     ) -> Self {
         Self {
-            configured_members,
+            fault: None,
             pending_change_token: None,
             peer,
             disk,
@@ -93,22 +93,32 @@ impl LedgerTask {
 
     /// Requests the next change towards the configured members, if this node leads.
     fn reconcile_members(&mut self) {
-        let status = self.peer.status();
-        if status.leadership.role != RaftRole::Leading {
-            return;
-        }
+        self.publish_admission();
 
-        if let Some(change) = next_change(&status.members, &self.configured_members) {
-            tracing::warn!(
-                ?change,
-                "changing the members of the trio to those in the settings"
-            );
+        if let Some(change) = self.peer.next_member_change() {
+            tracing::info!(?change, "changing the members of the trio");
             self.last_token = self.last_token.wrapping_add(1);
             self.pending_change_token = Some(self.last_token);
             self.step(Input::ChangeMembers {
                 token: self.last_token,
                 change,
             });
+        }
+    }
+
+    fn publish_admission(&self) {
+        if let Some(links) = &self.links {
+            links.set_admission(self.peer.admission());
+        }
+    }
+
+    fn on_rejected(&self, from: NodeId, why: Rejected) {
+        match (why, &self.links) {
+            // These are normal while this node joins.
+            (Rejected::OtherStore | Rejected::AwaitsAdmission, _) => {}
+            // One of the two nodes was still empty at the handshake.
+            (Rejected::OtherTrio, Some(links)) => links.disconnect(from),
+            _ => tracing::warn!(?why, "refused a Raft message from {from}"),
         }
     }
 
@@ -165,7 +175,11 @@ impl LedgerTask {
             DiskResult::Checkpointed(checkpoint) => self.step(Input::Compact {
                 up_to: checkpoint.raft_index,
             }),
-            DiskResult::Noted => {}
+            DiskResult::Noted => {
+                if let Some(fault) = self.fault {
+                    self.fail(fault.to_string());
+                }
+            }
             DiskResult::Failed(error) => self.fail(format!("cannot write the Raft log: {error}")),
         }
     }
@@ -203,9 +217,6 @@ impl LedgerTask {
             LinkEvent::Down { node, why } => {
                 tracing::debug!(%why, "not connected to {node}");
                 self.step(Input::PeerUnreachable(node));
-            }
-            LinkEvent::FirstContact { node, store_id } => {
-                self.disk.put_note(store_id_note(node), store_id.to_vec())
             }
             LinkEvent::Refused { node, refusal } => {
                 tracing::warn!("{refusal}");
@@ -277,12 +288,17 @@ impl LedgerTask {
                     );
                 }
                 Output::MembersChanged(members) => {
+                    self.publish_admission();
+                    self.emit(LedgerEvent::MemberStores(members.stores()));
                     tracing::info!(?members, "the members of the trio are now")
                 }
-                Output::Rejected { from, why } => {
-                    tracing::warn!(?why, "refused a Raft message from {from}")
+                Output::Rejected { from, why } => self.on_rejected(from, why),
+                Output::Faulted(fault) => {
+                    // The next leader may not notice the loss, and would let this store vote again.
+                    self.disk
+                        .put_note(FAULT_NOTE.to_owned(), fault.to_string().into_bytes());
+                    self.fault = Some(fault);
                 }
-                Output::Faulted(fault) => self.fail(fault.to_string()),
             }
         }
     }

@@ -98,6 +98,7 @@ mod tests {
             index: 4,
             term: 2,
             members: None,
+            trio: 7,
             state: Bytes::from_static(b"state"),
         };
 

@@ -10,7 +10,7 @@ pub use tanist_core::consensus::wire::refusal::Reason;
 use tanist_model::ids::{ClusterId, NodeId};
 
 /// Increase this when a change of the frames would confuse older versions.
-const PROTOCOL_VERSION: u32 = 1;
+const PROTOCOL_VERSION: u32 = 2;
 
 /// Limits how much of another node's text is shown.
 const DETAIL_CHARS_MAX: usize = 300;
@@ -21,8 +21,6 @@ pub struct PeerIdentity {
     /// The Kafka cluster that its trio manages.
     pub cluster: ClusterId,
     pub node: NodeId,
-    /// A random ID of its data directory.
-    pub store_id: [u8; 16],
     /// SHA-256 of the settings that must be equal on all nodes.
     pub config_fingerprint: [u8; 32],
 }
@@ -95,8 +93,9 @@ impl fmt::Display for Refusal {
             Reason::WrongNode => {
                 "another node was expected at this address: compare the addresses in `peers`"
             }
-            Reason::StoreChanged => {
-                "its data directory has changed, so it may vote twice in one term"
+            Reason::NotAMember => {
+                "a data directory is out of date: stop its node, move the directory away, and run \
+                 `tanist node init`"
             }
             Reason::ConfigDiffers => {
                 "settings differ that must be equal on all nodes: compare `tanist config print` \
@@ -130,15 +129,15 @@ impl PeerIdentity {
             protocol_version: PROTOCOL_VERSION,
             kafka_cluster_id: self.cluster.0.clone(),
             node_id: self.node.0,
-            store_id: Bytes::copy_from_slice(&self.store_id),
             config_fingerprint: Bytes::copy_from_slice(&self.config_fingerprint),
             expected_node_id: expected.0,
+            ..wire::Hello::default()
         }
     }
 
     /// Checks the hello of another node and returns its identity, or the first reason to refuse it.
     ///
-    /// The caller must still check membership, store ID and certificate.
+    /// The caller must still check membership and certificate.
     pub(super) fn check(&self, hello: &wire::Hello) -> Result<Self, Refusal> {
         if hello.protocol_version != PROTOCOL_VERSION {
             let detail = format!(
@@ -170,14 +169,9 @@ impl PeerIdentity {
             ));
         }
 
-        let store_id = hello.store_id.as_ref().try_into();
-        let store_id = store_id.map_err(|_length| {
-            Refusal::new(Reason::Malformed, "its store ID has an invalid length")
-        })?;
         Ok(Self {
             cluster: self.cluster.clone(),
             node: NodeId(hello.node_id),
-            store_id,
             config_fingerprint: self.config_fingerprint,
         })
     }
@@ -191,7 +185,6 @@ mod tests {
         PeerIdentity {
             cluster: ClusterId("the-cluster".into()),
             node: NodeId(node),
-            store_id: [u8::try_from(node).unwrap(); 16],
             config_fingerprint: [9; 32],
         }
     }
@@ -210,11 +203,11 @@ mod tests {
         for (hello, reason, expected) in [
             (
                 wire::Hello {
-                    protocol_version: 2,
+                    protocol_version: 3,
                     ..hello.clone()
                 },
                 Reason::ProtocolVersion,
-                "uses protocol 2",
+                "uses protocol 3",
             ),
             (
                 wire::Hello {
@@ -247,14 +240,6 @@ mod tests {
                 },
                 Reason::ConfigDiffers,
                 "0909",
-            ),
-            (
-                wire::Hello {
-                    store_id: Bytes::new(),
-                    ..hello.clone()
-                },
-                Reason::Malformed,
-                "store ID",
             ),
         ] {
             let refusal = identity(1).check(&hello).unwrap_err();

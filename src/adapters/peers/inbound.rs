@@ -72,20 +72,16 @@ async fn perform_handshake(shared: &Shared, tcp: TcpStream) -> Option<(NodeId, P
         return None;
     };
 
-    // Check the certificate first, because `admit` remembers the store ID of an unknown node.
     let verified = shared
         .identity
         .check(&hello)
         .and_then(|peer| connection.verify_node(peer.node).map(|()| peer));
-    let admitted = match verified {
-        Ok(peer) => shared.admit(&peer).await.map(|()| peer.node),
-        Err(refusal) => Err(refusal),
-    };
+    let admitted = verified.and_then(|peer| shared.admit(&hello).map(|()| peer.node));
 
     match admitted {
         Ok(node) => {
             connection
-                .send(Frame::Hello(shared.identity.to_wire(node)))
+                .send(Frame::Hello(shared.hello(node)))
                 .await
                 .ok()?;
             connection.accept_large_frames();

@@ -82,11 +82,11 @@ async fn perform_handshake(
         .await
         .map_err(LinkFailure::Broken)?;
     connection
-        .send(Frame::Hello(shared.identity.to_wire(node)))
+        .send(Frame::Hello(shared.hello(node)))
         .await
         .map_err(LinkFailure::Broken)?;
     let peer = match connection.next().await.map_err(LinkFailure::Broken)? {
-        Frame::Hello(hello) => shared.identity.check(&hello),
+        Frame::Hello(hello) => shared.identity.check(&hello).map(|peer| (peer, hello)),
         Frame::Refusal(refusal) => return Err(LinkFailure::Refused(Refusal::from_wire(&refusal))),
         Frame::Keepalive | Frame::Peer(_) => Err(Refusal::new(
             Reason::Malformed,
@@ -95,8 +95,8 @@ async fn perform_handshake(
     };
 
     let admitted = match peer {
-        Ok(peer) if peer.node == node => shared.admit(&peer).await,
-        Ok(peer) => Err(Refusal::new(
+        Ok((peer, hello)) if peer.node == node => shared.admit(&hello),
+        Ok((peer, _)) => Err(Refusal::new(
             Reason::WrongNode,
             format!("{} answers at the address of {node}", peer.node),
         )),

@@ -112,7 +112,7 @@ impl RaftStore {
         Ok(store)
     }
 
-    /// Returns the random ID of the data directory. Other nodes refuse this node if the ID changes.
+    /// Returns the random ID of the data directory. The node's Raft ID depends on it.
     pub fn store_id(&self) -> [u8; 16] {
         self.store_id
     }

@@ -17,7 +17,7 @@ use crate::adapters::ledger::LedgerHandle;
 use crate::adapters::store::audit::{AuditError, AuditQuery, AuditStore, PageLimit, RecordFilter};
 use crate::node::services::alerts::receiver_problems;
 use crate::node::services::permissions::PermissionProblem;
-use tanist_core::consensus::Members;
+use tanist_core::consensus::{Members, name_of};
 use tanist_core::control::event::AuditReport;
 use tanist_model::canonical_json::from_canonical_bytes;
 use tanist_model::chain::export::ExportHeader;
@@ -259,12 +259,17 @@ pub(super) fn history_unavailable(error: AuditError) -> OperatorResponse {
 fn membership_problems(members: &Members, configured: &BTreeSet<NodeId>) -> Vec<String> {
     if members.voters.is_empty() {
         return vec![
-            "The other two Tanist nodes have not admitted this node yet: check that their \
-             settings list it."
+            "The other two Tanist nodes have not admitted this node yet: check that both run \
+             and that their settings list it. If one of them has lost its data too, follow \"Lost \
+             disks\" in docs/install.md."
                 .to_owned(),
         ];
     }
 
+    let members = Members {
+        learners: members.learners.iter().copied().map(name_of).collect(),
+        ..Members::voters(members.voters.iter().copied().map(name_of))
+    };
     let is_learner = |node: &&NodeId| members.learners.contains(node);
     let is_absent =
         |node: &&NodeId| !members.voters.contains(node) && !members.learners.contains(node);

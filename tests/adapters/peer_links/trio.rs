@@ -6,6 +6,7 @@ use std::time::Duration;
 use tanist::adapters::peers::{
     LinkEvent, LinkOptions, PeerFrame, PeerIdentity, PeerLinks, Refusal, TlsFiles,
 };
+use tanist_core::consensus::Admission;
 use tanist_model::ids::{ClusterId, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -75,10 +76,7 @@ impl Node {
     /// Checks that no other node has connected or sent a frame so far.
     pub(crate) async fn assert_nothing_received(&mut self) {
         while let Ok(event) = self.events.try_recv() {
-            let received = matches!(
-                event,
-                LinkEvent::Frame { .. } | LinkEvent::Up(_) | LinkEvent::FirstContact { .. }
-            );
+            let received = matches!(event, LinkEvent::Frame { .. } | LinkEvent::Up(_));
             assert!(!received, "{event:?}");
         }
     }
@@ -99,7 +97,6 @@ pub(crate) fn options(
     let identity = PeerIdentity {
         cluster: ClusterId("the-cluster".into()),
         node,
-        store_id: [u8::try_from(node.0).expect("a small id"); 16],
         config_fingerprint: [9; 32],
     };
     let peers = peers
@@ -112,6 +109,6 @@ pub(crate) fn options(
         listen,
         peers,
         tls,
-        known_store_ids: [].into(),
+        admission: Admission::default(),
     }
 }

@@ -125,7 +125,7 @@ fn database_older_than_write_counter_is_reported() {
     fs::copy(old.path().join("raft.redb"), newer.path().join("raft.redb")).unwrap();
     let error = RaftStore::open(newer.path(), &owner()).unwrap_err();
     assert!(matches!(error, StoreError::LostWrites { .. }), "{error}");
-    assert!(error.to_string().contains("tanist node rejoin"), "{error}");
+    assert!(error.to_string().contains("tanist node init"), "{error}");
     assert!(
         is_reported(newer.path(), WRITES + 1),
         "the damage must be reported each time"

@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tanist_core::consensus::{Input, RaftProposal, RecoveredState};
-use tanist_model::ids::NodeId;
+use tanist_core::consensus::{Input, RaftProposal};
 
 use crate::consensus::checks::Violation;
 use crate::consensus::rejoin::Rejoin;
@@ -74,23 +73,23 @@ impl World {
         self.at(millis(300), Event::Operator);
         let all_up = self.nodes.values().all(|node| node.peer.is_some());
         if self.rejoin == Rejoin::NotNeeded && all_up {
-            let gone = self.any_node();
-            let new = NodeId(4);
-            self.crash(gone);
-            self.rejoin = Rejoin::Wanted { gone, new };
-            self.add(new, RecoveredState::awaiting_admission());
-            // The wiped node never returns.
-            self.nodes.remove(&gone);
+            let name = self.any_node();
+            self.rejoin = Rejoin::Wanted {
+                new: self.wipe(name),
+            };
         }
 
         let Some(leader) = self.leading() else {
             return Ok(());
         };
+        let node = &self.nodes[&leader];
+        self.rejoin.update(&node.members);
+        let Some(change) = node.peer.as_ref().unwrap().next_member_change() else {
+            return Ok(());
+        };
 
         self.tokens += 1;
-        let request = self
-            .rejoin
-            .next(self.tokens, &self.nodes[&leader].members.clone());
-        request.map_or(Ok(()), |request| self.input(leader, request))
+        let token = self.tokens;
+        self.input(leader, Input::ChangeMembers { token, change })
     }
 }

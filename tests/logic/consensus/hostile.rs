@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use tanist_core::consensus::wire::{LogEntry, Members as WireMembers, RaftPeerMessage, Snapshot};
-use tanist_core::consensus::{Input, Members, Output};
-use tanist_model::ids::NodeId;
+use tanist_core::consensus::{Input, Members, Output, PeerFault, Rejected};
+use tanist_model::ids::{NodeId, RaftIndex};
 
 use crate::consensus::random::Random;
-use crate::consensus::single_peer::{SinglePeer, follower, from_node_2, leader, message, trio};
+use crate::consensus::single_peer::{
+    SinglePeer, follower, from_node_2, leader, message, record, trio,
+};
 
 /// Returns mostly small numbers, because almost valid messages find more bugs than random ones.
 fn number(random: &mut Random) -> u64 {
@@ -67,6 +69,7 @@ fn any_message(random: &mut Random) -> RaftPeerMessage {
         index: number(random),
         term: number(random),
         members: Some(members),
+        trio: 0,
         state: Bytes::from_static(b"s"),
     };
     RaftPeerMessage {
@@ -89,6 +92,7 @@ fn any_message(random: &mut Random) -> RaftPeerMessage {
         reject: random.chance(300),
         reject_hint: number(random),
         transfer: random.chance(100),
+        trio: 0,
     }
 }
 
@@ -148,7 +152,7 @@ fn heartbeat_that_commits_lost_entries_stops_the_node() {
 
     let error = fault.to_string();
     assert!(
-        error.contains("up to 40") && error.contains("only 9") && error.contains("rejoin"),
+        error.contains("up to 40") && error.contains("only 9") && error.contains("node init"),
         "{error}"
     );
     assert_eq!(
@@ -156,4 +160,36 @@ fn heartbeat_that_commits_lost_entries_stops_the_node() {
         [],
         "a stopped peer must have no further outputs"
     );
+}
+
+#[test]
+fn leader_without_a_committed_entry_stops_the_node() {
+    let forked = PeerFault::Forked {
+        index: RaftIndex(5),
+    };
+    // Entry 5 is the last committed one.
+    for (index, expected) in [(5, Some(forked)), (6, None)] {
+        let mut single = follower();
+        single.input(from_node_2(RaftPeerMessage {
+            entries: vec![record(index, 3)],
+            ..message(1, 3, index - 1, 2)
+        }));
+        assert_eq!(single.peer.status().fault, expected);
+    }
+}
+
+#[test]
+fn leader_of_another_trio_is_ignored() {
+    let mut single = follower();
+    single.outputs.clear();
+    single.input(from_node_2(RaftPeerMessage {
+        trio: 7,
+        ..message(6, 9, 0, 0)
+    }));
+
+    let rejected = Output::Rejected {
+        from: NodeId(2),
+        why: Rejected::OtherTrio,
+    };
+    assert_eq!(single.outputs, [rejected]);
 }

@@ -1,18 +1,19 @@
-//! An operator who replaces a wiped node. Its new ID joins as a learner and then takes the place of
-//! the old ID.
+//! Empty nodes: they found a trio, join one, or wait.
 
-use tanist_core::consensus::{Input, Members, next_change};
+use tanist_core::consensus::{Admission, Members, NotAdmitted, RecoveredState, raft_id};
 use tanist_model::ids::NodeId;
+
+use crate::consensus::disk::Honesty;
+use crate::consensus::world::{Chaos, Event, World, millis};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Rejoin {
     NotNeeded,
-    /// The disk of `gone` was wiped, and `new` has started in its place.
+    /// A disk was wiped, and its node has started with this Raft ID.
     Wanted {
-        gone: NodeId,
         new: NodeId,
     },
-    /// `new` votes, and `gone` is not a member any more.
+    /// The world wipes no further disk.
     Done,
 }
 
@@ -21,27 +22,99 @@ impl Rejoin {
         self == Self::Done
     }
 
-    pub(crate) fn next(&mut self, token: u64, members: &Members) -> Option<Input> {
-        let Self::Wanted { gone, new } = *self else {
-            return None;
-        };
-
-        if members.voters.contains(&new) && members.voters_outgoing.is_empty() {
-            assert!(
-                !members.all().contains(&gone),
+    pub(crate) fn update(&mut self, members: &Members) {
+        if let Self::Wanted { new } = *self
+            && members.voters.contains(&new)
+            && members.voters_outgoing.is_empty()
+        {
+            assert_eq!(
+                members.all().len(),
+                3,
                 "the replacement must be a single step"
             );
             *self = Self::Done;
-            return None;
         }
-
-        let voters = members
-            .voters
-            .iter()
-            .chain(&members.voters_outgoing)
-            .copied();
-        let wanted = voters.filter(|node| *node != gone).chain([new]).collect();
-        let change = next_change(members, &wanted)?;
-        Some(Input::ChangeMembers { token, change })
     }
+}
+
+/// Returns a world without faults, in which the leader admits empty nodes.
+fn calm_world(seed: u64) -> World {
+    let mut world = World::new(seed, Chaos::None, Honesty::Honest);
+    world.rejoin = Rejoin::Done;
+    world.at(millis(300), Event::Operator);
+    world
+}
+
+fn admission(world: &World, name: u64) -> Admission {
+    world.nodes[&NodeId(name)]
+        .peer
+        .as_ref()
+        .unwrap()
+        .admission()
+}
+
+fn assert_all_vote_soon(world: &mut World) {
+    world.run_for(millis(8_000)).unwrap();
+    assert!(world.leading_with_quorum().is_some());
+
+    let all = Members::voters(world.nodes.values().map(|node| node.raft_id));
+    for node in world.nodes.values() {
+        assert_eq!(node.members, all);
+    }
+}
+
+#[test]
+fn new_trio_needs_all_three_nodes() {
+    for seed in 0..10 {
+        let mut world = calm_world(seed);
+        for name in 1..=3 {
+            world.wipe(NodeId(name));
+        }
+        world.cut_off(NodeId(3));
+        world.run_for(millis(3_000)).unwrap();
+        assert_eq!(admission(&world, 1).members, Members::default());
+
+        world.cut.clear();
+        assert_all_vote_soon(&mut world);
+    }
+}
+
+#[test]
+fn two_empty_nodes_neither_found_a_trio_nor_vote() {
+    for seed in 0..10 {
+        let mut world = calm_world(seed);
+        world.run_for(millis(3_000)).unwrap();
+        world.wipe(NodeId(2));
+        world.wipe(NodeId(3));
+        world.run_for(millis(5_000)).unwrap();
+
+        assert_eq!(world.leading(), None);
+        assert_eq!(admission(&world, 2).members, Members::default());
+    }
+}
+
+#[test]
+fn replaced_store_is_refused_but_its_successor_is_not() {
+    let mut world = calm_world(0);
+    world.run_for(millis(3_000)).unwrap();
+    let lagging = admission(&world, 2);
+    let old = admission(&world, 3).own;
+    world.wipe(NodeId(3));
+    assert_all_vote_soon(&mut world);
+
+    assert_eq!(
+        admission(&world, 1).check(old),
+        Err(NotAdmitted::Replaced(NodeId(3)))
+    );
+    assert_eq!(lagging.check(admission(&world, 3).own), Ok(()));
+}
+
+#[test]
+fn trio_that_one_node_begins_grows_to_three() {
+    let mut world = calm_world(0);
+    let id = raft_id(NodeId(1), b"first");
+    world.add(id, RecoveredState::new_trio([id].into()));
+    world.wipe(NodeId(2));
+    world.wipe(NodeId(3));
+    assert_all_vote_soon(&mut world);
 }

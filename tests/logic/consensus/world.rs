@@ -7,8 +7,8 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 use tanist_core::consensus::wire::RaftPeerMessage;
 use tanist_core::consensus::{
-    Input, Members, Output, Peer, PeerFault, PeerOptions, PersistToken, RaftRole, RecoveredState,
-    Rejected,
+    Input, Members, Output, Peer, PeerOptions, PersistToken, RaftRole, RecoveredState, Rejected,
+    name_of, raft_id,
 };
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 
@@ -56,6 +56,7 @@ pub(crate) enum Event {
 }
 
 pub(crate) struct Node {
+    pub(crate) raft_id: NodeId,
     pub(crate) peer: Option<Peer>,
     disk: Disk,
     machine: Machine,
@@ -193,7 +194,11 @@ impl World {
             .values()
             .filter(|node| node.peer.is_some())
             .max_by_key(|node| node.machine.applied);
-        newest.map(|node| node.members.all()).unwrap_or_default()
+        newest
+            .into_iter()
+            .flat_map(|node| node.members.all())
+            .map(name_of)
+            .collect()
     }
 
     /// Returns the node that considers itself leader. If there are two, returns the one with the
@@ -277,12 +282,21 @@ impl World {
         self.trace.expect("the trace is on").finalize().into()
     }
 
-    pub(crate) fn add(&mut self, id: NodeId, recovered: RecoveredState) {
+    /// Starts a node with an empty disk instead of its own, and returns its new Raft ID.
+    pub(crate) fn wipe(&mut self, name: NodeId) -> NodeId {
+        let id = raft_id(name, &self.random.next().to_be_bytes());
+        self.add(id, RecoveredState::awaiting_admission());
+        id
+    }
+
+    pub(crate) fn add(&mut self, raft_id: NodeId, recovered: RecoveredState) {
+        let id = name_of(raft_id);
         let node = Node {
+            raft_id,
             peer: None,
             disk: Disk::new(recovered, self.honesty),
             machine: Machine::default(),
-            incarnation: 0,
+            incarnation: self.nodes.get(&id).map_or(0, |old| old.incarnation + 1),
             proposed: BTreeMap::new(),
             stalled_until: Duration::ZERO,
             members: Members::default(),
@@ -299,7 +313,8 @@ impl World {
             keep_entries: 10,
             keep_bytes: 2_000,
             snapshot_each_entries: 15,
-            ..PeerOptions::new(id, seed)
+            names: [1, 2, 3].map(NodeId).into(),
+            ..PeerOptions::new(self.nodes[&id].raft_id, seed)
         };
 
         let tick = options.tick;
@@ -453,9 +468,20 @@ impl World {
                 self.input(id, Input::SnapshotTaken { index, state })?;
                 self.input(id, Input::Compact { up_to: index })?;
             }
-            Output::MembersChanged(members) => node.members = members,
+            Output::MembersChanged(members) => {
+                if !members.voters.is_empty() {
+                    members.check().map_err(|why| Violation(why.to_owned()))?;
+                }
+                node.members = members;
+            }
             Output::Rejected {
-                why: Rejected::NotAMember | Rejected::NotFromLeader | Rejected::Overloaded,
+                why:
+                    Rejected::NotAMember
+                    | Rejected::NotFromLeader
+                    | Rejected::Overloaded
+                    | Rejected::OtherStore
+                    | Rejected::OtherTrio
+                    | Rejected::AwaitsAdmission,
                 ..
             }
             | Output::Dropped { .. } => {}
@@ -464,7 +490,7 @@ impl World {
                     "{id} refuses a message from {from}: {why}"
                 )));
             }
-            Output::Faulted(fault @ PeerFault::LostAcknowledged { .. }) => {
+            Output::Faulted(fault) => {
                 return Err(Violation(format!("{id}: {fault}")));
             }
             Output::SnapshotTooLarge { .. } => {

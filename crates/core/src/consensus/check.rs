@@ -4,6 +4,7 @@
 //! The TLS connection decides which nodes may send messages.
 
 use super::convert;
+use super::identity::name_of;
 use super::log::MemLog;
 use super::members;
 use super::start::SnapshotData;
@@ -26,6 +27,15 @@ pub enum Rejected {
     Sender { named: NodeId },
     #[error("the message is addressed to {named}")]
     Addressee { named: NodeId },
+    /// This is normal until the leader has replaced the lost store.
+    #[error("the message is addressed to another data directory of this node")]
+    OtherStore,
+    #[error("the message comes from another trio")]
+    OtherTrio,
+    #[error("this node is empty, so it takes no part in elections")]
+    AwaitsAdmission,
+    #[error("the leader contradicts the committed entry {index}")]
+    ContradictsCommitted { index: RaftIndex },
     /// raft-rs treats messages with term 0 as its own.
     #[error("the message has no term")]
     NoTerm,
@@ -60,17 +70,23 @@ pub(super) fn check(
     from: NodeId,
     message: &RaftPeerMessage,
 ) -> Result<(), Rejected> {
-    if message.from != from.0 || from == NodeId(0) {
+    if name_of(NodeId(message.from)) != from || from == NodeId(0) {
         return Err(Rejected::Sender {
             named: NodeId(message.from),
         });
     }
 
-    if message.to != raft.id || message.from == raft.id {
+    let me = name_of(NodeId(raft.id));
+    if name_of(NodeId(message.to)) != me || from == me {
         return Err(Rejected::Addressee {
             named: NodeId(message.to),
         });
     }
+
+    if message.to != raft.id {
+        return Err(Rejected::OtherStore);
+    }
+    check_trio(raft, message)?;
 
     if message.term == 0 {
         return Err(Rejected::NoTerm);
@@ -86,8 +102,13 @@ pub(super) fn check(
     }
 
     match kind {
-        MessageKind::Unspecified => Err(Rejected::Kind),
-        MessageKind::Append => check_entries(message),
+        MessageKind::Unspecified | MessageKind::Join | MessageKind::JoinResponse => {
+            Err(Rejected::Kind)
+        }
+        MessageKind::Append => {
+            check_entries(message)?;
+            check_committed_entries(raft, message)
+        }
         MessageKind::Heartbeat => check_commit(raft, message),
         MessageKind::AppendResponse => check_acknowledgement(raft, message),
         MessageKind::Snapshot => check_snapshot(message),
@@ -103,6 +124,50 @@ pub(super) fn check(
         | MessageKind::RequestPreVoteResponse
         | MessageKind::HeartbeatResponse => Ok(()),
     }
+}
+
+/// A member listens only to its own trio, and an empty node only to a leader.
+fn check_trio(raft: &raft::Raft<MemLog>, message: &RaftPeerMessage) -> Result<(), Rejected> {
+    let own = raft.store().newest_snapshot();
+    if own.index == RaftIndex(0) {
+        return match message.kind() {
+            MessageKind::Append | MessageKind::Heartbeat | MessageKind::Snapshot => Ok(()),
+            _ => Err(Rejected::AwaitsAdmission),
+        };
+    }
+
+    if message.trio == own.trio.0 {
+        Ok(())
+    } else {
+        Err(Rejected::OtherTrio)
+    }
+}
+
+/// A leader has all committed entries, unless a node that elected it had lost data. raft-rs does
+/// not compare them, and would acknowledge a log that this node does not have.
+fn check_committed_entries(
+    raft: &raft::Raft<MemLog>,
+    message: &RaftPeerMessage,
+) -> Result<(), Rejected> {
+    if message.term < raft.term {
+        return Ok(());
+    }
+
+    let entries = message
+        .entries
+        .iter()
+        .map(|entry| (entry.index, entry.term));
+    for (index, term) in std::iter::once((message.index, message.log_term)).chain(entries) {
+        if index <= raft.raft_log.committed
+            && raft.store().term_at(index).is_some_and(|own| own != term)
+        {
+            return Err(Rejected::ContradictsCommitted {
+                index: RaftIndex(index),
+            });
+        }
+    }
+
+    Ok(())
 }
 
 fn check_numbers(message: &RaftPeerMessage) -> Result<(), Rejected> {
@@ -192,7 +257,7 @@ fn check_snapshot(message: &RaftPeerMessage) -> Result<(), Rejected> {
         index,
         term,
         members,
-        state: _,
+        ..
     } = convert::snapshot_from_wire(snapshot.clone());
     let ids_in_message = snapshot.members.as_ref().map_or(0, |wire| {
         [

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use raft::eraftpb::{self, MessageType};
 
+use super::identity::TrioId;
 use super::io::{HardState, LogEntry};
 use super::members::Members;
 use super::start::SnapshotData;
@@ -66,16 +67,20 @@ pub(super) fn message_to_raft(message: RaftPeerMessage) -> Option<eraftpb::Messa
 }
 
 /// Converts a message from raft-rs. Returns `None` for kinds that never leave a node.
-pub(super) fn message_from_raft(message: eraftpb::Message) -> Option<RaftPeerMessage> {
+pub(super) fn message_from_raft(
+    message: eraftpb::Message,
+    trio: TrioId,
+) -> Option<RaftPeerMessage> {
     let (kind, _) = MESSAGE_KINDS
         .into_iter()
         .find(|(_, kind)| *kind == message.get_msg_type())?;
     let snapshot = (kind == MessageKind::Snapshot)
-        .then(|| snapshot_to_wire(snapshot_from_raft(message.get_snapshot())));
+        .then(|| snapshot_to_wire(snapshot_from_raft(message.get_snapshot(), trio)));
     Some(RaftPeerMessage {
         kind: i32::from(kind),
         to: message.to,
         from: message.from,
+        trio: trio.0,
         term: message.term,
         log_term: message.log_term,
         index: message.index,
@@ -215,6 +220,7 @@ pub fn snapshot_to_wire(snapshot: SnapshotData) -> wire::Snapshot {
         index: snapshot.index.0,
         term: snapshot.term.0,
         members: Some(members_to_wire(&snapshot.members)),
+        trio: snapshot.trio.0,
         state: snapshot.state,
     }
 }
@@ -224,6 +230,7 @@ pub fn snapshot_from_wire(snapshot: wire::Snapshot) -> SnapshotData {
     SnapshotData {
         index: RaftIndex(snapshot.index),
         term: Term(snapshot.term),
+        trio: TrioId(snapshot.trio),
         members: snapshot
             .members
             .as_ref()
@@ -243,11 +250,12 @@ pub(super) fn snapshot_to_raft(snapshot: &SnapshotData) -> eraftpb::Snapshot {
     converted
 }
 
-pub(super) fn snapshot_from_raft(snapshot: &eraftpb::Snapshot) -> SnapshotData {
+pub(super) fn snapshot_from_raft(snapshot: &eraftpb::Snapshot, trio: TrioId) -> SnapshotData {
     let metadata = snapshot.get_metadata();
     SnapshotData {
         index: RaftIndex(metadata.index),
         term: Term(metadata.term),
+        trio,
         members: members_from_raft(metadata.get_conf_state()),
         state: snapshot.data.clone(),
     }

@@ -251,10 +251,18 @@ pub enum PeerFault {
     /// This node has acknowledged entries that its disk no longer has.
     #[error(
         "this node acknowledged Raft log entries up to {acknowledged} but has only {held}, so \
-         its disk lost data: move the data directory away and run `tanist node rejoin`"
+         its disk lost data: move the data directory away and run `tanist node init`"
     )]
     LostAcknowledged {
         acknowledged: RaftIndex,
         held: RaftIndex,
     },
+    /// The leader has another entry where this node has a committed one.
+    #[error(
+        "the other nodes have lost the committed Raft log entry {index}, probably because one of \
+         them was started from an old copy of its disk. Only this node has the lost records: move \
+         its data directory to a safe place, run `tanist node init`, and check the pause and the \
+         roles of people"
+    )]
+    Forked { index: RaftIndex },
 }

@@ -228,6 +228,7 @@ mod tests {
             term: Term(term),
             members,
             state: bytes::Bytes::new(),
+            ..SnapshotData::default()
         }
     }
 

@@ -1,14 +1,15 @@
 //! The members of the trio and the rules for changing them.
 //!
-//! The voters of a new trio are fixed. The only later change replaces a node that has lost its
-//! disk: it returns under a new ID, first as a learner, then as a voter in place of the old ID.
+//! A node that has lost its disk returns under a new Raft ID, first as a learner, then as a voter
+//! in place of the old ID. A trio that one node has begun grows to three voters in the same way.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message as _;
 use raft::eraftpb;
 
 use super::convert;
+use super::identity::{name_of, store_of, with_name_of};
 use super::io::DropReason;
 use super::log::MemLog;
 use super::wire::MemberChanges;
@@ -18,6 +19,9 @@ use tanist_model::ids::NodeId;
 
 /// Longer member lists are refused. The trio needs at most four voters and two learners.
 pub const MEMBERS_MAX: usize = 16;
+
+/// The number of voters in a complete trio.
+pub(super) const TRIO_SIZE: usize = 3;
 
 /// A learner may lack at most this many entries when it becomes a voter. One append message carries
 /// about as many.
@@ -58,6 +62,14 @@ impl Members {
         groups.into_iter().flatten().copied().collect()
     }
 
+    /// Returns the store of each voter by its name, for the audit log.
+    pub fn stores(&self) -> BTreeMap<NodeId, String> {
+        self.voters
+            .iter()
+            .filter_map(|id| Some((name_of(*id), store_of(*id)?)))
+            .collect()
+    }
+
     /// Checks the members for contradictions that would make raft-rs panic.
     pub fn check(&self) -> Result<(), &'static str> {
         let all = self.all();
@@ -69,6 +81,15 @@ impl Members {
         }
         if self.voters.is_empty() {
             return Err("there are no voters");
+        }
+
+        for voters in [&self.voters, &self.voters_outgoing] {
+            if voters
+                .iter()
+                .any(|id| with_name_of(*id, voters) != Some(*id))
+            {
+                return Err("two voters have the same name");
+            }
         }
 
         let voting = |id: &NodeId| self.voters.contains(id) || self.voters_outgoing.contains(id);
@@ -98,15 +119,17 @@ pub enum MemberChange {
     /// Make a learner a voter and remove the voter that it replaces, in one step. The learner must
     /// have caught up.
     Replace { learner: NodeId, replaced: NodeId },
+    /// Make a learner a voter of a trio that is not complete. The learner must have caught up.
+    Promote(NodeId),
     /// Remove a learner, or a voter without replacing it.
     Remove(NodeId),
 }
 
-/// Returns the next change that brings the members closer to the configured ones, or `None` if
+/// Returns the next change that brings the members closer to the wanted Raft IDs, or `None` if
 /// there is nothing to do.
 ///
-/// A new node can only take the place of a voter that is no longer configured, and no voter is
-/// removed without such a replacement. A mistake in the configuration therefore never costs a vote.
+/// A new node takes the place of the voter with its name, or of one whose name is not wanted, or a
+/// free place. No voter is removed otherwise, so a mistake in the settings never costs a vote.
 /// The leader calls this regularly and can ignore a refused change, because the next call returns
 /// it again.
 pub fn next_change(present: &Members, wanted: &BTreeSet<NodeId>) -> Option<MemberChange> {
@@ -117,18 +140,27 @@ pub fn next_change(present: &Members, wanted: &BTreeSet<NodeId>) -> Option<Membe
         return Some(MemberChange::Remove(*unwanted));
     }
 
-    let replaced = *present.voters.difference(wanted).next()?;
-    if let Some(learner) = present.learners.first() {
-        return Some(MemberChange::Replace {
-            learner: *learner,
-            replaced,
-        });
-    }
+    let learner = present.learners.first();
+    let new = *learner.or_else(|| wanted.difference(&present.voters).next())?;
+    let unwanted = present
+        .voters
+        .iter()
+        .copied()
+        .find(|voter| with_name_of(*voter, wanted).is_none());
 
-    wanted
-        .difference(&present.voters)
-        .next()
-        .map(|new| MemberChange::AddLearner(*new))
+    let promotion = match with_name_of(new, &present.voters).or(unwanted) {
+        Some(replaced) => MemberChange::Replace {
+            learner: new,
+            replaced,
+        },
+        None if present.voters.len() < TRIO_SIZE => MemberChange::Promote(new),
+        None => return None,
+    };
+    Some(if learner.is_some() {
+        promotion
+    } else {
+        MemberChange::AddLearner(new)
+    })
 }
 
 /// Encodes a change as the body of a log entry, if the leader can make this change now.
@@ -136,7 +168,7 @@ pub(super) fn plan_change(
     raft: &raft::Raft<MemLog>,
     change: MemberChange,
 ) -> Result<Vec<u8>, DropReason> {
-    let members = convert::members_from_raft(&raft.prs().conf().to_conf_state());
+    let mut members = convert::members_from_raft(&raft.prs().conf().to_conf_state());
     if raft.has_pending_conf() || !members.voters_outgoing.is_empty() {
         return Err(DropReason::ChangePending);
     }
@@ -153,26 +185,19 @@ pub(super) fn plan_change(
         }
         MemberChange::Replace { learner, replaced } => {
             refuse_self(raft, replaced)?;
-            if !members.learners.contains(&learner) || !members.voters.contains(&replaced) {
+            if !members.voters.remove(&replaced) {
                 return Err(DropReason::ImpossibleChange);
             }
-
-            let matched = raft
-                .prs()
-                .get(learner.0)
-                .map_or(0, |progress| progress.matched);
-
-            // 0 means that the learner has not received its first snapshot yet.
-            if matched == 0
-                || matched.saturating_add(LEARNER_LAG_ENTRIES_MAX) < raft.raft_log.last_index()
-            {
-                return Err(DropReason::LearnerBehind);
-            }
+            check_promotion(raft, &members, learner)?;
 
             vec![
                 (SingleKind::AddVoter, learner),
                 (SingleKind::Remove, replaced),
             ]
+        }
+        MemberChange::Promote(learner) => {
+            check_promotion(raft, &members, learner)?;
+            vec![(SingleKind::AddVoter, learner)]
         }
         MemberChange::Remove(node) => {
             refuse_self(raft, node)?;
@@ -185,6 +210,31 @@ pub(super) fn plan_change(
     };
 
     Ok(encode(&singles))
+}
+
+/// Checks that a learner has caught up, and that none of the remaining voters has its name.
+fn check_promotion(
+    raft: &raft::Raft<MemLog>,
+    remaining: &Members,
+    learner: NodeId,
+) -> Result<(), DropReason> {
+    if !remaining.learners.contains(&learner) || with_name_of(learner, &remaining.voters).is_some()
+    {
+        return Err(DropReason::ImpossibleChange);
+    }
+
+    let matched = raft
+        .prs()
+        .get(learner.0)
+        .map_or(0, |progress| progress.matched);
+
+    // 0 means that the learner has not received its first snapshot yet.
+    if matched == 0 || matched.saturating_add(LEARNER_LAG_ENTRIES_MAX) < raft.raft_log.last_index()
+    {
+        return Err(DropReason::LearnerBehind);
+    }
+
+    Ok(())
 }
 
 /// raft-rs panics if a leader has removed itself and then writes its next entry.
@@ -268,6 +318,10 @@ mod tests {
         assert_eq!(replacing.check(), Ok(()));
         for (members, error) in [
             (Members::default(), "there are no voters"),
+            (
+                Members::voters(set(&[1, 2, 0x1_0002])),
+                "two voters have the same name",
+            ),
             (
                 Members {
                     learners: set(&[2]),

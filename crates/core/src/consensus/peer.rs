@@ -11,7 +11,9 @@ use raft::{RawNode, StateRole, eraftpb};
 use super::check::{self, Rejected};
 use super::convert;
 use super::election::ElectionTimer;
+use super::identity::{TrioId, name_of, with_name_of};
 use super::io::{DropReason, Input, Leadership, Output, PeerFault, RaftProposal, RaftRole};
+use super::joining::Contact;
 use super::log::MemLog;
 use super::members::{MemberChange, Members, plan_change};
 use super::ready::PendingWrite;
@@ -23,6 +25,10 @@ use tanist_model::ids::{NodeId, RaftIndex, Term};
 pub struct Peer {
     pub(super) options: PeerOptions,
     pub(super) raw: RawNode<MemLog>,
+    /// On an empty node, the trio of the leader that it has heard last.
+    pub(super) trio: TrioId,
+    /// By the name of the other node.
+    pub(super) contacts: BTreeMap<NodeId, Contact>,
     pub(super) timer: ElectionTimer,
     pub(super) inbox: VecDeque<Input>,
     pub(super) pending_write: Option<PendingWrite>,
@@ -55,6 +61,7 @@ pub(super) struct LogGrowth {
 /// A peer's role and its positions in the log at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerStatus {
+    /// This node's name.
     pub id: NodeId,
     pub leadership: Leadership,
     /// The members at `applied`.
@@ -63,7 +70,7 @@ pub struct PeerStatus {
     pub applied: RaftIndex,
     pub last_index: RaftIndex,
     pub snapshot: RaftIndex,
-    /// On the leader: the last entry that each member is known to have.
+    /// On the leader: the last entry that each member is known to have, by Raft ID.
     pub matched: BTreeMap<NodeId, RaftIndex>,
     pub queued_inputs: usize,
     pub fault: Option<PeerFault>,
@@ -89,22 +96,11 @@ impl Peer {
         options.check()?;
         let recovered = recovered.with_commit_raised();
         recovered.check()?;
-        let RecoveredState {
-            hard_state,
-            snapshot,
-            compacted_to,
-            entries,
-        } = recovered;
+        let snapshot = recovered.snapshot.clone();
+        let compacted_to = recovered.compacted_to;
 
         let applied = snapshot.index;
-        // Entries of an unspecified kind have been refused above, so none is left out here.
-        let entries = entries
-            .into_iter()
-            .filter_map(convert::entry_to_raft)
-            .collect();
-        let log = MemLog::new(hard_state, snapshot.clone(), compacted_to, entries);
-        let raw = RawNode::new(&options.to_raft(applied), log, logger)
-            .map_err(|error| StartError::Raft(error.to_string()))?;
+        let raw = start_raft(&options, recovered, logger)?;
         let seed = options.seed ^ options.id.0.rotate_left(32);
         let timer = ElectionTimer::new(
             seed,
@@ -115,6 +111,8 @@ impl Peer {
         let mut peer = Self {
             options,
             raw,
+            trio: snapshot.trio,
+            contacts: BTreeMap::new(),
             timer,
             inbox: VecDeque::new(),
             pending_write: None,
@@ -183,9 +181,9 @@ impl Peer {
         };
 
         PeerStatus {
-            id: self.options.id,
+            id: name_of(self.options.id),
             leadership: self.leadership,
-            members: convert::members_from_raft(&raft.prs().conf().to_conf_state()),
+            members: self.members(),
             commit: RaftIndex(raft.raft_log.committed),
             applied: self.applied,
             last_index: RaftIndex(raft.raft_log.last_index()),
@@ -194,6 +192,11 @@ impl Peer {
             queued_inputs: self.inbox.len(),
             fault: self.fault,
         }
+    }
+
+    /// Returns the members after all applied changes.
+    pub fn members(&self) -> Members {
+        convert::members_from_raft(&self.raw.raft.prs().conf().to_conf_state())
     }
 
     /// Runs until there is nothing left to do or a disk write is pending. Returns the outputs.
@@ -267,8 +270,12 @@ impl Peer {
             Input::SnapshotTaken { index, state } => self.store_snapshot(index, state),
             Input::Compact { up_to } => self.compact(up_to),
             Input::PeerUnreachable(node) => {
-                self.raw.report_unreachable(node.0);
-                self.report_lost_snapshot(node);
+                for id in self.members().all() {
+                    if name_of(id) == node {
+                        self.raw.report_unreachable(id.0);
+                        self.report_lost_snapshot(id);
+                    }
+                }
             }
             Input::ChangeMembers { token, change } => {
                 let appended = self.append_member_change(change);
@@ -276,14 +283,17 @@ impl Peer {
             }
             Input::TransferLeadership { to } => {
                 // On a follower, raft-rs would forward the request to the leader.
-                if self.raw.raft.state == StateRole::Leader {
-                    self.raw.transfer_leader(to.0);
+                if self.raw.raft.state == StateRole::Leader
+                    && let Some(voter) = with_name_of(to, &self.members().voters)
+                {
+                    self.raw.transfer_leader(voter.0);
                 }
             }
         }
     }
 
     fn tick(&mut self) {
+        self.tick_joining();
         self.retry_lost_snapshots();
         let fired = self.raw.tick();
         if fired && self.raw.raft.state != StateRole::Leader {
@@ -296,19 +306,33 @@ impl Peer {
     }
 
     fn handle_message(&mut self, from: NodeId, message: RaftPeerMessage) {
+        if matches!(
+            message.kind(),
+            MessageKind::Join | MessageKind::JoinResponse
+        ) {
+            return self.handle_joining(from, &message);
+        }
+
         if let Err(reason) = check::check(&self.raw.raft, from, &message) {
             self.outputs.push(Output::Rejected { from, why: reason });
-            if let Rejected::CommitBeyondLog { commit, last } = reason {
+            let fault = match reason {
                 // A leader tells a follower to commit only entries that this follower has
                 // acknowledged.
-                let fault = PeerFault::LostAcknowledged {
+                Rejected::CommitBeyondLog { commit, last } => PeerFault::LostAcknowledged {
                     acknowledged: commit,
                     held: last,
-                };
-                self.fault = Some(fault);
-                self.outputs.push(Output::Faulted(fault));
-            }
+                },
+                Rejected::ContradictsCommitted { index } => PeerFault::Forked { index },
+                _ => return,
+            };
+            self.fault = Some(fault);
+            self.outputs.push(Output::Faulted(fault));
             return;
+        }
+
+        if self.awaits_admission() {
+            // The first snapshot binds this node to the trio.
+            self.trio = TrioId(message.trio);
         }
 
         let result = convert::message_to_raft(message).map(|message| self.raw.step(message));
@@ -367,9 +391,9 @@ impl Peer {
     fn check_leads(&self) -> Result<(), DropReason> {
         let raft = &self.raw.raft;
         if raft.state != StateRole::Leader {
-            return Err(DropReason::NotLeader(convert::node_from_raft(
-                raft.leader_id,
-            )));
+            return Err(DropReason::NotLeader(
+                convert::node_from_raft(raft.leader_id).map(name_of),
+            ));
         }
         if raft.lead_transferee.is_some() {
             Err(DropReason::LeadershipTransferring)
@@ -392,10 +416,10 @@ impl Peer {
 
     pub(super) fn send(&mut self, messages: Vec<eraftpb::Message>) {
         for message in messages {
-            let to = NodeId(message.to);
+            let to = name_of(NodeId(message.to));
             // Messages that must not leave a node have no wire format. raft-rs creates none,
             // because nothing is forwarded.
-            if let Some(message) = convert::message_from_raft(message) {
+            if let Some(message) = convert::message_from_raft(message, self.trio) {
                 self.outputs.push(Output::Send { to, message });
             }
         }
@@ -416,7 +440,7 @@ impl Peer {
 
         let leadership = Leadership {
             term: Term(raft.term),
-            leader: convert::node_from_raft(raft.leader_id),
+            leader: convert::node_from_raft(raft.leader_id).map(name_of),
             role,
         };
         if leadership != self.leadership {
@@ -437,4 +461,28 @@ fn heartbeat_from(input: &Input) -> Option<(NodeId, MessageKind)> {
         MessageKind::Heartbeat | MessageKind::HeartbeatResponse
     )
     .then_some((*from, kind))
+}
+
+/// Starts raft-rs with a state that has passed [`RecoveredState::check`].
+pub(super) fn start_raft(
+    options: &PeerOptions,
+    recovered: RecoveredState,
+) -> Result<RawNode<MemLog>, StartError> {
+    let RecoveredState {
+        hard_state,
+        snapshot,
+        compacted_to,
+        entries,
+    } = recovered;
+
+    let applied = snapshot.index;
+    // The check refuses entries of an unspecified kind, so none is left out here.
+    let entries = entries
+        .into_iter()
+        .filter_map(convert::entry_to_raft)
+        .collect();
+    let log = MemLog::new(hard_state, snapshot, compacted_to, entries);
+    let logger = slog::Logger::root(slog::Discard, slog::o!());
+    RawNode::new(&options.to_raft(applied), log, &logger)
+        .map_err(|error| StartError::Raft(error.to_string()))
 }

@@ -48,8 +48,8 @@ impl Peer {
 
         let hard_state = ready.hs().map(convert::hard_state_from_raft);
         let entries = ready.take_entries();
-        let installed =
-            (!ready.snapshot().is_empty()).then(|| convert::snapshot_from_raft(ready.snapshot()));
+        let installed = (!ready.snapshot().is_empty())
+            .then(|| convert::snapshot_from_raft(ready.snapshot(), self.trio));
         if let Some(snapshot) = &installed {
             self.raw.mut_store().install(snapshot.clone());
         }
@@ -126,7 +126,7 @@ impl Peer {
         self.raw.advance_apply();
     }
 
-    fn install(&mut self, snapshot: SnapshotData) {
+    pub(super) fn install(&mut self, snapshot: SnapshotData) {
         self.applied = snapshot.index;
         self.members_since.clear();
         self.log_growth = LogGrowth::default();
@@ -180,7 +180,7 @@ impl Peer {
         self.outputs
             .push(Output::Committed(CommittedEntries { records, up_to }));
         if changed {
-            let members = convert::members_from_raft(&self.raw.raft.prs().conf().to_conf_state());
+            let members = self.members();
             self.outputs.push(Output::MembersChanged(members));
         }
 

@@ -49,6 +49,7 @@ impl Peer {
             index,
             term: Term(term),
             members: members.clone(),
+            trio: self.trio,
             state,
         };
 

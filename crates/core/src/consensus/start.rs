@@ -1,10 +1,12 @@
 //! The options of a peer and the state that its store recovered. Both are checked here, because
 //! raft-rs panics on errors.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::identity::{Admission, Standing, TrioId};
 use super::io::{HardState, LogEntry, LogPosition, Persist, SnapshotWrite};
 use super::members::Members;
 use super::wire::EntryKind;
@@ -13,7 +15,10 @@ use tanist_model::ids::{NodeId, RaftIndex, Term};
 /// The identity, timeouts and limits with which a peer starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerOptions {
+    /// This node's Raft ID.
     pub id: NodeId,
+    /// The names of all nodes in the settings. Only these can found a trio or join it.
+    pub names: BTreeSet<NodeId>,
     /// Seed for election timeouts. Use a different one for each node and each start.
     pub seed: u64,
     /// Length of one [`super::Input::Tick`]. The caller ticks at this rate; the peer itself does
@@ -53,6 +58,7 @@ impl PeerOptions {
     pub fn new(id: NodeId, seed: u64) -> Self {
         Self {
             id,
+            names: BTreeSet::new(),
             seed,
             tick: Duration::from_millis(50),
             election_ticks: 10,
@@ -146,6 +152,7 @@ pub struct SnapshotData {
     pub index: RaftIndex,
     pub term: Term,
     pub members: Members,
+    pub trio: TrioId,
     /// The encoded state. Empty in a new trio.
     pub state: Bytes,
 }
@@ -205,6 +212,26 @@ impl RecoveredState {
     }
 
     /// Returns the initial state of a new trio, which is the same on each of its nodes.
+    pub fn new_trio(voters: BTreeSet<NodeId>) -> Self {
+        let trio = TrioId::founded_by(&voters);
+        let mut first = Self::bootstrap(Members::voters(voters));
+        first.snapshot.trio = trio;
+        first
+    }
+
+    /// Returns which nodes may connect before the peer with this ID has started.
+    pub fn admission(&self, raft_id: NodeId) -> Admission {
+        Admission {
+            own: Standing {
+                raft_id,
+                trio: self.snapshot.trio,
+                applied: self.snapshot.index,
+            },
+            members: self.snapshot.members.clone(),
+        }
+    }
+
+    /// Returns the initial state of a Raft group without a [`TrioId`], such as a single node.
     ///
     /// The log begins at index 1 with a snapshot that lists the members. A node that joins later
     /// has nothing at index 1, so it receives a snapshot instead of replaying member changes.
@@ -223,6 +250,7 @@ impl RecoveredState {
                 index: first.index,
                 term: first.term,
                 members,
+                trio: TrioId::default(),
                 state: Bytes::new(),
             },
             compacted_to: first,
@@ -230,7 +258,7 @@ impl RecoveredState {
         }
     }
 
-    /// Returns the state of a new node that waits until an existing trio adds it.
+    /// Returns the state of an empty node, which joins a trio or founds one with two others.
     pub fn awaiting_admission() -> Self {
         Self::default()
     }
@@ -367,7 +395,7 @@ pub enum StartError {
 
 /// A damaged data directory may lack a vote of this node, so it must not be used again.
 const REJOIN: &str =
-    "the disk lost or changed data: move the data directory away and run `tanist node rejoin`";
+    "the disk lost or changed data: move the data directory away and run `tanist node init`";
 
 #[cfg(test)]
 mod tests {
@@ -455,7 +483,7 @@ mod tests {
                 "{error:?} should contain {expected:?}"
             );
             assert!(
-                error.contains("rejoin"),
+                error.contains("tanist node init"),
                 "{error:?} should tell the operator to rejoin"
             );
         }

@@ -280,6 +280,10 @@ impl Controller {
                 self.observations.receive_report(now.at, from, report)
             }
             Event::Role(role) => self.change_role(now, role),
+            Event::MemberStores(stores) => {
+                self.observations.member_stores = stores;
+                Changed::Nothing
+            }
             Event::Decoded(record) => {
                 self.decoded = Some(record);
                 Changed::Nothing

@@ -1,7 +1,7 @@
 //! The events that the controller takes, and the effects that it returns. Production and the
 //! simulator share them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -88,6 +88,8 @@ pub enum Event {
     AuditReport(Box<AuditReport>),
     /// The problems of this node with its logins to Kafka have changed.
     LoginProblems(LoginProblems),
+    /// The data directory of each Raft voter. Only the audit log needs it.
+    MemberStores(BTreeMap<NodeId, String>),
     /// This node has read the consumer groups. Nothing but the alerts depends on it.
     GroupAlerts(GroupAlerts),
 }

@@ -736,6 +736,16 @@ impl Leader {
             );
         }
 
+        for (node, store) in &observations.member_stores {
+            if state.member_stores.get(node) != Some(store) {
+                let body = Body::MemberJoined {
+                    node: *node,
+                    store: store.clone(),
+                };
+                self.records.write(IncidentRef::None, body);
+            }
+        }
+
         for (node, file) in observations.changed_pause_files(state) {
             self.records
                 .write(IncidentRef::None, Body::PauseFileChanged { node, file });

@@ -42,6 +42,8 @@ pub(super) struct Observations {
     /// The newest report of each node and when it arrived.
     pub(super) reports: BTreeMap<NodeId, (Timestamp, PeerReport)>,
     pub(super) pause_file: PauseFile,
+    /// The data directory of each Raft voter.
+    pub(super) member_stores: BTreeMap<NodeId, String>,
     /// Whether this node's audit log was damaged, and no record says so yet.
     pub(super) history_rebuilt: bool,
     pub(super) audit: Box<AuditReport>,
@@ -65,6 +67,7 @@ impl Observations {
             voters,
             tracker,
             reports: BTreeMap::new(),
+            member_stores: BTreeMap::new(),
             pause_file,
             history_rebuilt: false,
             audit: Box::default(),

@@ -102,6 +102,9 @@ pub struct State {
     /// The end of the last recorded batch of refused requests of each node.
     #[serde(default)]
     pub refusals_until_wall_ms: BTreeMap<NodeId, u64>,
+    /// The data directory with which each node has last joined.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub member_stores: BTreeMap<NodeId, String>,
     /// The open incidents.
     pub incidents: BTreeMap<IncidentId, Incident>,
     /// Plans that wait for approval.
@@ -463,6 +466,9 @@ impl State {
             Body::InactionRepeated { why, .. } => self.hold_change(record.incident, Some(why)),
             Body::Change(change) => self.apply_change(record, change),
             Body::Restart { event, by, .. } => self.apply_restart(record, event, by),
+            Body::MemberJoined { node, store } => {
+                self.member_stores.insert(*node, store.clone());
+            }
             Body::LeaderElected => self.leader_elected_at = record.at,
             Body::LeadershipTransferred { .. } | Body::IntentExtended { .. } => {}
         }

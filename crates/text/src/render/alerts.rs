@@ -1383,6 +1383,19 @@ pub fn no_majority(reachable: &BTreeSet<NodeId>) -> AlertText {
     )
 }
 
+/// Says that nodes without data cannot join, because the trio has no leader.
+pub fn empty_nodes_wait(empty: &BTreeSet<NodeId>) -> AlertText {
+    AlertText::new(
+        format!("Tanist has no majority, and no data on {}", join_and(empty)),
+        vec![
+            "Tanist cannot act. An empty node can only join while both other nodes run.".into(),
+            "Start the Tanist nodes that are down. If two have lost their data, follow \"Lost \
+             disks\" in docs/install.md."
+                .into(),
+        ],
+    )
+}
+
 /// Warns that a Tanist node does not report, so that no further one may fail.
 pub fn silent_node(node: NodeId) -> AlertText {
     AlertText::new(

@@ -184,6 +184,9 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
         Body::Alert { alert } => text!("{}: {}", level_name(alert.level), alert_text(alert)),
         Body::AlertEnded { key } => text!("alert {key} has ended"),
         Body::AuditGap { gap, .. } => gap.to_string().into(),
+        Body::MemberJoined { node, store } => {
+            text!("{node} has joined with the new data directory {store}")
+        }
         Body::AuditLogRebuilt { node } => {
             text!("the audit log of {node} was damaged, and Tanist rebuilt it")
         }

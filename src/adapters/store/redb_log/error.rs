@@ -8,10 +8,7 @@ use tanist_model::ids::{ClusterId, NodeId};
 /// Why the Raft store cannot be prepared, opened, read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    #[error(
-        "{} has not been prepared: run `tanist node init` for a new trio, or `tanist node \
-         rejoin` if this node was a member before", .dir.display()
-    )]
+    #[error("{} has not been prepared: run `tanist node init`", .dir.display())]
     NotInitialised { dir: PathBuf },
     #[error(
         "{} is not empty, so nothing was changed: choose another directory or move it away",
@@ -78,7 +75,7 @@ pub enum StoreError {
 }
 
 /// A damaged data directory may lack a vote of this node, so it must not be used again.
-const REJOIN: &str = "move the directory away and run `tanist node rejoin`";
+const REJOIN: &str = "move the directory away and run `tanist node init`";
 
 impl StoreError {
     pub(super) fn io(doing: &'static str, source: io::Error) -> Self {

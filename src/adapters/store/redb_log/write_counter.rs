@@ -140,7 +140,7 @@ mod tests {
             .unwrap_err()
             .to_string();
         assert!(
-            error.contains("write counter file") && error.contains("rejoin"),
+            error.contains("write counter file") && error.contains("node init"),
             "{error}"
         );
     }

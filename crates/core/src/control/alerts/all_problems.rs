@@ -20,11 +20,14 @@ use crate::control::state::Incident;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
 use crate::decide::timing::PERSISTENT_AFTER;
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, PartitionId};
+use tanist_model::notification::AlertLevel;
 use tanist_model::observation::ProbeError;
 use tanist_model::operator::impact::Availability;
 use tanist_model::restart::RestartStatus;
 use tanist_model::topology::Topology;
-use tanist_text::render::alerts::{no_majority, nothing_recorded, stopped_restart};
+use tanist_text::render::alerts::{
+    empty_nodes_wait, no_majority, nothing_recorded, stopped_restart,
+};
 
 /// How long a rolling restart may stay stopped before that is a ticket. A person who watches it
 /// reacts sooner.
@@ -175,6 +178,17 @@ fn is_explained_by_other_alert(
 
 /// Describes that the trio has no leader, from the view of the nodes that reach each other.
 fn no_majority_problem(situation: Situation<'_>, reachable: &BTreeSet<NodeId>) -> AlertProblem {
+    let empty: BTreeSet<NodeId> = situation
+        .reports
+        .iter()
+        .filter(|(node, (_, report))| reachable.contains(*node) && report.head.index.0 == 0)
+        .map(|(node, _)| *node)
+        .collect();
+    if !empty.is_empty() {
+        let text = empty_nodes_wait(&empty);
+        return AlertProblem::new("no-majority", text, AlertLevel::Page, PERSISTENT_AFTER);
+    }
+
     let snapshot = situation.snapshot;
     let reaches_majority = reachable.len() > snapshot.voters.len() / 2;
     let text = if reaches_majority {
