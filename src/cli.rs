@@ -4,6 +4,7 @@
 //! Each command, or family of commands, has a file. `query` has those that only ask a node, and
 //! `client` reaches the node.
 
+mod backup;
 mod certificates;
 mod chat;
 mod client;
@@ -19,6 +20,7 @@ mod mcp;
 mod named_cluster;
 mod progress_bar;
 mod query;
+mod recover;
 mod repeat;
 mod restart;
 mod simulate;
@@ -123,6 +125,8 @@ pub fn main() -> ExitStatus {
                 init::init(&settings, output).await
             }
             Command::InitNewTrio(config) => init::init_new_trio(&load(&config)?, output).await,
+            Command::Backup { file, target } => backup::run(&file, target, style, out).await,
+            Command::Recover { config, from } => recover::run(&load(&config)?, from, output).await,
             Command::Ask { query, target } => {
                 run_query(query, find_endpoint(target)?, style, out).await
             }

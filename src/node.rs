@@ -542,7 +542,7 @@ impl SharedParts<'_> {
     }
 }
 
-fn audit_options(settings: &Settings, cluster: &ClusterId) -> AuditOptions {
+pub(super) fn audit_options(settings: &Settings, cluster: &ClusterId) -> AuditOptions {
     AuditOptions {
         dir: settings.node.data_dir.join("audit"),
         identity: Identity {

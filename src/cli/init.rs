@@ -53,7 +53,7 @@ pub(super) async fn init_new_trio(
     print_prepared(settings, &cluster, words, output)
 }
 
-fn print_prepared(
+pub(super) fn print_prepared(
     settings: &Settings,
     cluster: &ClusterId,
     words: String,
@@ -91,7 +91,7 @@ pub(super) fn prepare_new(
     prepare(settings, cluster, store_id, &first)
 }
 
-fn prepare(
+pub(super) fn prepare(
     settings: &Settings,
     cluster: &ClusterId,
     store_id: [u8; 16],
@@ -118,7 +118,7 @@ fn prepare(
 }
 
 /// Returns the cluster ID from the settings, or else from the brokers.
-async fn find_cluster_id(settings: &Settings) -> anyhow::Result<ClusterId> {
+pub(super) async fn find_cluster_id(settings: &Settings) -> anyhow::Result<ClusterId> {
     if let Some(cluster) = &settings.node.cluster {
         return Ok(cluster.clone());
     }
@@ -155,7 +155,10 @@ async fn ask_peers(settings: &Settings, cluster: &ClusterId) -> anyhow::Result<(
 }
 
 /// Fails if another node runs and is not empty. Two trios must never act on one Kafka cluster.
-async fn refuse_if_old_node_runs(settings: &Settings, cluster: &ClusterId) -> anyhow::Result<()> {
+pub(super) async fn refuse_if_old_node_runs(
+    settings: &Settings,
+    cluster: &ClusterId,
+) -> anyhow::Result<()> {
     // Only an empty node accepts a member of an unknown trio.
     let id = raft_id(settings.node.id, Uuid::new_v4().as_bytes());
     let stranger = RecoveredState::new_trio([id].into());

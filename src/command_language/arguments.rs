@@ -653,6 +653,26 @@ enum NodeArguments {
         #[arg(long, conflicts_with = "if_needed")]
         new_trio: bool,
     },
+    /// Save the state and the audit log of a running node
+    Backup {
+        /// The file to create
+        file: PathBuf,
+    },
+    /// Begin a new trio from a backup, after all three nodes have lost their data
+    Restore {
+        /// A file from `tanist node backup`
+        file: PathBuf,
+        /// Confirm that all nodes with old data are stopped, and will not start again
+        #[arg(long, required = true)]
+        old_nodes_stopped: bool,
+    },
+    /// Begin a new trio from this stopped node, after the other two have lost their data
+    Recover {
+        /// Confirm that all nodes with old data are stopped, and that the other two will not start
+        /// with it again
+        #[arg(long, required = true)]
+        old_nodes_stopped: bool,
+    },
     /// Create the certificates with which the nodes recognise each other, or renew them
     Certificates {
         /// The machines of nodes 1, 2 and 3, for example tanist-1,tanist-2,tanist-3
@@ -681,6 +701,13 @@ pub enum Command {
     Init { config: PathBuf, if_needed: bool },
     /// Prepare the data directory of a node that begins a trio alone.
     InitNewTrio(PathBuf),
+    /// Save the state and the audit log of a running node.
+    Backup { file: PathBuf, target: Target },
+    /// Begin a new trio from a backup, or without one from the node's own data.
+    Recover {
+        config: PathBuf,
+        from: Option<PathBuf>,
+    },
     /// Check a settings file.
     CheckConfig(PathBuf),
     /// Print the settings of a file, or the defaults.
@@ -992,6 +1019,15 @@ impl NodeArguments {
             Self::Init { if_needed, .. } => Command::Init {
                 config: config_for(target, "node init")?,
                 if_needed,
+            },
+            Self::Backup { file } => Command::Backup { file, target },
+            Self::Restore { file, .. } => Command::Recover {
+                config: config_for(target, "node restore")?,
+                from: Some(file),
+            },
+            Self::Recover { .. } => Command::Recover {
+                config: config_for(target, "node recover")?,
+                from: None,
             },
             Self::Certificates { hosts, folder } => Command::CreateCertificates { hosts, folder },
         })

@@ -87,3 +87,42 @@ fn wiped_node_joins_again_by_itself() {
         start(nodes, 3).await;
     });
 }
+
+#[test]
+#[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
+fn trio_goes_on_from_one_survivor() {
+    check(async |nodes| {
+        let recover = ["node", "recover", "--old-nodes-stopped"];
+        nodes.trio.kill_node(1).unwrap();
+        nodes.run_expecting(1, &recover, 1).await;
+
+        for id in [2, 3] {
+            lose_disk(nodes, id);
+            start(nodes, id).await;
+        }
+        await_problems(nodes, 3, "have not admitted this node").await;
+
+        nodes.run_expecting(1, &recover, 0).await;
+        start(nodes, 1).await;
+    });
+}
+
+#[test]
+#[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
+fn trio_is_restored_from_a_backup() {
+    check(async |nodes| {
+        let file = nodes.trio.folder().join("backup").display().to_string();
+        nodes.run_expecting(1, &["node", "backup", &file], 0).await;
+        nodes.run_expecting(1, &["node", "backup", &file], 2).await;
+        let restore = ["node", "restore", &file, "--old-nodes-stopped"];
+        nodes.run_expecting(1, &restore, 2).await;
+
+        for id in NODE_IDS {
+            lose_disk(nodes, id);
+        }
+        nodes.run_expecting(1, &restore, 0).await;
+        for id in NODE_IDS {
+            start(nodes, id).await;
+        }
+    });
+}

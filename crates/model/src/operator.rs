@@ -125,6 +125,8 @@ pub enum RequestBody {
         #[serde(default)]
         with_header: bool,
     },
+    /// Returns the replicated state for a backup, as the only line of an export page.
+    StateExport,
     /// Returns the incidents that began in this period, newest first.
     Incidents {
         since: Moment,
@@ -638,6 +640,7 @@ impl RequestBody {
                 (AnsweredBy::RecordedEvents, UserRole::Reader)
             }
             Self::Interpret { .. } | Self::Converse { .. } => (AnsweredBy::Chat, UserRole::Reader),
+            Self::StateExport => (AnsweredBy::AnyController, UserRole::Admin),
             Self::TestAlerts { .. } => (AnsweredBy::AnyController, UserRole::Operator),
             Self::Undo { .. }
             | Self::Isolate { .. }

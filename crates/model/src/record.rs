@@ -74,6 +74,13 @@ pub enum Body {
         /// Identifies the data directory.
         store: String,
     },
+    /// A person has begun a new trio with the records up to here. Later records of the old trio are
+    /// lost. This pauses Tanist and all changes, and ends all waits for an approval.
+    TrioRecovered {
+        by: Person,
+        /// False if the records come from the surviving node that has written this one.
+        from_backup: bool,
+    },
     /// The Raft leader has asked another node to lead.
     LeadershipTransferred {
         to: NodeId,
@@ -272,6 +279,7 @@ impl Body {
         match self {
             Self::Initialized { .. } => "initialized",
             Self::LeaderElected => "leader elected",
+            Self::TrioRecovered { .. } => "recovered",
             Self::MemberJoined { .. } => "member joined",
             Self::LeadershipTransferred { .. } => "leadership transferred",
             Self::PolicyChanged { .. } => "policy",

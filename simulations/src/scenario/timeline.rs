@@ -159,6 +159,7 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
         Body::Alert { .. } | Body::AlertEnded { .. } => return None,
         Body::AuditGap { gap, .. } => ("trio", gap.to_string()),
         Body::MemberJoined { node, .. } => ("trio", format!("{node} votes with its new disk")),
+        Body::TrioRecovered { by, .. } => ("trio", format!("recovered by {}", by.0)),
         Body::AuditLogRebuilt { node } => ("trio", format!("{node} has rebuilt its audit log")),
     })
 }

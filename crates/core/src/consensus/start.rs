@@ -219,6 +219,37 @@ impl RecoveredState {
         first
     }
 
+    /// Continues this log in a new trio, whose only voter is `id`, with `record` as the next entry.
+    ///
+    /// All entries count as committed, because the lost nodes may have committed any of them.
+    pub fn into_new_trio(mut self, id: NodeId, record: Bytes) -> Self {
+        self.snapshot.members = Members::voters([id]);
+        self.snapshot.trio = TrioId::founded_by(&self.snapshot.members.voters);
+
+        // Raft would apply these changes again, and bring back the lost members.
+        for entry in &mut self.entries {
+            if entry.kind == EntryKind::Members {
+                entry.kind = EntryKind::Record;
+                entry.bytes = Bytes::new();
+            }
+        }
+
+        let index = RaftIndex(self.last_index().0.saturating_add(1));
+        let term = self.hard_state.term;
+        self.entries.push(LogEntry {
+            index,
+            term,
+            kind: EntryKind::Record,
+            bytes: record,
+        });
+        self.hard_state = HardState {
+            term,
+            vote: None,
+            commit: index,
+        };
+        self
+    }
+
     /// Returns which nodes may connect before the peer with this ID has started.
     pub fn admission(&self, raft_id: NodeId) -> Admission {
         Admission {

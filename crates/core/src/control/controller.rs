@@ -537,6 +537,13 @@ impl Controller {
                 }
                 OperatorResponse::Status(Box::new(view))
             }
+            RequestBody::StateExport => match context.state.encode_snapshot() {
+                Ok(bytes) => OperatorResponse::ExportPage {
+                    lines: vec![String::from_utf8_lossy(&bytes).into_owned()],
+                    next: None,
+                },
+                Err(_) => OperatorResponse::OutcomeUnknown,
+            },
             RequestBody::PlanList => OperatorResponse::Plans(plans(&mut context)),
             RequestBody::PlanShow { digest } => show_plan(&mut context, digest),
             RequestBody::Maintenance => OperatorResponse::Maintenance(maintenance(&context)),

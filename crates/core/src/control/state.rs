@@ -7,6 +7,7 @@ mod brokers;
 mod changes;
 mod demotions;
 mod parts;
+mod recovery;
 mod restart;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -469,6 +470,7 @@ impl State {
             Body::MemberJoined { node, store } => {
                 self.member_stores.insert(*node, store.clone());
             }
+            Body::TrioRecovered { by, .. } => self.apply_recovery(record, by),
             Body::LeaderElected => self.leader_elected_at = record.at,
             Body::LeadershipTransferred { .. } | Body::IntentExtended { .. } => {}
         }

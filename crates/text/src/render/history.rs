@@ -187,6 +187,13 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
         Body::MemberJoined { node, store } => {
             text!("{node} has joined with the new data directory {store}")
         }
+        Body::TrioRecovered { by, from_backup } => {
+            let source = if *from_backup { "a backup" } else { "one node" };
+            text!(
+                "{} recovered Tanist from {source}; newer records may be lost",
+                escape(&by.0)
+            )
+        }
         Body::AuditLogRebuilt { node } => {
             text!("the audit log of {node} was damaged, and Tanist rebuilt it")
         }

@@ -59,6 +59,7 @@ impl MentionedIds {
             | Body::AuditGap { .. }
             | Body::Initialized { .. }
             | Body::LeaderElected
+            | Body::TrioRecovered { .. }
             | Body::MemberJoined { .. }
             | Body::LeadershipTransferred { .. }
             | Body::PolicyChanged { .. }

@@ -1,0 +1,50 @@
+//! What a recovery from a backup or from one node does to the replicated state.
+
+use super::{OperatorPause, State};
+use tanist_model::change::ChangeStatus;
+use tanist_model::ids::Person;
+use tanist_model::record::{Record, Withdrawal};
+
+const REASON: &str = "Tanist was recovered: check roles, tokens and changes before you resume";
+
+impl State {
+    /// Stops everything that people may have taken back in records that are lost.
+    ///
+    /// Open intents stay, but cannot run, because their term has ended (invariant 2). The next
+    /// leader reads from Kafka what became of them, and records their outcomes.
+    pub(super) fn apply_recovery(&mut self, record: &Record, by: &Person) {
+        let reason = match &self.operator_pause {
+            Some(earlier) => format!(
+                "{REASON} (paused before by {}: {})",
+                earlier.by.0, earlier.reason
+            ),
+            None => REASON.to_owned(),
+        };
+        self.operator_pause = Some(OperatorPause {
+            by: by.clone(),
+            reason,
+            since: record.at,
+            wall_ms: record.wall_ms,
+        });
+
+        while let Some(digest) = self.pending_approvals.keys().next().copied() {
+            self.withdraw_plan(&digest, &Withdrawal::AllNodesDown);
+        }
+
+        for change in self.changes.values_mut() {
+            match change.status {
+                ChangeStatus::AwaitingApproval { .. } => {
+                    change.status = ChangeStatus::Expired;
+                    change.ended_at = change.has_ended().then_some(record.at);
+                }
+                ChangeStatus::Running => {
+                    change.status = ChangeStatus::Paused {
+                        by: by.clone(),
+                        reason: REASON.to_owned(),
+                    };
+                }
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! `tanist node recover` and `tanist node restore`: begin a new trio from one node or a backup.
+//!
+//! This node becomes the only voter of a trio with a new identity, which refuses all old data
+//! directories. The other two nodes join it as empty nodes.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use uuid::Uuid;
+
+use super::backup;
+use super::init::{find_cluster_id, prepare, print_prepared, refuse_if_old_node_runs};
+use crate::adapters::clock;
+use crate::adapters::store::audit::AuditStore;
+use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
+use crate::command_language::exit::ExitStatus;
+use crate::command_language::output::OutputFormat;
+use crate::config::Settings;
+use crate::node::audit_options;
+use crate::node::data_dir::{raft_dir, read_cluster_id};
+use crate::node::services::history::new_record;
+use tanist_core::consensus::wire::EntryKind;
+use tanist_core::consensus::{HardState, LogPosition, RecoveredState, SnapshotData, raft_id};
+use tanist_core::control::state::{State, UnappliedEntry};
+use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
+use tanist_model::chain::ChainHead;
+use tanist_model::chain::export::from_line;
+use tanist_model::ids::{ClusterId, Person, Term};
+use tanist_model::record::{Body, RECORD_VERSION, Record};
+
+/// Prepares the first node of a new trio from a backup, or without one from the node's own data.
+pub(super) async fn run(
+    settings: &Settings,
+    from: Option<PathBuf>,
+    output: OutputFormat,
+) -> anyhow::Result<ExitStatus> {
+    ensure!(
+        !settings.is_single_node(),
+        "only a trio can be recovered: list three nodes in peers"
+    );
+    let cluster = match from {
+        Some(file) => restore(settings, &file).await?,
+        None => continue_alone(settings).await?,
+    };
+
+    let words = format!(
+        "{} is ready: start this node with `tanist run`. Then start the other two with empty data \
+         directories, after `tanist node init`.\nTanist is paused. Revoked tokens and roles may \
+         be back: check `tanist people list` before you run `tanist resume`",
+        settings.node.data_dir.display()
+    );
+    print_prepared(settings, &cluster, words, output)
+}
+
+/// Replaces the Raft store of the surviving node, and keeps the old one beside it.
+async fn continue_alone(settings: &Settings) -> anyhow::Result<ClusterId> {
+    let cluster = read_cluster_id(settings)?;
+    let owner = StoreOwner {
+        cluster: cluster.clone(),
+        node: settings.node.id,
+    };
+
+    // While the store is open, this node cannot run.
+    let dir = raft_dir(settings);
+    let store = RaftStore::open(&dir, &owner)?;
+    let log = store.recover(0)?;
+    log.check()?;
+    ensure!(
+        !log.snapshot.members.voters.is_empty(),
+        "this node is empty: run the command on the node that still has its data"
+    );
+    refuse_if_old_node_runs(settings, &cluster).await?;
+
+    let store_id = *Uuid::new_v4().as_bytes();
+    let body = Body::TrioRecovered {
+        by: person(),
+        from_backup: false,
+    };
+    let first = with_record(settings, log, store_id, body)?;
+
+    let now_ms = clock::wall_ms();
+    let new = dir.with_extension(format!("new-{now_ms}"));
+    let old = dir.with_extension(format!("before-recovery-{now_ms}"));
+    RaftStore::init(&new, &owner, store_id, &first)?;
+    for (from, to) in [(&dir, &old), (&new, &dir)] {
+        fs::rename(from, to)
+            .with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))?;
+    }
+
+    File::open(&settings.node.data_dir)?.sync_all()?;
+    Ok(cluster)
+}
+
+/// Fills an empty data directory. Writes nothing before all checks have passed.
+async fn restore(settings: &Settings, file: &Path) -> anyhow::Result<ClusterId> {
+    let (cluster, state) = backup::check(file)
+        .with_context(|| format!("cannot restore {}: use another backup", file.display()))?;
+    let watched = find_cluster_id(settings).await?;
+    ensure!(
+        cluster == watched,
+        "the backup belongs to Kafka cluster {cluster}, not to {watched}: use another backup"
+    );
+
+    let audit = audit_options(settings, &cluster);
+    for dir in [&raft_dir(settings), &audit.dir] {
+        ensure!(
+            !dir.try_exists()?,
+            "{} is not empty, so nothing was changed: stop the node, and move its data away",
+            settings.node.data_dir.display()
+        );
+    }
+    refuse_if_old_node_runs(settings, &cluster).await?;
+
+    let (audit, _) = AuditStore::open(audit, ChainHead::GENESIS).await?;
+    let term = copy_records(file, state.head, &audit).await?;
+    audit.checkpoint().await?;
+    audit.close().await?;
+
+    let index = state.applied;
+    let log = RecoveredState {
+        hard_state: HardState {
+            term,
+            vote: None,
+            commit: index,
+        },
+        snapshot: SnapshotData {
+            index,
+            term,
+            state: state.encode_snapshot()?.into(),
+            ..SnapshotData::default()
+        },
+        compacted_to: LogPosition { index, term },
+        entries: Vec::new(),
+    };
+
+    let store_id = *Uuid::new_v4().as_bytes();
+    let body = Body::TrioRecovered {
+        by: person(),
+        from_backup: true,
+    };
+    let first = with_record(settings, log, store_id, body)?;
+    prepare(settings, &cluster, store_id, &first)?;
+    Ok(cluster)
+}
+
+/// Copies the records of a backup up to `last` into the audit log, and returns their highest term.
+async fn copy_records(file: &Path, last: ChainHead, audit: &AuditStore) -> anyhow::Result<Term> {
+    let mut term = Term(1);
+    for line in backup::record_lines(file)? {
+        let link = from_line(&line?)?;
+        if link.index > last.index {
+            break;
+        }
+
+        let record: Record = from_canonical_bytes(&link.bytes)?;
+        let head = ChainHead {
+            index: link.index,
+            hash: link.hash,
+        };
+        term = term.max(record.term);
+        audit
+            .append(vec![new_record(head, link.bytes, &record)])
+            .await?;
+    }
+
+    Ok(term)
+}
+
+/// Returns the log of the new trio, which ends with the record of the recovery.
+fn with_record(
+    settings: &Settings,
+    log: RecoveredState,
+    store_id: [u8; 16],
+    body: Body,
+) -> anyhow::Result<RecoveredState> {
+    let state = replay(&log)?;
+    let record = Record {
+        version: RECORD_VERSION,
+        at: state.last_record_at,
+        wall_ms: clock::wall_ms(),
+        written_by: settings.node.id,
+        term: log.hard_state.term,
+        policy: state.policy.unwrap_or_else(|| settings.policy.digest()),
+        incident: None,
+        body,
+    };
+
+    let id = raft_id(settings.node.id, &store_id);
+    let first = log.into_new_trio(id, to_canonical_bytes(&record)?.into());
+    first.check()?;
+    Ok(first)
+}
+
+/// Returns the state after all entries of a log.
+fn replay(log: &RecoveredState) -> anyhow::Result<State> {
+    let mut state = if log.snapshot.state.is_empty() {
+        State::default()
+    } else {
+        State::decode_snapshot(&log.snapshot.state)?
+    };
+
+    for entry in &log.entries {
+        if entry.index > log.snapshot.index && entry.kind == EntryKind::Record {
+            match state.apply(entry.index, &entry.bytes) {
+                // A running node also skips the chunks of a record that a leader has not finished.
+                Ok(_) | Err(UnappliedEntry::UnexpectedChunk(..)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    Ok(state)
+}
+
+/// Returns who runs this command, as the shell says. No node runs that could check it.
+fn person() -> Person {
+    let name = std::env::var_os("SUDO_USER").or_else(|| std::env::var_os("USER"));
+    let name = name.and_then(|name| name.into_string().ok());
+    Person(name.unwrap_or_else(|| "somebody on this machine".to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_core::consensus::{LogEntry, NotAdmitted};
+    use tanist_model::ids::{NodeId, RaftIndex};
+
+    #[test]
+    fn recovery_pauses_and_shuts_out_the_old_trio() {
+        let mut old = RecoveredState::new_trio([1, 2, 3].map(NodeId).into());
+        old.entries.push(LogEntry {
+            index: RaftIndex(2),
+            term: Term(1),
+            kind: EntryKind::Members,
+            bytes: vec![0x12, 2, 16, 3].into(),
+        });
+        let body = Body::TrioRecovered {
+            by: person(),
+            from_backup: false,
+        };
+        let new = with_record(&Settings::example(), old.clone(), [7; 16], body).unwrap();
+
+        assert!(replay(&new).unwrap().operator_pause.is_some());
+        assert_eq!(new.hard_state.commit, RaftIndex(3));
+        assert_eq!(new.entries[0].kind, EntryKind::Record);
+        let returning = old.admission(NodeId(2)).own;
+        assert_eq!(
+            new.admission(NodeId(1)).check(returning),
+            Err(NotAdmitted::OtherTrio)
+        );
+    }
+}
