@@ -24,6 +24,8 @@ pub enum DiskFault {
     SyncFails,
     /// The stored data is damaged, so the store does not open.
     Corrupt,
+    /// The process ends, and the node gets an empty disk.
+    Lost,
 }
 
 /// Whether synced data survives a crash.
@@ -79,7 +81,7 @@ impl Disk {
                 WriteCompletion::At(now.plus(takes.saturating_add(more)))
             }
             Some(DiskFault::Stalled) => WriteCompletion::AfterStall,
-            Some(DiskFault::Full | DiskFault::SyncFails | DiskFault::Corrupt) => {
+            Some(DiskFault::Full | DiskFault::SyncFails | DiskFault::Corrupt | DiskFault::Lost) => {
                 WriteCompletion::Failed
             }
         }
@@ -109,6 +111,11 @@ impl Disk {
         };
         self.sync(surviving);
         self.volatile.clear();
+    }
+
+    /// Replaces this disk with an empty and healthy one.
+    pub(crate) fn wipe(&mut self) {
+        *self = Self::new(RecoveredState::awaiting_admission(), self.sync_durability);
     }
 
     pub(crate) fn log_len(&self) -> usize {

@@ -47,6 +47,8 @@ pub(crate) struct NodeSetup {
 
 pub(crate) struct Machine {
     pub(crate) id: NodeId,
+    /// Equals `id` until the disk is lost.
+    pub(crate) raft_id: NodeId,
     pub(crate) clock: Clock,
     pub(crate) disk: Disk,
     pub(crate) process: Option<Process>,
@@ -95,6 +97,7 @@ impl Machine {
 
         Self {
             id,
+            raft_id: id,
             // Monotonic clocks start anywhere.
             clock: Clock::new(rng.below(1 << 40)),
             disk: Disk::new(RecoveredState::bootstrap(members), sync_durability),
@@ -117,7 +120,8 @@ impl Machine {
         context: &mut ProcessContext<'_>,
     ) -> Result<(), StartError> {
         let recovered = self.disk.recover().ok_or(StartError::StoreDamaged)?;
-        let mut options = PeerOptions::for_trio(self.id, seed);
+        let mut options = PeerOptions::for_trio(self.raft_id, seed);
+        options.names.clone_from(&setup.voters);
         if setup.injected == InjectedBug::SlowElections {
             options.election_ticks = SLOW_ELECTION_TICKS;
         }
@@ -173,8 +177,19 @@ impl Machine {
         self.process.is_some() && self.run_state == RunState::Running
     }
 
-    /// Returns whether the process runs, its disk is healthy and it is not slow.
+    /// Returns whether the process runs and votes, its disk is healthy and it is not slow.
     pub(crate) fn is_healthy(&self) -> bool {
-        self.is_running() && self.disk.fault.is_none() && self.processing_delay.is_zero()
+        self.is_running()
+            && self.disk.fault.is_none()
+            && self.processing_delay.is_zero()
+            && self.has_joined()
+    }
+
+    fn has_joined(&self) -> bool {
+        self.raft_id == self.id
+            || self.process.as_ref().is_some_and(|process| {
+                let members = process.peer.members();
+                members.voters.contains(&self.raft_id) && members.voters_outgoing.is_empty()
+            })
     }
 }

@@ -1,14 +1,14 @@
 //! A simulated Tanist process: the production controller, probes, actuator and Raft code. It passes
 //! events between them in the same order as the real event loop.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::kafka_runner::KafkaRunner;
 use crate::process_io::{CheckEvent, Frame, ProcessContext, ProcessInput, ProcessOutput};
-use tanist_core::consensus::{Input, Output, Peer, RaftProposal, next_change};
+use tanist_core::consensus::{Input, Output, Peer, RaftProposal};
 use tanist_core::control::Controller;
 use tanist_core::control::event::{Effect, Event, NodeRole, PeerMessage};
 use tanist_core::control::requests::router::{Routed, Router};
@@ -53,7 +53,6 @@ pub(crate) struct Process {
     local_timing: LocalTimings,
     raft_tick: Duration,
     raft_ticks: u32,
-    voters: BTreeSet<NodeId>,
     recorded_index: RaftIndex,
     exit_reason: Option<String>,
     /// Only set if the node answers questions.
@@ -97,7 +96,6 @@ impl Process {
             local_timing: LocalTimings::starting_at(context.now()),
             raft_tick,
             raft_ticks: 0,
-            voters: setup.voters.clone(),
             recorded_index: RaftIndex(0),
             exit_reason: None,
             monitor: None,
@@ -184,7 +182,7 @@ impl Process {
             return;
         }
 
-        if let Some(change) = next_change(&self.peer.status().members, &self.voters) {
+        if let Some(change) = self.peer.next_member_change() {
             self.last_token = self.last_token.wrapping_add(1);
             self.member_change = Some(self.last_token);
             self.queue
@@ -318,7 +316,13 @@ impl Process {
                         "the snapshot is too large to send to another node ({bytes} bytes)"
                     )));
                 }
-                Output::Proposed { .. } | Output::MembersChanged(_) | Output::Rejected { .. } => {}
+                Output::MembersChanged(members) => {
+                    self.queue
+                        .push_back(QueuedInput::Controller(Event::MemberStores(
+                            members.stores(),
+                        )))
+                }
+                Output::Proposed { .. } | Output::Rejected { .. } => {}
             }
         }
     }

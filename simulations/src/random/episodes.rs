@@ -366,6 +366,11 @@ pub(super) fn node_fault(rng: &mut SimRng, at: Duration, lasts: Duration) -> Epi
             NodeAction::Disk(Some(DiskFault::SyncFails)),
             &[NodeAction::Disk(None), NodeAction::Restart],
         ),
+        // Only one node loses disks, because the loss of two needs a person.
+        12 if node == NodeId(3) => ends(
+            NodeAction::Disk(Some(DiskFault::Lost)),
+            &[NodeAction::Disk(None), NodeAction::Restart],
+        ),
         12 => ends(
             NodeAction::Disk(Some(DiskFault::Corrupt)),
             &[NodeAction::Disk(None), NodeAction::Restart],

@@ -255,6 +255,7 @@ fn write_node_action(f: &mut fmt::Formatter<'_>, node: NodeId, what: NodeAction)
         NodeAction::Disk(Some(DiskFault::Full)) => write!(f, "disk {node} full"),
         NodeAction::Disk(Some(DiskFault::SyncFails)) => write!(f, "disk {node} fails"),
         NodeAction::Disk(Some(DiskFault::Corrupt)) => write!(f, "disk {node} corrupt"),
+        NodeAction::Disk(Some(DiskFault::Lost)) => write!(f, "disk {node} lost"),
         NodeAction::Slow(each) => write!(f, "slow {node} {}", Span(each)),
         NodeAction::ClockRate(permille) => write!(f, "clock {node} rate {permille}"),
         NodeAction::WallClockJump(by) => write!(f, "clock {node} jumps {by}ms"),

@@ -139,6 +139,7 @@ pub(super) fn parse_node_setting(
         ("disk", ["full"]) => NodeAction::Disk(Some(DiskFault::Full)),
         ("disk", ["fails"]) => NodeAction::Disk(Some(DiskFault::SyncFails)),
         ("disk", ["corrupt"]) => NodeAction::Disk(Some(DiskFault::Corrupt)),
+        ("disk", ["lost"]) => NodeAction::Disk(Some(DiskFault::Lost)),
         ("disk", ["slow", span]) => {
             NodeAction::Disk(Some(DiskFault::Slow(parse_duration(at, span)?)))
         }
@@ -146,7 +147,7 @@ pub(super) fn parse_node_setting(
             return Err(parse_error(
                 at,
                 wrong_word,
-                "good, stalls, full, fails, corrupt or slow SPAN",
+                "good, stalls, full, fails, corrupt, lost or slow SPAN",
             ));
         }
         ("slow", [span]) => NodeAction::Slow(parse_duration(at, span)?),

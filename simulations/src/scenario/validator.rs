@@ -295,7 +295,9 @@ impl Validator {
 /// simulation has an injected bug.
 fn process_after_start(bug: InjectedBug, disk: Option<DiskFault>) -> ProcessState {
     match disk {
-        Some(DiskFault::Full | DiskFault::SyncFails | DiskFault::Corrupt) => ProcessState::Unknown,
+        Some(DiskFault::Full | DiskFault::SyncFails | DiskFault::Corrupt | DiskFault::Lost) => {
+            ProcessState::Unknown
+        }
         Some(DiskFault::Stalled | DiskFault::Slow(_)) | None if bug == InjectedBug::None => {
             ProcessState::Running
         }

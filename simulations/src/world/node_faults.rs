@@ -8,6 +8,7 @@ use crate::kafka::protocol::{Client, ConnectionId, Endpoint};
 use crate::net::{Cut, LinkFault};
 use crate::node::{RunState, StartError};
 use crate::process_io::{ProcessContext, ProcessInput};
+use tanist_core::consensus::raft_id;
 use tanist_core::control::event::PauseFile;
 use tanist_model::ids::{NodeId, Person, RequestId};
 use tanist_model::operator::{OperatorRequest, RequestBody};
@@ -160,6 +161,14 @@ impl World {
         let Some(machine) = self.machines.get_mut(&id) else {
             return Err(NodeFaultError(format!("there is no {id}")));
         };
+
+        if fault == Some(DiskFault::Lost) {
+            machine.disk.wipe();
+            machine.raft_id = raft_id(id, &self.rngs.seeds.next_u64().to_be_bytes());
+            self.exit_process(id);
+            return Ok(());
+        }
+
         machine.disk.fault = fault;
         if fault != Some(DiskFault::Stalled) {
             for (token, since) in std::mem::take(&mut machine.stalled_writes) {
