@@ -70,7 +70,10 @@ async fn write_file(file: &File, state: &str, node: &mut ApiEndpoint) -> anyhow:
 
     let mut from = RecordIndex(1);
     loop {
-        let answer = node.ask(&RequestBody::AuditExport { from }).await?;
+        let with_header = from == RecordIndex(1);
+        let answer = node
+            .ask(&RequestBody::AuditExport { from, with_header })
+            .await?;
         let OperatorResponse::ExportPage { lines, next } = answer else {
             bail!("the node cannot read its audit log");
         };

@@ -148,9 +148,15 @@ async fn export_csv(
 ) -> anyhow::Result<ExitStatus> {
     out.write_all(CSV_HEADER.as_bytes())?;
 
+    let mut notices = Vec::new();
     let mut next = Some(search.for_export());
     while let Some(search) = next {
         let answer = node.ask(&RequestBody::AuditList(Box::new(search))).await?;
+        if let OperatorResponse::Incomplete { missing, .. } = &answer {
+            notices = tanist_text::render::missing_records(missing);
+        }
+
+        let answer = answer.without_notice();
         let OperatorResponse::Records(list) = answer else {
             let status = ExitStatus::of_answer(&answer);
             let message = style.render(&answer)?;
@@ -163,6 +169,10 @@ async fn export_csv(
 
         out.write_all(csv_rows(&list.entries).as_bytes())?;
         next = list.next;
+    }
+
+    for notice in notices {
+        writeln!(std::io::stderr(), "{notice}")?;
     }
 
     Ok(ExitStatus::Yes)

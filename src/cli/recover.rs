@@ -25,7 +25,7 @@ use tanist_core::consensus::{HardState, LogPosition, RecoveredState, SnapshotDat
 use tanist_core::control::state::{State, UnappliedEntry};
 use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::ChainHead;
-use tanist_model::chain::export::from_line;
+use tanist_model::chain::export::{from_line, gap_from_line};
 use tanist_model::ids::{ClusterId, Person, Term};
 use tanist_model::record::{Body, RECORD_VERSION, Record};
 
@@ -148,16 +148,22 @@ async fn restore(settings: &Settings, file: &Path) -> anyhow::Result<ClusterId> 
 async fn copy_records(file: &Path, last: ChainHead, audit: &AuditStore) -> anyhow::Result<Term> {
     let mut term = Term(1);
     for line in backup::record_lines(file)? {
-        let link = from_line(&line?)?;
+        let line = line?;
+        if let Some(gap) = gap_from_line(&line) {
+            if gap.end.index > last.index {
+                break;
+            }
+            audit.add_gap(gap).await?;
+            continue;
+        }
+
+        let link = from_line(&line)?;
         if link.index > last.index {
             break;
         }
 
         let record: Record = from_canonical_bytes(&link.bytes)?;
-        let head = ChainHead {
-            index: link.index,
-            hash: link.hash,
-        };
+        let head = link.head();
         term = term.max(record.term);
         audit
             .append(vec![new_record(head, link.bytes, &record)])
@@ -183,6 +189,7 @@ fn with_record(
         term: log.hard_state.term,
         policy: state.policy.unwrap_or_else(|| settings.policy.digest()),
         incident: None,
+        login: None,
         body,
     };
 

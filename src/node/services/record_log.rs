@@ -69,33 +69,12 @@ async fn log_record(committed: &Arc<CommittedRecord>) {
         hash = %committed.head.hash,
         kind = record.body.kind(),
         incident = record.incident.map(|id| id.0),
-        person = person(&record.body).map(|person| person.0.as_str()),
+        who = record.body.who(),
         written_by = %record.written_by,
         term = record.term.0,
         wall_ms = record.wall_ms,
         "{line}"
     );
-}
-
-/// Returns the person whose action a record describes.
-fn person(body: &Body) -> Option<&Person> {
-    match body {
-        Body::Approved { by, .. }
-        | Body::Rejected { by, .. }
-        | Body::Paused { by, .. }
-        | Body::Resumed { by, .. }
-        | Body::MaintenanceBegan { by, .. }
-        | Body::MaintenanceEnded { by, .. }
-        | Body::Change(ChangeRecord::Approved { by, .. }) => Some(by),
-        Body::Restart { by, .. } | Body::Change(ChangeRecord::Requested { by, .. }) => by.person(),
-        Body::Change(ChangeRecord::StatusChanged { by, .. }) => by.as_ref(),
-        Body::Decided(decision) => match &decision.plan.as_ref()?.origin {
-            Origin::Undo { by, .. } => by.person(),
-            Origin::Isolation { by, .. } => Some(by),
-            _ => None,
-        },
-        _ => None,
-    }
 }
 
 #[cfg(test)]
@@ -148,7 +127,7 @@ mod tests {
 
         let pause = lines.iter().find(|line| line["kind"] == "paused").unwrap();
         let message = pause["message"].as_str().unwrap();
-        assert_eq!(pause["person"], "olga");
+        assert_eq!(pause["who"], "olga");
         assert!(message.starts_with("olga paused Tanist"), "{message}");
         assert!(
             message.ends_with("...") && !message.contains('\n'),

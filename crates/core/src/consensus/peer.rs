@@ -467,6 +467,7 @@ fn heartbeat_from(input: &Input) -> Option<(NodeId, MessageKind)> {
 pub(super) fn start_raft(
     options: &PeerOptions,
     recovered: RecoveredState,
+    logger: &slog::Logger,
 ) -> Result<RawNode<MemLog>, StartError> {
     let RecoveredState {
         hard_state,
@@ -482,7 +483,6 @@ pub(super) fn start_raft(
         .filter_map(convert::entry_to_raft)
         .collect();
     let log = MemLog::new(hard_state, snapshot, compacted_to, entries);
-    let logger = slog::Logger::root(slog::Discard, slog::o!());
-    RawNode::new(&options.to_raft(applied), log, &logger)
+    RawNode::new(&options.to_raft(applied), log, logger)
         .map_err(|error| StartError::Raft(error.to_string()))
 }

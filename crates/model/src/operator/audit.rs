@@ -219,6 +219,7 @@ impl Body {
             | Self::Resumed { by, .. }
             | Self::MaintenanceBegan { by, .. }
             | Self::MaintenanceEnded { by, .. }
+            | Self::TrioRecovered { by, .. }
             | Self::Change(ChangeRecord::Approved { by, .. }) => Some(by),
             Self::Restart { by, .. } | Self::Change(ChangeRecord::Requested { by, .. }) => {
                 by.person()
@@ -245,6 +246,21 @@ impl Body {
         };
 
         Some(person.map_or("Tanist", |person| person.0.as_str()))
+    }
+
+    /// Returns whether this person did it, or is among those whose requests were refused.
+    pub fn involves_person(&self, wanted: &str) -> bool {
+        if let Self::RequestsRefused { batch, .. } = self {
+            return batch
+                .refusals
+                .listed
+                .iter()
+                .filter_map(|refused| refused.by.as_ref())
+                .any(|person| wanted.eq_ignore_ascii_case(&person.0));
+        }
+
+        self.who()
+            .is_some_and(|who| wanted.eq_ignore_ascii_case(who))
     }
 
     /// Returns whether the broker has failed, gains or loses something, or is worked on.

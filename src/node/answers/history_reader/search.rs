@@ -195,13 +195,12 @@ fn filter(links: Vec<ChainedRecord>, search: &AuditSearch, period: Option<Period
         };
 
         let kind = entry.record.body.listed_kind();
-        let who = entry.record.body.who().unwrap_or_default();
         let is_match = period.is_none_or(|period| period.contains(entry.record.wall_ms))
             && search.kind.as_ref().is_none_or(|wanted| *wanted == kind)
             && search
                 .person
                 .as_ref()
-                .is_none_or(|wanted| wanted.eq_ignore_ascii_case(who))
+                .is_none_or(|wanted| entry.record.body.involves_person(wanted))
             && search
                 .text
                 .as_ref()
