@@ -9,8 +9,8 @@ settings: ""
 
 # Secret with the certificates of the nodes. Create it with:
 #   tanist node certificates --for RELEASE-1,RELEASE-2,RELEASE-3 --folder certificates
-#   rm certificates/ca.key     # or move it to a safe place; it is needed to renew the certificates
-#   kubectl create secret generic tanist-nodes --from-file=certificates
+#   kubectl create secret generic tanist-nodes --from-file=certificates/{ca.crt,node-{1,2,3}.{crt,key}}
+# Keep the folder in a safe place. A renewal needs its ca.key.
 nodesSecret: tanist-nodes
 
 # Secrets with passwords and other certificates. Their files are in /etc/tanist/secrets.

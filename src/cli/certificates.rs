@@ -15,6 +15,7 @@ pub(crate) fn create(
     output: OutputFormat,
     to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
+    let is_renewal = folder.join(AUTHORITY_KEY).exists();
     let names = issue(hosts, folder)?
         .iter()
         .map(|file| file.display().to_string())
@@ -31,6 +32,14 @@ pub(crate) fn create(
                 names.join(", "),
                 key.display()
             )?;
+
+            if !is_renewal {
+                writeln!(
+                    to,
+                    "This is a new authority. If your nodes already have certificates, they will \
+                     refuse these: name the old folder with --folder instead."
+                )?;
+            }
         }
         OutputFormat::Json => write!(
             to,
@@ -57,5 +66,32 @@ mod tests {
         create(&hosts, folder.path(), OutputFormat::Table, &mut Vec::new()).unwrap();
         assert_eq!(read(AUTHORITY), authority);
         assert_ne!(read("node-2.crt"), node);
+    }
+
+    #[test]
+    fn renewal_without_the_right_key_changes_nothing() {
+        let root = tempfile::tempdir().unwrap();
+        let own = root.path().join("own");
+        let other = root.path().join("other");
+        let hosts = ["tanist-1".to_owned()];
+        let files = issue(&hosts, &own).unwrap();
+        issue(&hosts, &other).unwrap();
+        let read = |file: &Path| std::fs::read_to_string(file).unwrap();
+        let contents = || files.iter().map(|file| read(file)).collect::<Vec<_>>();
+        let before = contents();
+
+        std::fs::remove_file(own.join(AUTHORITY_KEY)).unwrap();
+        let error = issue(&hosts, &own).unwrap_err().to_string();
+        assert!(error.contains("ca.key is missing"), "{error}");
+
+        std::fs::copy(other.join(AUTHORITY_KEY), own.join(AUTHORITY_KEY)).unwrap();
+        let error = issue(&hosts, &own).unwrap_err().to_string();
+        assert!(error.contains("is not the key of"), "{error}");
+        assert_eq!(contents(), before);
+
+        // The key may belong to any authority in the file.
+        let both = [read(&own.join(AUTHORITY)), read(&other.join(AUTHORITY))].concat();
+        std::fs::write(own.join(AUTHORITY), both).unwrap();
+        issue(&hosts, &own).unwrap();
     }
 }

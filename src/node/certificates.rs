@@ -11,6 +11,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     date_time_ymd,
 };
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
 
 use crate::adapters::clock;
 use crate::adapters::peers::tls::certificate_name;
@@ -53,23 +55,22 @@ fn today() -> anyhow::Result<Date> {
     Ok(now.to_zoned_datetime(jiff::tz::TimeZone::UTC).date())
 }
 
-/// Reads the authority of the folder, or creates one.
+/// Reads the authority of the folder, or creates one if the folder has no certificates yet.
 pub(crate) fn authority(folder: &Path, today: Date) -> anyhow::Result<Issuer<'static, KeyPair>> {
     let certificate = folder.join(AUTHORITY);
     let private = folder.join(AUTHORITY_KEY);
     if private.exists() {
-        let read = |file: &Path| {
-            fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
-        };
-        let key = KeyPair::from_pem(&read(&private)?)
-            .with_context(|| format!("{} is not a key", private.display()))?;
-        return Issuer::from_ca_cert_pem(&read(&certificate)?, key).with_context(|| {
-            format!(
-                "{} is not the certificate of an authority",
-                certificate.display()
-            )
-        });
+        return read_authority(&certificate, &private);
     }
+
+    // Running nodes would refuse every certificate of a new authority.
+    let first_node = folder.join(format!("{}.crt", certificate_name(NodeId(1))));
+    anyhow::ensure!(
+        !certificate.exists() && !first_node.exists(),
+        "cannot renew the certificates, because {} is missing: put it back. If it is lost, follow \
+         \"Change the authority\" in docs/install.md",
+        private.display()
+    );
 
     let mut params = CertificateParams::default();
     params
@@ -82,6 +83,39 @@ pub(crate) fn authority(folder: &Path, today: Date) -> anyhow::Result<Issuer<'st
     write(&private, &key.serialize_pem())?;
     write(&certificate, &params.self_signed(&key)?.pem())?;
     Ok(Issuer::new(params, key))
+}
+
+/// Reads the authority that has this key. During a change of the authority, the file lists two.
+fn read_authority(certificate: &Path, private: &Path) -> anyhow::Result<Issuer<'static, KeyPair>> {
+    let read = |file: &Path| {
+        fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
+    };
+    let key = KeyPair::from_pem(&read(private)?)
+        .with_context(|| format!("{} is not a key", private.display()))?;
+
+    let listed = read(certificate)?;
+    let own = CertificateDer::pem_slice_iter(listed.as_bytes())
+        .filter_map(Result::ok)
+        .find(|candidate| has_key(candidate, &key))
+        .with_context(|| {
+            format!(
+                "{} is not the key of {}: put back the two files that were created together",
+                private.display(),
+                certificate.display()
+            )
+        })?;
+
+    Issuer::from_ca_cert_der(&own, key).with_context(|| {
+        format!(
+            "{} is not the certificate of an authority",
+            certificate.display()
+        )
+    })
+}
+
+fn has_key(certificate: &CertificateDer<'_>, key: &KeyPair) -> bool {
+    x509_parser::parse_x509_certificate(certificate)
+        .is_ok_and(|(_, parsed)| parsed.public_key().raw.ends_with(key.public_key_raw()))
 }
 
 /// Makes a certificate valid from yesterday on, because clocks differ.
