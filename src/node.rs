@@ -10,6 +10,7 @@ pub(crate) mod language_model;
 pub(crate) mod logging;
 pub(crate) mod node_clock;
 mod node_settings;
+mod own_certificates;
 mod recent;
 pub(crate) mod services;
 #[cfg(test)]

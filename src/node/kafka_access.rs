@@ -1,6 +1,7 @@
 //! The addresses of Kafka, and how this node logs in.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustls_pki_types::CertificateDer;
@@ -8,12 +9,12 @@ use rustls_pki_types::pem::PemObject as _;
 use tokio::sync::{mpsc, watch};
 use x509_parser::objects::{oid_registry, oid2abbrev};
 
+use super::own_certificates::OwnCertificate;
 use super::services::permissions::PermissionProblem;
 use crate::adapters::clock;
 use crate::adapters::kafka::wire::{
     ClientEncoding, Connection, Endpoint, HostNameCheck, Options, Reword, Rights, SaslOptions,
     Security, SecurityOptions, TlsOptions, TokenOptions, TopicFilter, WireError,
-    certificate_file_expiry,
 };
 use crate::config::sections::{ListenerSecurity, SecurityProtocol};
 use crate::config::{HostPort, Settings};
@@ -36,9 +37,8 @@ pub(crate) struct KafkaAccess {
     /// Brokers to contact first.
     pub(crate) brokers: Vec<Endpoint>,
     pub(crate) connect: Options,
-    /// For connections to the other nodes and to people. The node reads these files only when it
-    /// starts.
-    own_certificates: Vec<CertificateExpiry>,
+    /// For connections to the other nodes and to people.
+    own_certificates: Arc<[OwnCertificate]>,
 }
 
 impl KafkaAccess {
@@ -61,12 +61,7 @@ impl KafkaAccess {
                 security,
                 ..Options::new(Rights::ReadOnly)
             },
-            own_certificates: [&settings.node.tls_cert, &settings.node.tls_ca]
-                .into_iter()
-                .chain(&settings.api.tls_cert)
-                .chain(&settings.api.tls_ca)
-                .filter_map(|path| certificate_file_expiry(path))
-                .collect(),
+            own_certificates: OwnCertificate::all(settings).into(),
         }
     }
 
@@ -85,6 +80,14 @@ impl KafkaAccess {
         }
     }
 
+    /// Looks for renewed files on another thread, so that a stalled disk delays no probe.
+    async fn reread_own_certificates(&self) {
+        let own = Arc::clone(&self.own_certificates);
+        // The task fails only when the node ends.
+        let _ended =
+            tokio::task::spawn_blocking(move || own.iter().for_each(OwnCertificate::reread)).await;
+    }
+
     /// Reads the certificates of all brokers again. A broker may have a new one, or may have left
     /// the cluster.
     async fn recheck_certificates(&self) {
@@ -99,7 +102,11 @@ impl KafkaAccess {
     /// Returns when each certificate expires on which this node's connections depend.
     pub(super) fn certificate_expiry(&self) -> Vec<CertificateExpiry> {
         let mut certificates = self.connect.security.certificate_expiry();
-        certificates.extend_from_slice(&self.own_certificates);
+        certificates.extend(
+            self.own_certificates
+                .iter()
+                .filter_map(OwnCertificate::expiry),
+        );
         // The connections to Kafka and to other nodes often use the same files.
         certificates.sort();
         certificates.dedup();
@@ -119,6 +126,7 @@ pub(super) async fn watch_logins(
     let mut rechecked_at = None;
     loop {
         ticks.tick().await;
+        kafka.reread_own_certificates().await;
         let mut current = kafka.login_problems();
         let is_recent = rechecked_at
             .is_some_and(|at| clock::timestamp().since(at) < CERTIFICATE_RECHECK_INTERVAL);

@@ -9,6 +9,7 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, InvalidDnsNameError, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -130,6 +131,16 @@ pub(super) fn names_node(certificate: &CertificateDer<'_>, node: NodeId) -> bool
         .general_names
         .iter()
         .any(|name| matches!(name, GeneralName::DNSName(actual) if *actual == expected))
+}
+
+/// Returns whether both PEM files are readable, and the key is the one of the certificate.
+pub(crate) fn belong_together(certificate: &Path, key: &Path) -> bool {
+    let (Ok(chain), Ok(pem)) = (certificates(certificate), read(key)) else {
+        return false;
+    };
+
+    PrivateKeyDer::from_pem_slice(&pem)
+        .is_ok_and(|key| CertifiedKey::from_der(chain, key, &ring::default_provider()).is_ok())
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
