@@ -251,6 +251,32 @@ async fn certificate_of_another_authority_is_refused() {
 }
 
 #[tokio::test]
+async fn both_nodes_name_the_certificate_that_fails() {
+    let authority = Authority::new();
+    let other_authority = Authority::new();
+    let expired = authority.certificate_until(B, 2020);
+    let mut foreign = other_authority.certificate(B);
+    foreign.ca.clone_from(&expired.ca);
+
+    for (files, expected) in [
+        (expired, "of n2 has expired"),
+        (
+            foreign,
+            "of n2 comes from an authority that n1 does not know",
+        ),
+    ] {
+        let at_a = free_address();
+        let at_b = free_address();
+        let mut a = Node::start(options(A, at_a, &[(B, at_b)], authority.certificate(A))).await;
+        let mut b = Node::start(options(B, at_b, &[(A, at_a)], files)).await;
+
+        for refusal in [a.refused(B).await, b.refused(A).await] {
+            assert!(refusal.to_string().contains(expected), "{refusal}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn port_in_use_is_reported() {
     let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (events, _receiver) = mpsc::channel(1);

@@ -101,7 +101,7 @@ impl fmt::Display for Refusal {
                 "settings differ that must be equal on all nodes: compare `tanist config print` \
                  on both nodes"
             }
-            Reason::Certificate => "its certificate belongs to another node: check `node.tls`",
+            Reason::Certificate => "a certificate is not accepted: check `node.tls`",
             Reason::Malformed => {
                 "its messages are invalid: check that a Tanist node runs at this address"
             }

@@ -11,6 +11,7 @@ use super::connection::{PeerConnection, SETUP_TIMEOUT, keepalive_interval};
 use super::frame::Frame;
 use super::handshake::{Reason, Refusal};
 use super::outbox::Outbox;
+use super::tls::certificate_refusal;
 use super::{LinkEvent, Shared};
 use tanist_model::ids::NodeId;
 
@@ -48,6 +49,12 @@ pub(super) async fn maintain_link(
                 let failure = send_until_closed(connection, &outbox).await;
                 outbox.close();
                 failure
+            }
+            Err(LinkFailure::Broken(error)) => {
+                match certificate_refusal(&error, shared.identity.node, node) {
+                    Some(refusal) => LinkFailure::Refused(refusal),
+                    None => LinkFailure::Broken(error),
+                }
             }
             Err(failure) => failure,
         };

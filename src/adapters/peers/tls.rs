@@ -2,6 +2,7 @@
 //! certificates, and each certificate has the DNS name `node-<id>`.
 
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -11,10 +12,11 @@ use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::version::TLS13;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::rustls::{self, AlertDescription, ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use x509_parser::extensions::GeneralName;
 
+use super::handshake::{Reason, Refusal, RefusedBy};
 use crate::adapters::renewed::Renewed;
 use tanist_model::ids::NodeId;
 
@@ -131,6 +133,49 @@ pub(super) fn names_node(certificate: &CertificateDer<'_>, node: NodeId) -> bool
         .general_names
         .iter()
         .any(|name| matches!(name, GeneralName::DNSName(actual) if *actual == expected))
+}
+
+/// Says whose certificate has ended the handshake from `own` to `peer`, and what to do. Returns
+/// `None` if the error is not about a certificate.
+pub(super) fn certificate_refusal(error: &io::Error, own: NodeId, peer: NodeId) -> Option<Refusal> {
+    let cause = error.get_ref()?.downcast_ref::<rustls::Error>()?;
+    let (refused_by, alert) = match cause {
+        rustls::Error::InvalidCertificate(why) => {
+            (RefusedBy::ThisNode, AlertDescription::from(why.clone()))
+        }
+        rustls::Error::AlertReceived(alert) => (RefusedBy::Peer, *alert),
+        _ => return None,
+    };
+    let (owner, checker) = match refused_by {
+        RefusedBy::ThisNode => (peer, own),
+        RefusedBy::Peer => (own, peer),
+    };
+
+    let detail = match alert {
+        AlertDescription::CertificateExpired => format!(
+            "the certificate of {owner} has expired or is not valid yet: renew it as \
+             docs/install.md describes, or correct the clock of {checker}"
+        ),
+        // Another authority with the same name shows as a wrong signature.
+        AlertDescription::UnknownCA | AlertDescription::DecryptError => format!(
+            "the certificate of {owner} comes from an authority that {checker} does not know: \
+             compare the file `node.tls.ca` on both nodes"
+        ),
+        AlertDescription::BadCertificate
+        | AlertDescription::UnsupportedCertificate
+        | AlertDescription::CertificateUnknown => format!(
+            "{cause}; check the addresses in `peers`, and that the certificate of {owner} has the \
+             name {} and is valid for clients and servers",
+            certificate_name(owner)
+        ),
+        _ => return None,
+    };
+
+    Some(Refusal {
+        refused_by,
+        reason: Reason::Certificate,
+        detail,
+    })
 }
 
 /// Returns whether both PEM files are readable, and the key is the one of the certificate.

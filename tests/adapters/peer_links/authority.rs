@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
 use tanist::adapters::peers::TlsFiles;
 use tanist::adapters::peers::tls::certificate_name;
 use tanist_model::ids::NodeId;
@@ -33,8 +33,14 @@ impl Authority {
     }
 
     pub(crate) fn certificate(&self, node: NodeId) -> TlsFiles {
+        self.certificate_until(node, 4000)
+    }
+
+    /// Returns a certificate that expires when this year begins.
+    pub(crate) fn certificate_until(&self, node: NodeId, year: i32) -> TlsFiles {
         let key = KeyPair::generate().expect("a key");
-        let params = CertificateParams::new(vec![certificate_name(node)]).expect("a name");
+        let mut params = CertificateParams::new(vec![certificate_name(node)]).expect("a name");
+        params.not_after = date_time_ymd(year, 1, 1);
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
 
         // Tests run in parallel, and must not overwrite each other's files.
