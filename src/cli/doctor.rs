@@ -18,6 +18,7 @@ use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::config::Settings;
 use crate::config::sections::LlmSection;
 use crate::node::checkup::{DOCTOR_TIMEOUT, UNUSED_NAME, check, connect};
+use crate::node::data_dir::read_cluster_id;
 use crate::node::kafka_access::{KafkaAccess, principal};
 use crate::node::language_model::language_model;
 use tanist_core::decide::tanist_settings::with_changed_settings;
@@ -127,6 +128,21 @@ pub(super) async fn run(
             return Err(error);
         }
     };
+
+    // This is no error: a file with only the brokers names the default data directory, which can
+    // belong to a node for another cluster.
+    if matches!(mode_source, ModeSource::SettingsFile)
+        && let Ok(stored) = read_cluster_id(settings)
+        && stored.0 != cluster.cluster_id
+    {
+        writeln!(
+            std::io::stderr(),
+            "tanist: {} belongs to another Kafka cluster ({stored}), so its node cannot protect \
+             these brokers. {}",
+            settings.node.data_dir.display(),
+            render::alerts::OTHER_CLUSTER_REMEDY
+        )?;
+    }
 
     let status = status_of_running_node(settings, &cluster.cluster_id).await;
     let changed = status

@@ -42,6 +42,7 @@ use tanist_model::operator::{
 };
 use tanist_model::time::Timestamp;
 use tanist_text::chat::{Context, Names, understand};
+use tanist_text::render::alerts::OTHER_CLUSTER_REMEDY;
 use tanist_text::render::{add_leadership, consumer_groups, past_partition};
 
 /// Limit for the answer of the leader's monitor, which needs a few milliseconds.
@@ -552,8 +553,7 @@ impl RequestHandler {
 
         format!(
             "The brokers at {brokers} belong to {brokers_cluster}, but this node belongs to \
-             {node_cluster}, so it sends no changes. Correct kafka.bootstrap.servers, or run \
-             `tanist node init` with an empty node.data_dir."
+             {node_cluster}, so it sends no changes. {OTHER_CLUSTER_REMEDY}"
         )
     }
 

@@ -1058,6 +1058,22 @@ pub fn cluster(
     }
 }
 
+/// What to do if the brokers have another cluster ID than the data of a node.
+pub const OTHER_CLUSTER_REMEDY: &str = "If kafka.bootstrap.servers is wrong, correct it. If Kafka \
+    was recreated, all nodes need empty data directories: follow \"Kafka was recreated\" in \
+    docs/troubleshooting.md.";
+
+/// Describes brokers that have another cluster ID than the data of the nodes.
+pub fn other_cluster() -> AlertText {
+    AlertText::new(
+        "the brokers belong to another Kafka cluster, so Tanist does not protect them",
+        vec![
+            "Other alerts about brokers and partitions describe the old cluster.".into(),
+            OTHER_CLUSTER_REMEDY.into(),
+        ],
+    )
+}
+
 /// `problem` names both addresses, and says what to do.
 pub fn wrong_advertised_address(problem: &str) -> AlertText {
     AlertText::new(

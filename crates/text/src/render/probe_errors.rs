@@ -122,7 +122,10 @@ pub(super) fn remedy(why: ProbeError, cluster: Option<&ClusterId>) -> String {
             let own = cluster
                 .map(|id| format!(" {}", escape(&id.0)))
                 .unwrap_or_default();
-            format!("this node belongs to cluster{own}: correct its bootstrap servers")
+            format!(
+                "this node belongs to cluster{own}: correct its bootstrap servers, or follow \
+                 \"Kafka was recreated\" in docs/troubleshooting.md"
+            )
         }
         ProbeError::NoAnswer => {
             "check that Kafka is running, and that this node can reach its addresses".to_owned()

@@ -21,7 +21,7 @@ use tanist_model::snapshot::MissingData;
 use tanist_model::topology::{PartitionSet, Topology};
 use tanist_text::render::alerts::{
     AffectedPartitions, LOST_RECORDS, ReplicaLoss, StuckFollowers, cluster, lost_records,
-    lost_replicas, no_copy_to_spare, replica_loss, wrong_advertised_address,
+    lost_replicas, no_copy_to_spare, other_cluster, replica_loss, wrong_advertised_address,
 };
 
 /// The key of the alert about partitions that do not work although no broker has an incident.
@@ -196,7 +196,9 @@ pub(super) fn cluster_problem(
         levels.push((AlertLevel::Page, after));
     }
 
-    if outages.is_empty()
+    // The incidents of a deleted cluster never end, and must not hide that there is a new one.
+    let is_other_cluster = error == Some(ProbeError::WrongCluster);
+    if (outages.is_empty() || is_other_cluster)
         && let Some(error) = error
     {
         let level = if error == ProbeError::NoAnswer {
@@ -211,7 +213,11 @@ pub(super) fn cluster_problem(
         return None;
     }
 
-    let text = cluster(&partitions, &stuck, error, &snapshot.topology);
+    let text = if is_other_cluster {
+        other_cluster()
+    } else {
+        cluster(&partitions, &stuck, error, &snapshot.topology)
+    };
     Some(AlertProblem {
         key: CLUSTER.to_owned(),
         incident: None,

@@ -5,9 +5,11 @@ use std::time::Duration;
 use super::fixtures::{FOLLOWER, GONE, auto, failing_over, fence};
 use super::world::{VICTIM, World};
 use crate::control::event::{Event, NodeRole, PauseFile};
+use crate::decide::policy::Policy;
 use tanist_model::ids::{BrokerId, NodeId, Term};
 use tanist_model::login::LoginProblems;
 use tanist_model::notification::Notification;
+use tanist_model::observation::{Fact, ProbeError, ProbeKind};
 use tanist_model::record::Body;
 use tanist_model::topology::BrokerState;
 use tanist_text::render::alerts::AlertText;
@@ -246,6 +248,23 @@ fn new_leader_keeps_the_ticket_about_a_group_until_it_can_judge() {
 
     world.live(Duration::from_mins(7));
     assert_eq!(active(&world), [""; 0]);
+}
+
+#[test]
+fn recreated_cluster_is_named_despite_an_open_incident() {
+    let mut world = World::leading(Policy::default());
+    world.kill_and_commit();
+    world.stop_polling();
+    world.fact(Fact::Unavailable {
+        broker: None,
+        probe: ProbeKind::Metadata,
+        error: ProbeError::WrongCluster,
+    });
+    world.commit_for_seconds(40);
+
+    assert!(!world.controller.state().incidents.is_empty());
+    let alerts = active(&world).join("\n");
+    assert!(alerts.contains("another Kafka cluster"), "{alerts}");
 }
 
 #[test]

@@ -369,6 +369,11 @@ impl World {
             .collect()
     }
 
+    /// From now on, passing time brings only pings and reports.
+    pub(super) fn stop_polling(&mut self) {
+        self.poll_due = u64::MAX;
+    }
+
     /// Reads the topology, the log ends and the metadata lag.
     pub(super) fn poll(&mut self) {
         self.report_topology();
