@@ -18,6 +18,7 @@ mod kafka_ui;
 mod manual;
 mod mcp;
 mod named_cluster;
+mod node_pause;
 mod progress_bar;
 mod query;
 mod recover;
@@ -98,6 +99,8 @@ pub fn main() -> ExitStatus {
             Command::CreateCertificates { hosts, folder } => {
                 certificates::create(&hosts, &folder, output, &mut std::io::stdout())
             }
+            Command::PauseNode(config) => node_pause::pause(&load(&config)?, output, out),
+            Command::ResumeNode(config) => node_pause::resume(&load(&config)?, output, out),
             Command::Completions(shell) => {
                 Ok(manual::write_completions(shell, &mut std::io::stdout()))
             }

@@ -61,7 +61,7 @@ use answers::history_reader::HistoryReader;
 use answers::monitoring_pages::MonitoringPages;
 use answers::request_handler::RequestHandler;
 use answers::servers::start_servers;
-use data_dir::{raft_dir, read_cluster_id};
+use data_dir::{PAUSE_FILE, raft_dir, read_cluster_id};
 use identity_provider::OpenIdConnect;
 use kafka_access::{KafkaAccess, watch_logins};
 use language_model::{check_model, language_model};
@@ -188,7 +188,7 @@ pub(super) async fn run_node(
     let kafka = KafkaAccess::with_reword(settings, reword.cloned());
     let model = language_model(&settings.llm)?;
 
-    let pause_path = data_dir.join("PAUSE");
+    let pause_path = data_dir.join(PAUSE_FILE);
     let pause_seen = pause_file::check(&pause_path).await;
     let options = controller_options(settings, model.as_deref(), pause_seen);
     let controller =

@@ -303,8 +303,7 @@ enum CommandArguments {
     /// Stop all automatic changes
     #[command(
         after_help = "Kafka finishes copies that a change has begun. To stop them, run `tanist \
-             change pause` first. If Tanist has no majority, create a file named PAUSE in the data \
-             directory of any node instead."
+             change pause` first. If Tanist has no majority, use `tanist node pause` instead."
     )]
     Pause {
         /// Tell your colleagues why
@@ -688,6 +687,10 @@ enum NodeArguments {
         #[arg(long, value_name = "FOLDER", default_value = "tanist-certificates")]
         folder: PathBuf,
     },
+    /// Pause Tanist without a majority: create the file PAUSE in this node's data directory
+    Pause,
+    /// Delete the file PAUSE from this node's data directory
+    Resume,
 }
 
 /// What a command line means.
@@ -725,6 +728,10 @@ pub enum Command {
     Doctor { kafka: KafkaSource, acls: bool },
     /// Create or renew the certificates of the nodes.
     CreateCertificates { hosts: Vec<String>, folder: PathBuf },
+    /// Create the pause file of the node that has this settings file.
+    PauseNode(PathBuf),
+    /// Delete the pause file of the node that has this settings file.
+    ResumeNode(PathBuf),
     /// Print the completions for a shell.
     Completions(clap_complete::Shell),
     /// Write man pages into a folder.
@@ -1030,6 +1037,8 @@ impl NodeArguments {
                 from: None,
             },
             Self::Certificates { hosts, folder } => Command::CreateCertificates { hosts, folder },
+            Self::Pause => Command::PauseNode(config_for(target, "node pause")?),
+            Self::Resume => Command::ResumeNode(config_for(target, "node resume")?),
         })
     }
 }

@@ -10,6 +10,9 @@ use tanist_model::ids::ClusterId;
 /// The file in the data directory with the ID of the Kafka cluster that this node belongs to.
 pub(crate) const CLUSTER_FILE: &str = "cluster-id";
 
+/// Tanist is paused while the data directory contains this file.
+pub(crate) const PAUSE_FILE: &str = "PAUSE";
+
 pub(crate) fn raft_dir(settings: &Settings) -> PathBuf {
     settings.node.data_dir.join("raft")
 }

@@ -180,7 +180,7 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
             line(text!(
                 "nothing was changed, because Tanist has no majority (term {term}): {reach}. To \
                  pause Tanist anyway, create a file named PAUSE in the data directory of any \
-                 node."
+                 node: `tanist node pause --config FILE` does this."
             ))
         }
         OperatorResponse::OutcomeUnknown => line(text!(

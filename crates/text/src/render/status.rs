@@ -304,7 +304,7 @@ pub(super) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
         PauseView::ByFile { node } => {
             text!(
                 "{paused} by the file PAUSE in the data directory of {node}. To continue, delete \
-                 this file."
+                 this file: `tanist node resume --config FILE` does this."
             )
         }
         PauseView::FileUnreadable { node } => text!(
