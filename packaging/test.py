@@ -157,6 +157,16 @@ def check_watch(root: Path, image: dict, broker: str) -> None:
     say(f"the image reads the variables of kafka-ui, and answers at {host} only with its token")
 
 
+def check_pod(manifests: str) -> None:
+    """Both containers must get the variables, and each secret that the settings name."""
+    folders = set(re.findall(r'= "(/etc/tanist/secrets/[^/]+)/', manifests))
+    assert len(folders) == 2, folders
+    for part in ("name: TANIST_LOG", "secretRef:", *(f"mountPath: {folder}," for folder in folders)):
+        assert manifests.count(part) == 2, f"a container lacks {part}"
+    assert "kind: ServiceAccount" in manifests and "serviceAccountName: release" in manifests
+    assert "automountServiceAccountToken: false" in manifests
+
+
 def check_chart(work: Path) -> None:
     chart = only("tanist-chart-*.tgz")
     helm, python = Path(shutil.which("helm") or TOOLS / "bin/helm"), TOOLS / "python/bin/python3"
@@ -170,7 +180,10 @@ def check_chart(work: Path) -> None:
     run(helm, "lint", "--strict", chart, *options)
     everything = [f"--set={part}.enabled=true" for part in ("serviceMonitor", "prometheusRule", "dashboard")]
     zones = ["--set=requireZones=true"]
-    for more in ([], ["--set=secrets={kafka}"], zones, everything):
+    strimzi = ["--values", PACKAGING / "chart/values-strimzi.yaml"]
+    variables = ["--set=env[0].name=TANIST_LOG,env[0].value=debug,envFrom[0].secretRef.name=more"]
+    check_pod(run(helm, "template", "release", chart, *options, *strimzi, *variables))
+    for more in ([], strimzi + variables, zones, everything):
         manifests = work / "manifests.yaml"
         manifests.write_text(run(helm, "template", "release", chart, *options, *more))
         # These rules keep a pod from starting on machines that lack a label.

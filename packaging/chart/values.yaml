@@ -4,7 +4,7 @@ kafka:
 
 # Further settings of Tanist (config/tanist.toml explains all of them), for example:
 #   act.mode = "auto"
-#   kafka.brokers_security.tls.ca = "/etc/tanist/secrets/kafka-ca.crt"
+#   kafka.brokers_security.tls.ca = "/etc/tanist/secrets/kafka-ca/ca.crt"
 settings: ""
 
 # Secret with the certificates of the nodes. Create it with:
@@ -13,8 +13,22 @@ settings: ""
 # Keep the folder in a safe place. A renewal needs its ca.key.
 nodesSecret: tanist-nodes
 
-# Secrets with passwords and other certificates. Their files are in /etc/tanist/secrets.
+# Secrets with passwords and other certificates. Each gets the folder /etc/tanist/secrets/NAME.
+# values-strimzi.yaml has an example.
 secrets: []
+
+# Environment variables, written as in a pod, for example [{ name: TANIST_LOG, value: debug }].
+# A variable such as TANIST__ACT__MODE overrides `settings`.
+env: []
+envFrom: []
+
+# The chart gives this account no rights.
+serviceAccount:
+  create: true
+  name: ""           # the name of the release; without `create`, "default"
+  annotations: {}
+  # Tanist itself never calls Kubernetes. Switch this on if your isolate.command does.
+  mountToken: false
 
 # Whether the web page and the HTTP API use HTTPS. This also needs api.tls.cert, api.tls.key and api.tls.ca in `settings`.
 http:

@@ -12,3 +12,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
+
+{{- define "tanist.serviceAccount" -}}
+{{- .Values.serviceAccount.name | default (ternary (include "tanist.name" .) "default" .Values.serviceAccount.create) -}}
+{{- end }}

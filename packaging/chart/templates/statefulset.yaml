@@ -20,7 +20,8 @@ spec:
       annotations:
         checksum/config: {{ include (print $.Template.BasePath "/config.yaml") . | sha256sum }}
     spec:
-      automountServiceAccountToken: false
+      serviceAccountName: {{ include "tanist.serviceAccount" . }}
+      automountServiceAccountToken: {{ .Values.serviceAccount.mountToken }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -78,15 +79,10 @@ spec:
           configMap: { name: {{ $name }} }
         - name: nodes
           secret: { secretName: {{ .Values.nodesSecret }}, defaultMode: 0440 }
-        - name: secrets
-          projected:
-            defaultMode: 0440
-            sources:
-              {{- range .Values.secrets }}
-              - secret: { name: {{ . }} }
-              {{- else }}
-              []
-              {{- end }}
+        {{- range $number, $secret := .Values.secrets }}
+        - name: secret-{{ $number }}
+          secret: { secretName: {{ $secret | quote }}, defaultMode: 0440 }
+        {{- end }}
         - name: run
           emptyDir: {}
   volumeClaimTemplates:
@@ -113,10 +109,18 @@ env:
     value: /etc/tanist/nodes/node-$(TANIST__NODE__ID).crt
   - name: TANIST__NODE__TLS__KEY
     value: /etc/tanist/nodes/node-$(TANIST__NODE__ID).key
+  {{- with .Values.env }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- with .Values.envFrom }}
+envFrom: {{- toYaml . | nindent 2 }}
+{{- end }}
 volumeMounts:
   - { name: config, mountPath: /etc/tanist/tanist.toml, subPath: tanist.toml }
   - { name: nodes, mountPath: /etc/tanist/nodes, readOnly: true }
-  - { name: secrets, mountPath: /etc/tanist/secrets, readOnly: true }
+  {{- range $number, $secret := .Values.secrets }}
+  - { name: secret-{{ $number }}, mountPath: /etc/tanist/secrets/{{ $secret }}, readOnly: true }
+  {{- end }}
   - { name: run, mountPath: /run/tanist }
   - { name: data, mountPath: /var/lib/tanist }
 {{- end }}
