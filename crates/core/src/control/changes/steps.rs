@@ -329,7 +329,7 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
     let snapshot = round.snapshot;
     let next = next_step(
         &change.plan,
-        usize::from(change.steps_done),
+        steps_finished(change),
         &snapshot.topology,
         &snapshot.reassigning,
     );
@@ -344,6 +344,25 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
             Some(step) => NextPart::Send(ChangeStage::Cleanup, step),
             None => NextPart::End,
         },
+    }
+}
+
+/// Returns how many steps need not be sent again.
+///
+/// A step counts as accepted even if its plan ended half way, for example after its first election.
+/// The other leaders would then stay where they are, although the change is reported as done.
+fn steps_finished(change: &Change) -> usize {
+    let accepted = usize::from(change.steps_done);
+    let last = accepted.saturating_sub(1);
+    let moves_leaders = matches!(
+        change.plan.steps.get(last),
+        Some(ChangeStep::MoveLeaders { .. })
+    );
+
+    if moves_leaders && change.failed_attempts > 0 {
+        last
+    } else {
+        accepted
     }
 }
 
