@@ -145,6 +145,9 @@ pub(crate) async fn demoted_broker_leads_nothing_until_it_is_promoted(testbed: &
     testbed.says(&["promote", "b1"]).await;
     testbed.failed_back(&loaded).await;
 
+    // The active controller comes last.
+    let active = testbed.status(1).await.unwrap().controller.unwrap();
+    let first = if active.0 == 1 { 2 } else { 1 };
     let failed = testbed
         .trio
         .run_command(2, &["restart", "b1", "b2", "--command", "exit 4{broker}"])
@@ -153,9 +156,9 @@ pub(crate) async fn demoted_broker_leads_nothing_until_it_is_promoted(testbed: &
     println!("{}{}", failed.stdout, failed.stderr);
     assert!(
         failed.exit_code == 1
-            && failed
-                .stdout
-                .contains("the command for b1 has failed with exit status 41")
+            && failed.stdout.contains(&format!(
+                "the command for b{first} has failed with exit status 4{first}"
+            ))
     );
 
     assert!(
