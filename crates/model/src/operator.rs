@@ -268,7 +268,7 @@ pub enum OperatorResponse {
     Plan(Box<PlanView>),
     Records(Box<RecordList>),
     Record(Box<AuditEntry>),
-    Verified(AuditVerification),
+    Verified(Box<AuditVerification>),
     /// An answer from an audit log that lacks records. The HTTP API and `-o json` show the answer
     /// as usual, with the field `missing_records` beside it.
     #[schemars(skip)]

@@ -7,10 +7,7 @@ use tokio::sync::mpsc;
 
 use crate::driver::HistoryUpdate;
 use tanist_core::control::event::CommittedRecord;
-use tanist_model::change::ChangeRecord;
-use tanist_model::ids::{Person, RecordIndex};
-use tanist_model::plan::Origin;
-use tanist_model::record::Body;
+use tanist_model::ids::RecordIndex;
 use tanist_text::render;
 
 /// Collectors select lines by this name, so it must not change with the name of the module.
@@ -85,6 +82,7 @@ mod tests {
     use tanist_model::chain::ChainHead;
     use tanist_model::fixture::history;
     use tanist_model::ids::RaftIndex;
+    use tanist_model::record::Body;
 
     #[tokio::test]
     async fn new_records_are_logged_with_index_and_hash() {

@@ -127,7 +127,7 @@ impl Peer {
         // The other two may have a leader already, whose term this node has seen.
         first.hard_state.term = first.hard_state.term.max(Term(self.raw.raft.term));
         // raft-rs only refuses invalid options, and it has accepted these at the start.
-        let Ok(raw) = start_raft(&self.options, first.clone(), &self.raw.raft.logger) else {
+        let Ok(raw) = start_raft(&self.options, first.clone(), &self.logger) else {
             return;
         };
 

@@ -25,6 +25,8 @@ use tanist_model::ids::{NodeId, RaftIndex, Term};
 pub struct Peer {
     pub(super) options: PeerOptions,
     pub(super) raw: RawNode<MemLog>,
+    /// Kept because an empty node starts raft-rs again when it founds a trio.
+    pub(super) logger: slog::Logger,
     /// On an empty node, the trio of the leader that it has heard last.
     pub(super) trio: TrioId,
     /// By the name of the other node.
@@ -111,6 +113,7 @@ impl Peer {
         let mut peer = Self {
             options,
             raw,
+            logger: logger.clone(),
             trio: snapshot.trio,
             contacts: BTreeMap::new(),
             timer,

@@ -380,12 +380,7 @@ impl State {
                 self.mode = mode;
             }
             Body::IncidentOpened(finding) => self.open_incident(record, finding),
-            Body::FailedAgain(finding) => {
-                if let Some(id) = record.incident.filter(|id| self.incidents.contains_key(id)) {
-                    self.update_incident(Some(id), |incident| incident.fail_again(record, finding));
-                    self.begin_outage(id, finding, record.at);
-                }
-            }
+            Body::FailedAgain(finding) => self.note_next_failure(record, finding),
             Body::IncidentReclassified { to, .. } => {
                 self.update_incident(record.incident, |incident| incident.reclassify(to));
                 self.reclassify_outage(to, record.at);
@@ -473,6 +468,13 @@ impl State {
             Body::TrioRecovered { by, .. } => self.apply_recovery(record, by),
             Body::LeaderElected => self.leader_elected_at = record.at,
             Body::LeadershipTransferred { .. } | Body::IntentExtended { .. } => {}
+        }
+    }
+
+    fn note_next_failure(&mut self, record: &Record, finding: &Finding) {
+        if let Some(id) = record.incident.filter(|id| self.incidents.contains_key(id)) {
+            self.update_incident(Some(id), |incident| incident.fail_again(record, finding));
+            self.begin_outage(id, finding, record.at);
         }
     }
 

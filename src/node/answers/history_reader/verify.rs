@@ -65,14 +65,14 @@ impl HistoryReader {
             head: head.map(|head| (head.index, head.hash)),
         };
         let compared = other_heads.into_iter().map(to_copy).collect();
-        Ok(OperatorResponse::Verified(AuditVerification {
+        Ok(OperatorResponse::Verified(Box::new(AuditVerification {
             node: self.me,
             last: head.index,
             head: head.hash,
             faults,
             other_heads: compared,
             gaps: self.store.gaps().await?,
-        }))
+        })))
     }
 
     /// Returns the copies of the last hash outside the audit log. A copy is `None` if it is not

@@ -93,7 +93,7 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
         ));
     }
 
-    let differences = settings_differences(&snapshot.voters, state);
+    let differences = settings_differences(&snapshot.voters, situation.state);
     if !differences.is_empty() {
         let text = settings_differ(differences);
         problems.push(AlertProblem::ticket(

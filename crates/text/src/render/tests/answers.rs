@@ -196,7 +196,7 @@ fn verification_of_a_damaged_audit_log_names_every_fault() {
     };
 
     shows(
-        &OperatorResponse::Verified(found),
+        &OperatorResponse::Verified(Box::new(found)),
         expect![[r#"
             the audit log of n2 is DAMAGED (2 faults): check the disk of this node, and use the audit log of another node
               record 17 was changed, inserted or moved
