@@ -304,6 +304,7 @@ fn page_shows_brokers_partitions_and_tanist() {
         tanist_raft_is_leader 0
         tanist_raft_term 0
         tanist_log_lines_dropped_total 5
+        tanist_audit_stored_record 12
         tanist_llm_reviews_total{outcome="approved"} 2
         tanist_llm_reviews_total{outcome="doubted"} 1
         tanist_llm_reviews_total{outcome="failed"} 0

@@ -99,8 +99,8 @@ fn why_not_compares_the_broker_with_the_chosen_leader() {
     asks(
         "why not broker 3",
         expect![[r#"
-            2026-11-22 03:12:07.041 UTC in inc-4: Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions
-              and elect new leaders (record 5)
+            2026-11-22 03:12:07.041 UTC in inc-4: Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions;
+              elect b2 for orders-7 and b3 for orders-0..2 (record 5)
               orders-7: b3 was not eligible, because it was not in the ISR
             Source: record 5 (tanist audit show NUMBER)
         "#]],
@@ -176,8 +176,8 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
               2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
                 n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
                   follows the metadata log
-              2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions and elect
-                new leaders (record 5)
+              2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions; elect b2
+                for orders-7 and b3 for orders-0..2 (record 5)
               2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it leads 4 partitions now (record 6)
                 n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it no longer follows the
                   metadata log
@@ -225,8 +225,8 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
               2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
                 n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
                   follows the metadata log
-              2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions and elect
-                new leaders (record 5)
+              2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions; elect b2
+                for orders-7 and b3 for orders-0..2 (record 5)
               2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it leads 4 partitions now (record 6)
                 n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it no longer follows the
                   metadata log

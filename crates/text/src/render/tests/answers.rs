@@ -25,28 +25,30 @@ fn audit_list_has_one_row_per_record() {
             ..RecordList::default()
         })),
         expect![[r#"
-            RECORD  TIME (UTC)               ABOUT   WHAT HAPPENED
-            1       2026-11-22 03:10:00.000  -       Tanist now belongs to cluster MkU3OEVBNTcwNTJENDM2Qg
-            2       2026-11-22 03:10:00.001  -       n1 became Tanist's leader (term 7)
-            3       2026-11-22 03:10:00.002  -       new settings are in force (policy 0c0c0c0c0c0c, mode auto)
-            4       2026-11-22 03:12:07.040  inc-4   b1 is unreachable (LeaderUnreachable); it led 4 partitions
-            5       2026-11-22 03:12:07.041  inc-4   Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4
-                                                     partitions and elect new leaders
-            6       2026-11-22 03:12:07.300  inc-4   new diagnosis: b1 has crashed (BrokerCrashed); it leads 4
-                                                     partitions now
-            7       2026-11-22 03:12:07.460  inc-4   plan 5e5e5e5e5e5e: done and verified
-            8       2026-11-22 03:20:00.000  inc-4   incident closed: the broker is healthy and leads its partitions
-                                                     again
-            9       2026-11-22 03:30:00.000  -       olga paused Tanist: "moving racks"
-            10      2026-11-22 03:31:00.000  inc-10  b3 does not respond (BrokerUnresponsive); it led 4 partitions
-            11      2026-11-22 03:31:00.002  inc-10  Tanist does not act: Tanist is paused; 2 brokers are unreachable at
-                                                     once, and the limit is 1: check the network first
-            12      2026-11-22 03:32:00.000  inc-10  Tanist has not acted for 1 min: Tanist is paused; 2 brokers are
-                                                     unreachable at once, and the limit is 1: check the network first
-            13      2026-11-22 03:32:00.001  inc-10  page: clients cannot reach the leader of 4 partitions: b3 does not
-                                                     respond. Tanist does not act: Tanist is paused. Start b3 again, or
-                                                     replace it.
-            14      2026-11-22 03:40:00.000  -       olga resumed Tanist
+            RECORD  TIME (UTC)           ABOUT   WHO     WHAT HAPPENED
+            1       2026-11-22 03:10:00  -       Tanist  Tanist now belongs to cluster MkU3OEVBNTcwNTJENDM2Qg
+            2       2026-11-22 03:10:00  -       Tanist  n1 became Tanist's leader (term 7)
+            3       2026-11-22 03:10:00  -       -       new settings are in force (policy 0c0c0c0c0c0c, mode auto)
+            4       2026-11-22 03:12:07  inc-4   -       b1 is unreachable (LeaderUnreachable); it led 4 partitions
+            5       2026-11-22 03:12:07  inc-4   Tanist  Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4
+                                                         partitions; elect b2 for orders-7 and b3 for orders-0..2
+            6       2026-11-22 03:12:07  inc-4   -       new diagnosis: b1 has crashed (BrokerCrashed); it leads 4
+                                                         partitions now
+            7       2026-11-22 03:12:07  inc-4   Tanist  plan 5e5e5e5e5e5e: done and verified
+            8       2026-11-22 03:20:00  inc-4   Tanist  incident closed: the broker is healthy and leads its partitions
+                                                         again
+            9       2026-11-22 03:30:00  -       olga    olga paused Tanist: "moving racks"
+            10      2026-11-22 03:31:00  inc-10  -       b3 does not respond (BrokerUnresponsive); it led 4 partitions
+            11      2026-11-22 03:31:00  inc-10  Tanist  Tanist does not act: Tanist is paused; 2 brokers are
+                                                         unreachable at once, and the limit is 1: check the network
+                                                         first
+            12      2026-11-22 03:32:00  inc-10  Tanist  Tanist has not acted for 1 min: Tanist is paused; 2 brokers are
+                                                         unreachable at once, and the limit is 1: check the network
+                                                         first
+            13      2026-11-22 03:32:00  inc-10  Tanist  page: clients cannot reach the leader of 4 partitions: b3 does
+                                                         not respond. Tanist does not act: Tanist is paused. Start b3
+                                                         again, or replace it.
+            14      2026-11-22 03:40:00  -       olga    olga resumed Tanist
 
             Details of a record: tanist audit show NUMBER
         "#]],
@@ -58,7 +60,8 @@ fn audit_show_contains_the_complete_record() {
     shows(
         &OperatorResponse::Record(Box::new(entries().swap_remove(4))),
         expect![[r#"
-            Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions and elect new leaders
+            Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions; elect b2 for orders-7 and b3 for
+              orders-0..2
             Finding: b1 is unreachable (LeaderUnreachable); it led 4 partitions
               n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
                 follows the metadata log
@@ -236,7 +239,8 @@ fn refused_command_says_what_to_do() {
         },
         expect![[r#"
             nothing was changed, because Tanist has no majority (term 9): n2 reaches no other node. To pause Tanist
-              anyway, create a file named PAUSE in the data directory of any node.
+              anyway, create a file named PAUSE in the data directory of any node: `tanist node pause --config FILE` does
+              this.
         "#]],
     );
 
