@@ -420,6 +420,11 @@ impl Peer {
     pub(super) fn send(&mut self, messages: Vec<eraftpb::Message>) {
         for message in messages {
             let to = name_of(NodeId(message.to));
+            // While this node replaces its own lost store, Raft still counts that store as a voter.
+            if to == name_of(self.options.id) {
+                continue;
+            }
+
             // Messages that must not leave a node have no wire format. raft-rs creates none,
             // because nothing is forwarded.
             if let Some(message) = convert::message_from_raft(message, self.trio) {
