@@ -134,7 +134,7 @@ async fn send(
         // Requests without parameters are plain text in JSON.
         Value::Object(none) if none.is_empty() => serde_json::from_value(name.as_str().into())
             .or_else(|_| serde_json::from_value(json!({ &name: {} }))),
-        Value::Null => Err(serde::de::Error::custom("expected an object")),
+        Value::Null | Value::Array(_) => Err(serde::de::Error::custom("expected an object")),
         _ => serde_json::from_value(json!({ &name: parameters })),
     });
     let request: RequestBody = match request {
