@@ -71,6 +71,7 @@ use services::advertised_address::check_advertised_address;
 use services::alerts::{self, start_notifier};
 use services::consumer_groups::{GroupReports, watch_groups};
 use services::event_recorder::record_events;
+use services::history::unstored::updates_before_snapshot;
 use services::history::{History, open_audit_log};
 use services::monitor::{monitor_records, sample_trends, start_monitor};
 use services::pause_file;
@@ -179,7 +180,7 @@ pub(super) async fn run_node(
     let socket = SocketServer::bind(&settings.api.socket).await?;
     let me = settings.node.id;
     let data_dir = &settings.node.data_dir;
-    let (started, checkpoint) = start_ledger(settings, &cluster).await?;
+    let (started, checkpoint, unstored) = start_ledger(settings, &cluster).await?;
     let audit = AuditStore::new(audit_options(settings, &cluster));
 
     let (roles, role) = watch::channel(NodeRole::Leaderless(Term(0)));
@@ -232,6 +233,10 @@ pub(super) async fn run_node(
     let (inputs, outputs, ends) = parts.connect_driver(observations, mode, logins).await?;
     let people = People::new(settings.api.roles.clone(), outputs.settings.subscribe());
     let driver = Driver::new(controller, ports, inputs, outputs, now);
+
+    for update in unstored {
+        outputs.history.send(update)?;
+    }
 
     let updates = monitor_records(ends.history_updates, parts.monitor.clone());
     let updates = log_records(updates, checkpoint.index);
@@ -555,11 +560,11 @@ pub(super) fn audit_options(settings: &Settings, cluster: &ClusterId) -> AuditOp
 }
 
 /// Starts Raft in a task of its own. Also returns the last record that the audit log had synced to
-/// disk.
+/// disk, and the later records that Raft will not deliver again.
 async fn start_ledger(
     settings: &Settings,
     cluster: &ClusterId,
-) -> anyhow::Result<(StartedLedger, ChainHead)> {
+) -> anyhow::Result<(StartedLedger, ChainHead, Vec<HistoryUpdate>)> {
     let owner = StoreOwner {
         cluster: cluster.clone(),
         node: settings.node.id,
@@ -569,6 +574,7 @@ async fn start_ledger(
     check_members(settings, &stored.snapshot)?;
     let checkpoint =
         ledger::read_checkpoint(&store)?.map_or(ChainHead::GENESIS, |checkpoint| checkpoint.head);
+    let unstored = updates_before_snapshot(&store, &stored.snapshot, checkpoint)?;
     let (events, inbound) = mpsc::channel(1024);
 
     let (links, peer) = if settings.is_single_node() {
@@ -591,7 +597,8 @@ async fn start_ledger(
         recover_bytes_max: RECOVER_BYTES_MAX,
         configured_members: settings.node_ids(),
     };
-    Ok((ledger::start(options, store, links, inbound)?, checkpoint))
+    let started = ledger::start(options, store, links, inbound)?;
+    Ok((started, checkpoint, unstored))
 }
 
 /// Refuses the data of a single node for a trio, and the other way round.

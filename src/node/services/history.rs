@@ -7,6 +7,7 @@
 mod fetch_tests;
 mod gaps;
 mod report;
+pub(crate) mod unstored;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
