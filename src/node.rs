@@ -606,6 +606,11 @@ fn check_members(settings: &Settings, stored: &SnapshotData) -> Result<(), Comma
     let dir = settings.node.data_dir.display();
     let is_of_single_node = !stored.members.voters.is_empty() && stored.trio == TrioId::default();
     let message = match (is_of_single_node, settings.is_single_node()) {
+        (true, false) if stored.members.voters.len() > 1 => format!(
+            "{dir} was written by a build from before the first release. Save the output of that \
+             build's `tanist audit export`. Then empty {dir} on all nodes, and run `tanist node \
+             init`"
+        ),
         (true, false) => format!(
             "{dir} belongs to a single node, but three nodes begin with a new audit log. To keep \
              the old one, run this node once more with `peers = []`, and save the output of \
@@ -791,7 +796,8 @@ fn link_options(settings: &Settings, cluster: &ClusterId, admission: Admission) 
     }
 }
 
-const PEER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longer than a handshake may take. A slow node must not be taken for a stopped one.
+const PEER_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Asks a running node whether it refuses this node. Returns `None` if it accepts this node or is
 /// not running.

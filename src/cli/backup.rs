@@ -107,7 +107,16 @@ pub(super) fn check(path: &Path) -> anyhow::Result<(ClusterId, State)> {
     let state = State::decode_snapshot(&state)?;
     ensure!(state.head.index.0 > 0, "the node had no data");
     match verify_export(lines, Some(state.head))? {
-        ExportCheck::Good { header, .. } => Ok((ClusterId(header.cluster), state)),
+        ExportCheck::Good { header, gaps, .. } => {
+            // A restore ends at the state, so it would lack the record that names a later gap.
+            for gap in gaps {
+                ensure!(
+                    state.audit_gaps.iter().any(|known| known.covers(&gap)),
+                    "records were deleted while the backup was made"
+                );
+            }
+            Ok((ClusterId(header.cluster), state))
+        }
         damage => bail!("its audit log is {damage}"),
     }
 }

@@ -21,6 +21,7 @@ use tanist_text::render;
 pub(super) async fn init(settings: &Settings, output: OutputFormat) -> anyhow::Result<ExitStatus> {
     let cluster = find_cluster_id(settings).await?;
     ask_peers(settings, &cluster).await?;
+    refuse_old_audit_log(settings, &cluster)?;
     prepare_new(settings, &cluster, *Uuid::new_v4().as_bytes())?;
     let words = format!(
         "{} is ready for node {} of Kafka cluster {cluster}; start the node with `tanist run`",
@@ -41,6 +42,7 @@ pub(super) async fn init_new_trio(
 
     let cluster = find_cluster_id(settings).await?;
     refuse_if_old_node_runs(settings, &cluster).await?;
+    refuse_old_audit_log(settings, &cluster)?;
     let store_id = *Uuid::new_v4().as_bytes();
     let first = RecoveredState::new_trio([raft_id(settings.node.id, &store_id)].into());
     prepare(settings, &cluster, store_id, &first)?;
@@ -138,6 +140,20 @@ pub(super) async fn find_cluster_id(settings: &Settings) -> anyhow::Result<Clust
         })
 }
 
+/// Fails if only the Raft store was removed. The old records would be taken for the new ones with
+/// the same numbers.
+fn refuse_old_audit_log(settings: &Settings, cluster: &ClusterId) -> anyhow::Result<()> {
+    let audit = node::audit_options(settings, cluster).dir;
+    if audit.try_exists()? && !raft_dir(settings).try_exists()? {
+        return Err(refused(format!(
+            "{} has an earlier audit log: move it away, and run this command again",
+            audit.display()
+        )));
+    }
+
+    Ok(())
+}
+
 /// Fails if a running node refuses this one, for example because it watches another Kafka cluster.
 async fn ask_peers(settings: &Settings, cluster: &ClusterId) -> anyhow::Result<()> {
     for peer in settings.other_peers() {
@@ -166,11 +182,11 @@ pub(super) async fn refuse_if_old_node_runs(
     for peer in settings.other_peers() {
         let refusal =
             node::refusal_by_peer(settings, cluster, stranger.admission(id), peer).await?;
-        if refusal.is_some() {
+        if let Some(refusal) = refusal {
             return Err(refused(format!(
-                "{} still runs with its data, so nothing was changed. If two nodes have their \
-                 data, start both, and run `tanist node init` for the third. Otherwise stop all \
-                 nodes first",
+                "{} still runs with its data, so nothing was changed ({refusal}). If two nodes \
+                 have their data, start both, and run `tanist node init` for the third. Otherwise \
+                 stop all nodes first",
                 peer.id
             )));
         }

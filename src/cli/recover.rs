@@ -45,9 +45,10 @@ pub(super) async fn run(
     };
 
     let words = format!(
-        "{} is ready: start this node with `tanist run`. Then start the other two with empty data \
-         directories, after `tanist node init`.\nTanist is paused. Revoked tokens and roles may \
-         be back: check `tanist people list` before you run `tanist resume`",
+        "{} is ready: start this node with `tanist run`. Then start the other two with empty \
+         data directories, after `tanist node init`. Do not repeat this command there.\n\
+         Tanist is paused. Revoked tokens and roles may be back: check `tanist people list` \
+         before you run `tanist resume`",
         settings.node.data_dir.display()
     );
     print_prepared(settings, &cluster, words, output)
