@@ -334,7 +334,7 @@ impl History {
         }
     }
 
-    /// Asks another node for the missing records, a different one each time.
+    /// Asks another node for the missing records: the same one as long as it delivers them.
     fn fetch_missing(&mut self) {
         let next = self.head.next_index();
         let gap_end = self
@@ -353,8 +353,10 @@ impl History {
         }
 
         self.last_fetch_id = self.last_fetch_id.wrapping_add(1);
-        let position = usize::try_from(self.last_fetch_id).unwrap_or_default() % self.peers.len();
-        if let Some(peer) = self.peers.get(position) {
+        if self.open_fetch_id.is_some() {
+            self.peers.rotate_left(1);
+        }
+        if let Some(peer) = self.peers.last() {
             tracing::warn!(
                 "records {next} to {gap_end} are missing from the audit log; requesting them \
                  from {peer}"
@@ -432,6 +434,7 @@ impl History {
             batch.push(new_record(head, bytes.to_vec(), &record));
         }
 
+        self.open_fetch_id = None;
         self.store(batch).await;
         self.store_pending().await;
         self.fetch_missing();
