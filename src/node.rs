@@ -232,11 +232,10 @@ pub(super) async fn run_node(
 
     let (inputs, outputs, ends) = parts.connect_driver(observations, mode, logins).await?;
     let people = People::new(settings.api.roles.clone(), outputs.settings.subscribe());
-    let driver = Driver::new(controller, ports, inputs, outputs, now);
-
     for update in unstored {
         outputs.history.send(update)?;
     }
+    let driver = Driver::new(controller, ports, inputs, outputs, now);
 
     let updates = monitor_records(ends.history_updates, parts.monitor.clone());
     let updates = log_records(updates, checkpoint.index);

@@ -21,13 +21,14 @@ use crate::command_language::terminal;
 use tanist_core::decide::change::write_reassignment;
 use tanist_model::change::{ChangeCommand, ChangeStatus};
 use tanist_model::ids::RecordIndex;
+use tanist_model::operator::MissingRecords;
 use tanist_model::operator::audit::AuditSearch;
 use tanist_model::operator::replication::{PartitionPage, PartitionQuery, PartitionView};
 use tanist_model::operator::restart_check::{RestartCheck, RestartObjection};
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_model::topology::Topology;
 use tanist_text::render;
-use tanist_text::render::audit_list::{CSV_HEADER, csv_rows, unreadable_text};
+use tanist_text::render::audit_list::{CSV_HEADER, csv_missing_rows, csv_rows, unreadable_text};
 
 const RESTART_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a waiting restart check says what it waits for.
@@ -148,12 +149,12 @@ async fn export_csv(
 ) -> anyhow::Result<ExitStatus> {
     out.write_all(CSV_HEADER.as_bytes())?;
 
-    let mut notices = Vec::new();
+    let mut lacks = MissingRecords::default();
     let mut next = Some(search.for_export());
     while let Some(search) = next {
         let answer = node.ask(&RequestBody::AuditList(Box::new(search))).await?;
         if let OperatorResponse::Incomplete { missing, .. } = &answer {
-            notices = tanist_text::render::missing_records(missing);
+            lacks = missing.clone();
         }
 
         let answer = answer.without_notice();
@@ -171,8 +172,11 @@ async fn export_csv(
         next = list.next;
     }
 
-    for notice in notices {
-        writeln!(std::io::stderr(), "{notice}")?;
+    out.write_all(csv_missing_rows(&lacks).as_bytes())?;
+    if lacks.unstored_from.is_some() {
+        let status = ExitStatus::No;
+        let message = tanist_text::render::missing_records(&lacks).join(" ");
+        return Err(CommandError { status, message }.into());
     }
 
     Ok(ExitStatus::Yes)

@@ -183,6 +183,12 @@ impl HistoryReader {
     /// Returns whether committed records follow `stored`, other than those that are just being
     /// written.
     fn is_behind(&self, stored: ChainHead) -> bool {
+        // A node that waits to join knows of no commit, but hears what the others have stored.
+        if stored == ChainHead::GENESIS && self.heads.borrow().values().any(|head| *head != stored)
+        {
+            return true;
+        }
+
         let committed = self.heads.borrow().get(&self.me).copied();
         let report = self.report.borrow();
         (report.is_behind || report.stored.is_none())

@@ -19,7 +19,7 @@ use tanist_model::ids::RecordIndex;
 use tanist_model::operator::audit::{AuditSearch, RecordList, incident_or_change};
 use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{OperatorResponse, RequestBody};
-use tanist_text::render::audit_list::{CSV_HEADER, csv_rows, notes};
+use tanist_text::render::audit_list::{CSV_HEADER, csv_missing_rows, csv_rows, notes};
 use tanist_text::render::{self, RecordText, count_text};
 
 const RECORDS_MAX: u32 = 100;
@@ -189,7 +189,7 @@ async fn find(site: &Site, search: AuditSearch) -> Result<RecordList, PageError>
     }
 }
 
-/// Sends all records that match as CSV. The download fails if records would be missing.
+/// Sends all records that match as CSV. The last rows name the records that are not stored.
 pub(super) fn export_csv(site: Site, search: &Search) -> Response {
     let first = match search.parse() {
         Ok(search) => search.for_export(),
@@ -197,7 +197,15 @@ pub(super) fn export_csv(site: Site, search: &Search) -> Response {
     };
     let rows = unfold((site, Some(first)), |(site, next)| async move {
         let (rows, next) = match find(&site, next?).await {
-            Ok(list) if list.unreadable == 0 => (Ok(csv_rows(&list.entries)), list.next),
+            Ok(list) if list.unreadable == 0 => {
+                let mut rows = csv_rows(&list.entries);
+                if list.next.is_none()
+                    && let Some(missing) = site.missing.get()
+                {
+                    rows.push_str(&csv_missing_rows(missing));
+                }
+                (Ok(rows), list.next)
+            }
             _ => (Err("the node cannot read its audit log"), None),
         };
         Some((rows, (site, next)))

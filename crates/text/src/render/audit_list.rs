@@ -1,6 +1,7 @@
 //! The records that a search has found, as a table or as CSV.
 
 use tanist_model::operator::AuditEntry;
+use tanist_model::operator::MissingRecords;
 use tanist_model::operator::audit::RecordList;
 
 use super::Style;
@@ -149,6 +150,15 @@ fn csv_cell(text: &str) -> String {
     }
 
     format!("\"{}\"", cell.replace('"', "\"\""))
+}
+
+/// Returns a CSV row of the kind `missing` for each range of records that an export lacks.
+pub fn csv_missing_rows(missing: &MissingRecords) -> String {
+    let rows: Vec<String> = super::missing_records(missing)
+        .iter()
+        .map(|notice| format!(",,,,missing,\"{notice}\",\r\n"))
+        .collect();
+    rows.concat()
 }
 
 #[cfg(test)]
