@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use nix::unistd::{Uid, User};
 use uuid::Uuid;
 
 use super::backup;
@@ -221,11 +222,11 @@ fn replay(log: &RecoveredState) -> anyhow::Result<State> {
     Ok(state)
 }
 
-/// Returns who runs this command, as the shell says. No node runs that could check it.
+/// Returns the Unix user of this process. Anybody can set variables such as `SUDO_USER`.
 fn person() -> Person {
-    let name = std::env::var_os("SUDO_USER").or_else(|| std::env::var_os("USER"));
-    let name = name.and_then(|name| name.into_string().ok());
-    Person(name.unwrap_or_else(|| "somebody on this machine".to_owned()))
+    let uid = Uid::effective();
+    let user = User::from_uid(uid).ok().flatten();
+    Person(user.map_or_else(|| format!("uid {uid}"), |user| user.name))
 }
 
 #[cfg(test)]
