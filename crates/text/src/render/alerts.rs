@@ -1481,7 +1481,7 @@ pub fn audit_log_rebuilt(node: NodeId) -> AlertText {
     AlertText::new(
         format!("the audit log of {node} was damaged, and Tanist rebuilt it"),
         vec![text!(
-            "Check the disk of {node}. This alert ends after a day."
+            "Check the disk of {node}, and who can change its files. This alert ends after a day."
         )],
     )
 }

@@ -185,7 +185,7 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
         Body::AlertEnded { key } => text!("alert {key} has ended"),
         Body::AuditGap { gap, .. } => gap.to_string().into(),
         Body::MemberJoined { node, store } => {
-            text!("{node} has joined with the new data directory {store}")
+            text!("{node} is a member with the Raft store {store}")
         }
         Body::TrioRecovered { by, from_backup } => {
             let source = if *from_backup { "a backup" } else { "one node" };

@@ -284,7 +284,8 @@ pub(super) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
             }
             None => text!(
                 "{cannot_act}: it has no leader, because two of its three nodes must reach each \
-                 other. Start the nodes that are down and check the network between them."
+                 other. Start the nodes that are down and check the network between them. If \
+                 nodes have lost their data, see \"Lost disks\" in docs/install.md."
             ),
         });
     }
