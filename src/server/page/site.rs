@@ -36,7 +36,7 @@ pub struct Site {
     pub(crate) visitor: Visitor,
     pub(crate) options: Arc<SiteOptions>,
     /// While a page is built: the records that its answers lack. The page names them once.
-    missing: Arc<OnceLock<MissingRecords>>,
+    pub(super) missing: Arc<OnceLock<MissingRecords>>,
 }
 
 /// What the pages show of the settings.
