@@ -397,7 +397,8 @@ fn alert_is_logged_by_followers_but_not_during_replay() {
     };
 
     let line = "alert audit-log-n3 (ticket): the audit log of n3 was damaged, and Tanist rebuilt \
-                it. Check the disk of n3. This alert ends after a day.";
+                it. Check the disk of n3, and who can change its files. This alert ends \
+                after a day.";
     assert_eq!(warned_as(FOLLOWER), [line]);
     assert_eq!(warned_as(NodeRole::Leaderless(Term(4))), [""; 0]);
 }
