@@ -226,10 +226,9 @@ fn check_promotion(
     let matched = raft
         .prs()
         .get(learner.0)
-        .filter(|progress| progress.recent_active)
         .map_or(0, |progress| progress.matched);
 
-    // 0 means that the learner is silent, or has not received its first snapshot yet.
+    // 0 means that the learner has not received its first snapshot yet.
     if matched == 0 || matched.saturating_add(LEARNER_LAG_ENTRIES_MAX) < raft.raft_log.last_index()
     {
         return Err(DropReason::LearnerBehind);
