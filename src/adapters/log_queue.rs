@@ -107,7 +107,7 @@ impl LogQueue {
         Ok(queue)
     }
 
-    /// Nobody holds this lock during a write.
+    /// The writer releases this lock before it writes, so a blocked log blocks no caller.
     fn backlog(&self) -> MutexGuard<'_, Backlog> {
         self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
     }
