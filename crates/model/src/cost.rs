@@ -356,14 +356,10 @@ impl CostMeter {
                 );
 
             // The incident had another finding before, and writes may have stopped then.
-            self.is_incomplete = self.newest.is_some() || may_be_older(finding);
+            self.is_incomplete = self.newest.is_some() || may_last_longer(finding);
 
             // Log time cannot go back before the first record.
             self.silence = truncate_to_ms(finding.unreachable_for).saturating_sub(at.since(since));
-            if finding.kind == FindingKind::ClientWritesStopped {
-                // The last write can have come just after the previous reading of the log ends.
-                self.silence += LOG_END_INTERVAL;
-            }
         }
 
         if matches!(self.kind, None | Some(FindingKind::LeaderUnreachable)) {
@@ -694,13 +690,18 @@ fn time_until_verified(outcome: &Outcome, from: FailoverStage, step: u16) -> Opt
     ))
 }
 
-/// Returns whether a gray failure may have begun before the nodes had two readings to compare.
-fn may_be_older(finding: &Finding) -> bool {
-    // Its first sign can come one reading of the log ends after the failure.
-    if finding.kind == FindingKind::FollowersCutOff {
+/// Returns whether a gray failure may stop writes for longer than the nodes can see it.
+fn may_last_longer(finding: &Finding) -> bool {
+    // Only the log ends show these, so their first sign can come one reading late. They can also
+    // stop writes again without a new sign, if Kafka elects the broker.
+    if matches!(
+        finding.kind,
+        FindingKind::FollowersCutOff | FindingKind::SlowFollower | FindingKind::ClientWritesStopped
+    ) {
         return true;
     }
 
+    // The failure may have begun before the nodes had two readings to compare.
     let watched_min = finding.unreachable_for + 2 * LOG_END_INTERVAL;
     finding.kind.is_gray()
         && finding
