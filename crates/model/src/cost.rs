@@ -155,6 +155,11 @@ struct Exposure {
     if_stopped: Waiting,
     /// Whether another replica of these partitions has trouble too.
     has_other_trouble: bool,
+    /// Whether a replication throttle may delay the first fetches from a new leader. Metadata does
+    /// not show that wait. A reassignment can have a throttle that Tanist has not read yet.
+    #[serde(default)]
+    may_be_throttled: bool,
+
     /// Whether one of them needs more than its leader for a write.
     needs_followers: bool,
 }
@@ -435,7 +440,7 @@ impl CostMeter {
 
         self.exposure = Some(exposure);
         self.has_hurt = true;
-        self.is_incomplete |= exposure.has_other_trouble;
+        self.is_incomplete |= exposure.has_other_trouble || exposure.may_be_throttled;
         let is_offered = matches!(
             decision.verdict,
             DecidedAction::WouldAct | DecidedAction::AwaitApproval { .. }
@@ -629,14 +634,14 @@ impl Exposure {
                 .replicas
                 .iter()
                 .filter(|one| !failed.contains(one));
+            exposure.may_be_throttled |=
+                snapshot.throttled_topics.contains(&id.topic) || !snapshot.reassigning.is_empty();
             exposure.has_other_trouble |= min_isr.is_none()
                 || others.any(|other| {
                     if !partition.isr.contains(other) {
                         return working < needed;
                     }
-                    down.contains(other)
-                        || snapshot.throttle_would_stall(*other, id)
-                        || (!is_led && snapshot.writes_wait_for(*other, id))
+                    down.contains(other) || (!is_led && snapshot.writes_wait_for(*other, id))
                 });
         }
 

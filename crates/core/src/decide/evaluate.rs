@@ -384,6 +384,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         loads: snapshot.loads.clone(),
         cordoned: snapshot.cordoned.clone(),
         just_unfenced: snapshot.just_unfenced.clone(),
+        throttled_topics: snapshot.throttled_topics.clone(),
         exhausted_throttles: snapshot.exhausted_throttles.clone(),
         stalled_followers: snapshot.stalled_followers.clone(),
         known_directories,

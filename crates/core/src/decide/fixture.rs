@@ -183,6 +183,7 @@ impl SnapshotBuilder {
             known_directories: BTreeMap::new(),
             untested_releases: BTreeSet::new(),
             just_unfenced: BTreeSet::new(),
+            throttled_topics: BTreeSet::new(),
             exhausted_throttles: BTreeMap::new(),
             stalled_followers: BTreeMap::new(),
             constraints: ActiveConstraints::default(),
