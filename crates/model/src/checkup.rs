@@ -478,6 +478,7 @@ impl OutageFactors {
             (BrokerFailure::Hang | BrokerFailure::DiskStalled, Outage::About(time)) => {
                 Outage::About(time.max(freed_after))
             }
+            (BrokerFailure::Crash, Outage::About(time)) => Outage::About(time.max(RECONNECT_TIME)),
             (BrokerFailure::ClientsCutOff, Outage::About(time)) => {
                 Outage::About(time.max(CLIENT_TIMEOUT))
             }

@@ -227,7 +227,7 @@ fn applications_text(view: &WhatIfView) -> Option<String> {
 }
 
 /// Returns whether running applications wait longer than the failover takes.
-fn waits_for_own_timeout(view: &WhatIfView) -> bool {
+fn applications_wait_longer(view: &WhatIfView) -> bool {
     view.applications
         .zip(view.outage)
         .is_some_and(|(wait, outage)| wait.with_tanist != outage.acks_all)
@@ -277,7 +277,7 @@ fn nodes_text(view: &WhatIfView) -> Option<Text> {
 pub fn explanation(view: &WhatIfView) -> Vec<Text> {
     let mut lines = basis_warnings(&view.basis);
     lines.extend(view.outage.and_then(|outage| waiting_text(view, outage)));
-    if waits_for_own_timeout(view) {
+    if applications_wait_longer(view) && view.fault != BrokerFailure::Crash {
         lines.push(text!(
             "Connected producers wait for their own timeout: by default 60 s in librdkafka, and \
              30 s in Java. Consumer groups can wait longer. For shorter timeouts, see `{}`.",
@@ -373,7 +373,10 @@ fn about_fault(view: &WhatIfView) -> Option<Text> {
 
 /// Says how long clients wait, and who ends that.
 fn waiting_text(view: &WhatIfView, outage: Outlook) -> Option<Text> {
-    let others = match (view.with_tanist.stops_writes(), waits_for_own_timeout(view)) {
+    let others = match (
+        view.with_tanist.stops_writes(),
+        applications_wait_longer(view),
+    ) {
         (true, true) => "the other writes of new clients",
         (true, false) => "the other writes",
         (false, true) => "writes of new clients",
