@@ -12,28 +12,22 @@ use super::ids::BrokerId;
 
 /// The settings that decide how long a broker forwards requests to a lost controller. Forecasts
 /// need their values, whatever Tanist recommends.
-pub const FORWARDING: [&str; 2] = [
-    "controller.socket.timeout.ms",
-    "socket.connection.setup.timeout.ms",
-];
+pub const FORWARDING: [&str; 2] = [CONTROLLER_REQUEST, CONNECTION_SETUP];
+
+/// How long a broker waits for an answer of the controller.
+pub const CONTROLLER_REQUEST: &str = "controller.socket.timeout.ms";
+
+/// How long brokers and clients wait for a new connection.
+pub const CONNECTION_SETUP: &str = "socket.connection.setup.timeout.ms";
 
 /// For `server.properties`. If this list is empty, Tanist recommends nothing for brokers.
-pub const BROKER: &[(&str, u32)] = &[
-    ("controller.socket.timeout.ms", 2000),
-    ("socket.connection.setup.timeout.ms", 1000),
-];
+pub const BROKER: &[(&str, u32)] = &[(CONTROLLER_REQUEST, 2000), (CONNECTION_SETUP, 1000)];
 
 /// For producers and consumers in Java.
-pub const JAVA: &[(&str, u32)] = &[
-    ("request.timeout.ms", 3000),
-    ("socket.connection.setup.timeout.ms", 2000),
-];
+pub const JAVA: &[(&str, u32)] = &[("request.timeout.ms", 3000), (CONNECTION_SETUP, 2000)];
 
 /// For producers and consumers that are built on librdkafka.
-pub const LIBRDKAFKA: &[(&str, u32)] = &[
-    ("socket.timeout.ms", 3000),
-    ("socket.connection.setup.timeout.ms", 2000),
-];
+pub const LIBRDKAFKA: &[(&str, u32)] = &[("socket.timeout.ms", 3000), (CONNECTION_SETUP, 2000)];
 
 /// A recommended timeout, compared with the values that the brokers have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

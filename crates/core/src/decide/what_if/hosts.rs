@@ -8,6 +8,7 @@ use crate::decide::readings::Readings;
 use tanist_model::checkup::{BrokerFailure, Outage, Outlook};
 use tanist_model::ids::{BrokerId, ControllerId, NodeId};
 use tanist_model::operator::dry_run::ControllersAfter;
+use tanist_model::timeouts;
 use tanist_model::topology::Topology;
 
 /// The controllers begin an election after this time (`controller.quorum.fetch.timeout.ms`).
@@ -18,11 +19,8 @@ const NEW_CONTROLLER_REACHED_AFTER: Duration = Duration::from_secs(4);
 
 /// A broker turns to another controller after these timeouts. The values are Kafka's defaults.
 const FORWARDING_TIMEOUTS: [(&str, Duration); 2] = [
-    ("controller.socket.timeout.ms", Duration::from_secs(30)),
-    (
-        "socket.connection.setup.timeout.ms",
-        Duration::from_secs(10),
-    ),
+    (timeouts::CONTROLLER_REQUEST, Duration::from_secs(30)),
+    (timeouts::CONNECTION_SETUP, Duration::from_secs(10)),
 ];
 
 /// Returns how long the slowest broker waits for a silent controller. A setting that Tanist has not
