@@ -151,6 +151,7 @@ impl Controller {
                 }
                 _ => self.role,
             };
+            self.observations.leads = matches!(role, NodeRole::Leader(_));
 
             let mut notifications = std::mem::take(&mut self.notifications);
             notifications.update(&mut self.parts(now).0, role);

@@ -147,6 +147,9 @@ pub struct PeerReport {
     pub policy: Digest,
     /// Whether its audit log is being rebuilt, and no record says so yet.
     pub history_rebuilt: bool,
+    /// Whether it leads the trio and can commit records. Only alerts depend on this.
+    #[serde(default)]
+    pub leads: bool,
     #[serde(default)]
     pub audit: Box<AuditReport>,
     /// The newest version of records that it can read.

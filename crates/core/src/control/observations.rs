@@ -61,6 +61,8 @@ pub(super) struct Observations {
     pub(super) faults: BTreeMap<NodeId, (Timestamp, String)>,
     /// Whether this node's audit log was damaged, and no record says so yet.
     pub(super) history_rebuilt: bool,
+    /// Whether this node led the trio and could commit records at its last tick.
+    pub(super) leads: bool,
     pub(super) audit: Box<AuditReport>,
     pub(super) login_problems: LoginProblems,
     pub(super) group_alerts: GroupAlerts,
@@ -88,6 +90,7 @@ impl Observations {
             faults: BTreeMap::new(),
             pause_file,
             history_rebuilt: false,
+            leads: false,
             audit: Box::default(),
             login_problems: LoginProblems::default(),
             group_alerts: GroupAlerts::new(),
@@ -135,6 +138,7 @@ impl Observations {
             head,
             policy,
             history_rebuilt: self.history_rebuilt,
+            leads: self.leads,
             audit: self.audit.clone(),
             record_version: RECORD_VERSION,
         }

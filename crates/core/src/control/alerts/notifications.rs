@@ -39,6 +39,15 @@ impl NotificationSender {
     /// the reachable node with the lowest ID does. If that node has no receivers, another one
     /// stands in for it.
     pub(crate) fn update(&mut self, context: &mut StepContext<'_>, role: NodeRole) {
+        // Raft stands still while this node's disk hangs, so it can name a leader that is long
+        // gone. Reports need no disk.
+        let role = match role {
+            NodeRole::Follower { term, .. } if !reaches_leader(context) => {
+                NodeRole::Leaderless(term)
+            }
+            _ => role,
+        };
+
         let state = context.state;
         let own = self.alerts_without_leader(context, role);
         let alerts = match role {
@@ -103,6 +112,14 @@ impl NotificationSender {
 
         Some(leaderless.alerts.clone())
     }
+}
+
+/// Returns whether a reachable node reports that it leads.
+fn reaches_leader(context: &StepContext<'_>) -> bool {
+    context
+        .reachable_nodes()
+        .filter_map(|node| context.observations.reports.get(&node))
+        .any(|(_, report)| report.leads)
 }
 
 /// Returns whether `sender` has no receivers, and this is the first reachable node that has some.

@@ -81,6 +81,7 @@ fn reports() -> Vec<Value> {
             head: ChainHead::GENESIS,
             policy: Policy::default().digest(),
             history_rebuilt: true,
+            leads: false,
             audit: Box::default(),
             record_version: RECORD_VERSION,
         })

@@ -474,6 +474,8 @@ impl World {
                 broker.last_success_sent_ago = broker.last_success_sent_ago.map(|ago| ago + since);
             }
 
+            let role = self.controller.role();
+            let leads = matches!(role, NodeRole::Follower { leader, .. } if leader == from);
             let report = PeerReport {
                 controller_ok_ago: report.reaches_controller.then_some(Duration::ZERO),
                 report,
@@ -484,6 +486,7 @@ impl World {
                 head: ChainHead::GENESIS,
                 policy: self.controller.policy_digest,
                 history_rebuilt: self.rebuilt.contains(&from),
+                leads,
                 audit: Box::new(self.audit.get(&from).cloned().unwrap_or_default()),
                 record_version: RECORD_VERSION,
             };
