@@ -193,7 +193,7 @@ impl BugInjector {
         let closed = holds(|body| matches!(body, Body::IncidentClosed { .. }));
         match self.bug {
             InjectedBug::NoOutcomes if outcome => {}
-            InjectedBug::NeverCloses if closed => {}
+            InjectedBug::NeverCloses if closed => self.injected_events.push(Event::ProposalDropped),
             InjectedBug::LateOutcomes if outcome => self
                 .delayed_proposals
                 .push_back((now.plus(OUTCOME_DELAY), entries)),

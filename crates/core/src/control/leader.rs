@@ -39,7 +39,7 @@ use tanist_model::change::{ChangeId, ChangeRefusal, ChangeStatus};
 use tanist_model::ids::{BrokerId, IncidentId, Term};
 use tanist_model::notification::Notification;
 use tanist_model::observation::ProbeRequest;
-use tanist_model::operator::OperatorRequest;
+use tanist_model::operator::{OperatorRequest, OperatorResponse};
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{
     Body, DecidedAction, Decision, JointFailover, Outcome, OutcomeStatus, Record, Withdrawal,
@@ -193,15 +193,7 @@ impl Leader {
     }
 
     pub(super) fn tick(&mut self, context: &mut StepContext<'_>) -> Changed {
-        let now = context.now.at;
-        if self.records.commit_timed_out(now) {
-            self.records.forget_batch();
-            let warning =
-                "a batch of records was not committed in time: proposing from fresh facts";
-            context.effects.push(Effect::Warn(warning.to_owned()));
-        }
-
-        if now >= self.decision_due_at {
+        if context.now.at >= self.decision_due_at {
             Changed::Decision
         } else {
             Changed::RunningPlan
@@ -292,7 +284,7 @@ impl Leader {
         };
 
         match decision.verdict {
-            // A batch that was given up can still be committed, and so can the one that has
+            // A part of a dropped batch can still be committed, and so can the one that has
             // replaced it. Only the first intent may run (invariant 9). Another plan is closed like
             // that of an earlier leader, and the same plan ends with the first.
             DecidedAction::Act { .. } if self.execution.is_some() => {
@@ -542,6 +534,11 @@ impl Leader {
             let request = &waiting.request;
             if context.state.has_seen_request(&request.by, request.id) {
                 context.answer(sender, answer_repeated(context, request));
+                continue;
+            }
+            // Requests must not pile up behind a batch that may wait for hours.
+            if self.records.is_stuck(context.now.at) {
+                context.answer(sender, OperatorResponse::OutcomeUnknown);
                 continue;
             }
             if needs_committed_records(&request.body) && !self.records.has_committed_all() {

@@ -25,10 +25,10 @@ use tanist_model::record::{
 };
 use tanist_model::time::{LogTime, Timestamp};
 
-/// How long the leader waits for the commit of a batch before it decides again.
+/// After this time without the commit of its batch, a leader counts as stuck.
 ///
-/// Raft reports a dropped batch, so this only matters if the report is lost. It is longer than an
-/// election, so that a slow batch is not proposed twice.
+/// It still waits until Raft commits or drops the batch. A second batch would come from a state
+/// that lacks the first, and could start a second plan (invariant 9).
 const BATCH_COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The records that the leader writes, from the queue to the commit.
@@ -38,8 +38,6 @@ pub(super) struct RecordWriter {
     /// Log time when this node became the leader, and the same moment on its own clock.
     started_at: (LogTime, Timestamp),
     batch: Option<RecordBatch>,
-    /// When the first batch since the last commit was proposed. It may have been given up since.
-    uncommitted_since: Option<Timestamp>,
     queue: VecDeque<QueuedRecord>,
     intent: Option<PredecodedIntent>,
     waiting_operators: Vec<WaitingOperator>,
@@ -84,7 +82,7 @@ struct QueuedRecord {
 struct WaitingOperator {
     sender: RequestSender,
     /// The last record of the request and its index, once it is proposed. The index alone is not
-    /// enough: a batch that the leader gave up can still be committed in its place.
+    /// enough: a part of a dropped batch can still be committed in its place.
     last_record: Option<(RecordIndex, Record)>,
     answer: OperatorResponse,
 }
@@ -106,7 +104,6 @@ impl RecordWriter {
             term,
             started_at: (log_time, now),
             batch: None,
-            uncommitted_since: None,
             queue: VecDeque::new(),
             intent: None,
             waiting_operators: Vec::new(),
@@ -322,7 +319,6 @@ impl RecordWriter {
                 records_left: count,
                 proposed_at: context.now.at,
             });
-            self.uncommitted_since.get_or_insert(context.now.at);
             context.effects.push(Effect::Propose(entries));
         }
     }
@@ -356,7 +352,6 @@ impl RecordWriter {
 
     /// Notes that a record of this leader is committed.
     pub(super) fn committed(&mut self) {
-        self.uncommitted_since = None;
         if let Some(batch) = self.batch.as_mut() {
             batch.records_left = batch.records_left.minus(1);
         }
@@ -426,29 +421,17 @@ impl RecordWriter {
             .map(|operator| operator.sender)
     }
 
-    pub(super) fn commit_timed_out(&self, now: Timestamp) -> bool {
+    /// Returns whether this leader cannot record anything, for example because its disk hangs.
+    pub(super) fn is_stuck(&self, now: Timestamp) -> bool {
         self.batch
             .as_ref()
             .is_some_and(|batch| now.since(batch.proposed_at) >= BATCH_COMMIT_TIMEOUT)
     }
 
-    /// Returns whether this leader cannot record anything, for example because its disk hangs.
-    pub(super) fn is_stuck(&self, now: Timestamp) -> bool {
-        self.uncommitted_since
-            .is_some_and(|since| now.since(since) >= BATCH_COMMIT_TIMEOUT)
-    }
-
-    /// Stops waiting for the commit of the current batch.
-    pub(super) fn forget_batch(&mut self) {
+    /// Notes that Raft has refused the current batch.
+    pub(super) fn batch_dropped(&mut self) {
         self.batch = None;
         self.intent = None;
-    }
-
-    /// Notes that Raft has refused the current batch. That is an answer, so this leader is not
-    /// stuck.
-    pub(super) fn batch_dropped(&mut self) {
-        self.forget_batch();
-        self.uncommitted_since = None;
     }
 
     /// Decodes the proposed intent, if there is one. Errors are reported when it is committed.

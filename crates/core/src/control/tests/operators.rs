@@ -833,9 +833,8 @@ fn record_of_another_operator_does_not_confirm_a_command() {
     world.ask_as("bob", 1, pause());
     let bobs = std::mem::take(&mut world.proposed);
 
-    // The leader stops waiting for this record, but Raft commits it later.
-    world.pass(Duration::from_secs(11));
-    world.proposed.clear();
+    // Raft reports an unknown outcome for this record, but commits it later.
+    world.event(Event::ProposalDropped);
     world.ask_as("ada", 2, pause());
     world.proposed = bobs;
     world.commit_once();
@@ -843,13 +842,26 @@ fn record_of_another_operator_does_not_confirm_a_command() {
         matches!(
             world.answers[..],
             [
-                (1, OperatorResponse::Done { .. }),
+                (1, OperatorResponse::OutcomeUnknown),
                 (2, OperatorResponse::OutcomeUnknown)
             ]
         ),
         "{:?}",
         world.answers
     );
+}
+
+#[test]
+fn stuck_leader_answers_new_commands_at_once() {
+    let mut world = World::leading(impatient(Mode::Auto));
+    world.ask_as("bob", 1, pause());
+    world.pass(Duration::from_secs(11));
+    world.ask_as("ada", 2, pause());
+    assert_eq!(world.answers, [(2, OperatorResponse::OutcomeUnknown)]);
+
+    world.commit();
+    let last = world.answers.last();
+    assert!(matches!(last, Some((1, OperatorResponse::Done { .. }))));
 }
 
 #[test]

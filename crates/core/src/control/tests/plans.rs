@@ -448,7 +448,7 @@ fn no_plan_is_sent_while_a_pause_file_exists() {
 fn intent_that_was_proposed_twice_runs_once() {
     let mut world = auto();
     world.kill();
-    // The leader has given up the batch and proposed it again, and Raft commits both.
+    // Raft has reported the batch as dropped, but commits both it and its replacement.
     world.proposed.extend(world.proposed.clone());
     world.commit();
     let intents = world.find(|body| match body {
@@ -458,4 +458,15 @@ fn intent_that_was_proposed_twice_runs_once() {
         _ => None,
     });
     assert_eq!((intents.len(), world.sent.len()), (2, 1));
+}
+
+#[test]
+fn slow_batch_is_not_proposed_again() {
+    let mut world = auto();
+    world.kill();
+    let entries = world.proposed.len();
+    assert!(entries > 0);
+
+    world.pass(Duration::from_secs(12));
+    assert_eq!(world.proposed.len(), entries);
 }
