@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::decide::policy::Policy;
 use crate::decide::score::{LeaderScorer, PartitionLoad, larger_lag};
+use crate::decide::votes::{count_votes, is_lagging};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::LogEnd;
 use tanist_model::per_replica::SortedLookup;
@@ -57,6 +58,7 @@ pub(super) fn choose_leaders<'a>(
     let mut scorer = LeaderScorer::new(failed.clone(), snapshot, policy);
     let mut chosen = LeaderChoices::default();
     let mut groups = ChoiceGroups::default();
+    let not_copying = followers_to_wait_out(failed, snapshot, policy);
 
     // Lookups in sorted order are much faster: a separate search per partition would take longer
     // than scoring it.
@@ -89,7 +91,11 @@ pub(super) fn choose_leaders<'a>(
         candidates.clear();
         candidates.extend(scorer.candidates(id, partition, &ends, load));
         let kafka_choice = scorer.kafka_choice(partition);
-        let leader = best_candidate(&candidates);
+        let leader = best_candidate(&candidates).filter(|leader| {
+            !not_copying
+                .iter()
+                .any(|follower| follower != leader && snapshot.writes_wait_for(*follower, id))
+        });
         groups.add((leader, kafka_choice), &candidates, *id);
         let Some(leader) = leader else {
             chosen.no_eligible_replica.push(*id);
@@ -111,6 +117,42 @@ pub(super) fn choose_leaders<'a>(
 
     chosen.choices = groups.finish(&snapshot.topology);
     chosen
+}
+
+/// Returns the followers whose stalled partitions are better left with their silent leader.
+///
+/// They run, but do not copy from other leaders either, so a new leader would wait for them too. It
+/// would also restart `replica.lag.time.max.ms`, while the old one may only pause. A leader that
+/// refuses connections is always replaced.
+fn followers_to_wait_out(
+    failed: &BTreeSet<BrokerId>,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Vec<BrokerId> {
+    let may_only_pause = failed.iter().all(|broker| {
+        let votes = count_votes(*broker, snapshot, policy);
+        votes.is_unreachable_for_majority() && !votes.mostly_refused()
+    });
+    if !may_only_pause {
+        return Vec::new();
+    }
+
+    // The snapshot in a record may lack the partitions of other leaders.
+    let has_other_leader = |id: PartitionId| {
+        let partition = snapshot.topology.partitions.get(&id);
+        partition
+            .and_then(|partition| partition.leader)
+            .is_none_or(|leader| !failed.contains(&leader))
+    };
+
+    snapshot
+        .stalled_followers
+        .iter()
+        .filter(|(_, stalled)| stalled.iter().any(has_other_leader))
+        .map(|(follower, _)| *follower)
+        .filter(|follower| count_votes(*follower, snapshot, policy).is_reachable_for_majority())
+        .filter(|follower| !is_lagging(*follower, snapshot, policy))
+        .collect()
 }
 
 /// Returns the highest rate among the replicas of a partition, or 0 if none is known.
