@@ -352,14 +352,10 @@ fn refused_times(
                 && alone.is_some_and(|alone| hits_only_with_tanist(fault, own, alone))
         });
 
-        // After another fault, Kafka alone can happen to elect a broker that cannot fetch. That
-        // cures the partition.
         let is_cured_by_chance = with_tanist.faults.iter().any(|fault| {
-            fault.kind == FaultKind::FetchFreeze
-                && fault.is_recent_at(at, Duration::ZERO)
+            fault.is_recent_at(at, Duration::ZERO)
                 && hits_only_with_tanist(fault, own, other)
-                && state_at(other_states, fault.began_at)
-                    .is_some_and(|then| then.leader != other.leader)
+                && is_lucky_election(fault, other, other_states, elected_at)
         });
 
         if is_cured_by_chance || faults.clone().any(|fault| fault.began_at >= elected_at) {
@@ -395,6 +391,28 @@ fn refused_times(
     }
 
     times
+}
+
+/// Returns whether Kafka alone has happened to elect a leader that ends the effect of this fault.
+fn is_lucky_election(
+    fault: &BrokerFault,
+    kafka_alone: PartitionService,
+    states: &[(Timestamp, PartitionService)],
+    elected_at: Timestamp,
+) -> bool {
+    let leader = kafka_alone.leader;
+    let is_lucky = match fault.kind {
+        // A broker that cannot fetch does no harm once it leads.
+        FaultKind::FetchFreeze => true,
+        // A later fault cuts off the substitute, and the original leader returns.
+        FaultKind::ReplicationFreeze(_) => {
+            let original = states.first().and_then(|(_, first)| first.leader);
+            fault.began_at >= elected_at && leader == original
+        }
+        _ => false,
+    };
+
+    is_lucky && state_at(states, fault.began_at).is_some_and(|then| then.leader != leader)
 }
 
 fn state_at(states: &[(Timestamp, PartitionService)], at: Timestamp) -> Option<PartitionService> {
