@@ -64,7 +64,7 @@ pub struct Snapshot {
     /// ports yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub just_unfenced: BTreeSet<BrokerId>,
-    /// Topics with in-sync replicas to which a throttle for followers applies.
+    /// Topics whose settings name throttled replicas.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub throttled_topics: BTreeSet<TopicId>,
     /// Brokers whose throttle as a follower is below their traffic, with the topics that it applies

@@ -80,7 +80,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         reassigning: readings.moving_partitions(),
         cordoned: cordoned(readings),
         just_unfenced: just_unfenced(readings, inputs.now),
-        throttled_topics: readings.throttled_topics(),
+        throttled_topics: readings.throttled_topics().copied().collect(),
         exhausted_throttles: readings.exhausted_throttles(),
         stalled_followers: stalled_followers(readings),
         known_directories: known_directories(readings),

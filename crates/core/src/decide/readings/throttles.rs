@@ -18,15 +18,6 @@ pub(super) struct ThrottledFetches {
 }
 
 impl Readings {
-    /// Returns the topics whose settings throttle an in-sync replica, whatever its broker's rate
-    /// is.
-    pub fn throttled_topics(&self) -> BTreeSet<TopicId> {
-        self.throttled_fetches
-            .values()
-            .flat_map(|fetches| fetches.topics.iter().copied())
-            .collect()
-    }
-
     /// Returns the brokers whose throttle is used up, with the topics in which they have throttled
     /// in-sync replicas.
     pub fn exhausted_throttles(&self) -> BTreeMap<BrokerId, BTreeSet<TopicId>> {

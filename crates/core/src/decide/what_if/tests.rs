@@ -360,7 +360,7 @@ fn first_sentence_has_the_wait_of_running_applications() {
     };
     let mut six = cluster(SIX);
     assert!(headline(&six, "b1", BrokerFailure::Hang).contains("wait about 60 s"));
-    assert!(headline(&six, "b1", BrokerFailure::Crash).contains("wait about 0.2 s"));
+    assert!(headline(&six, "b1", BrokerFailure::Crash).contains("wait about 1 s"));
 
     six.policy.mode = Mode::Observe;
     assert!(headline(&six, "b1", BrokerFailure::Crash).contains("wait about 8.9 s"));
