@@ -35,6 +35,10 @@ struct Claim {
     /// Of the newest record that judges the broker.
     updated_at: Timestamp,
     meter: CostMeter,
+    /// Whether a decision has met a throttle or a reassignment. Writes can then wait for seconds
+    /// after the election, which Tanist cannot see, so it owes no definite figure.
+    has_met_copies: bool,
+
     /// For the message of a violation.
     records: Vec<(Timestamp, &'static str)>,
 }
@@ -63,12 +67,19 @@ impl Claims {
                 opened_at: now,
                 updated_at: now,
                 meter: CostMeter::default(),
+                has_met_copies: false,
                 records: Vec::new(),
             });
         }
 
         if let Some(claim) = self.0.iter_mut().rfind(|one| one.incident == incident) {
             claim.meter.note(record);
+            if let Body::Decided(decision) = &record.body {
+                let seen = &decision.snapshot;
+                claim.has_met_copies |=
+                    !seen.throttled_topics.is_empty() || !seen.reassigning.is_empty();
+            }
+
             if !matches!(
                 record.body,
                 Body::Alert { .. } | Body::AlertEnded { .. } | Body::Review(_)
@@ -176,6 +187,7 @@ impl Claim {
 
         matches!(fault.kind, FaultKind::Kill | FaultKind::Hang)
             && u32::try_from(real.refusals.len()).is_ok_and(|hit| hit <= DEFINITE_PARTITIONS_MAX)
+            && !self.has_met_copies
             && fault.ended_at.is_none()
             && real.faults.trio_changed_at.plus(AFTEREFFECTS_MAX) < fault.began_at
             && is_only_fault(real, fault, Timestamp(0), real.now)
