@@ -144,4 +144,7 @@ pub enum Ineligible {
     Cordoned,
     Reassigning,
     StaleMetadata,
+    /// The best new leader would begin the wait for a follower that does not copy again, while the
+    /// old leader may only pause.
+    FollowerStalled,
 }

@@ -422,6 +422,9 @@ pub fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::ExcludedBySetting => "the settings exclude it from leadership",
         Ineligible::Maintenance => "it was in maintenance",
         Ineligible::Cordoned => "its log directories were cordoned",
+        Ineligible::FollowerStalled => {
+            "an election would have restarted the wait for a follower that did not copy"
+        }
         Ineligible::Reassigning => "a reassignment of the partition was in progress",
         Ineligible::StaleMetadata => "the metadata of the partition was too old",
     }

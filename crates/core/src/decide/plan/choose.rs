@@ -8,7 +8,7 @@ use crate::decide::votes::{count_votes, is_lagging};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::LogEnd;
 use tanist_model::per_replica::SortedLookup;
-use tanist_model::plan::{Candidate, CandidateResult, LeaderChoice, RecordsAtRisk};
+use tanist_model::plan::{Candidate, CandidateResult, Ineligible, LeaderChoice, RecordsAtRisk};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{BrokerState, Partition, Topic, Topology};
 
@@ -91,11 +91,17 @@ pub(super) fn choose_leaders<'a>(
         candidates.clear();
         candidates.extend(scorer.candidates(id, partition, &ends, load));
         let kafka_choice = scorer.kafka_choice(partition);
-        let leader = best_candidate(&candidates).filter(|leader| {
-            !not_copying
-                .iter()
-                .any(|follower| follower != leader && snapshot.writes_wait_for(*follower, id))
+        let mut leader = best_candidate(&candidates);
+        let would_wait_again = not_copying.iter().any(|follower| {
+            Some(*follower) != leader
+                && partition.isr.contains(follower)
+                && snapshot.writes_wait_for(*follower, id)
         });
+        if would_wait_again {
+            leader = None;
+            rule_out(&mut candidates, Ineligible::FollowerStalled);
+        }
+
         groups.add((leader, kafka_choice), &candidates, *id);
         let Some(leader) = leader else {
             chosen.no_eligible_replica.push(*id);
@@ -274,6 +280,16 @@ fn best_candidate(candidates: &[Candidate]) -> Option<BrokerId> {
         })
         .min_by_key(|(broker, score)| score.key(*broker))
         .map(|(broker, _)| broker)
+}
+
+/// Gives this reason to all candidates that were eligible.
+fn rule_out(candidates: &mut [Candidate], reason: Ineligible) {
+    for candidate in candidates {
+        if matches!(candidate.result, CandidateResult::Score(_)) {
+            candidate.result = CandidateResult::Ineligible(reason);
+            candidate.lag_records_max = None;
+        }
+    }
 }
 
 /// Puts the new leader first and the failed broker last, and keeps the order of the others.
