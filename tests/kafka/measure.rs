@@ -114,7 +114,15 @@ async fn killed_broker_is_measured_and_wrong_topics_are_refused() {
     for activity in ["writes", "reads", "commits", "transactions"] {
         assert!(longest_pause_s(&text, activity) > 5.0, "{activity}");
         assert!(text.contains(&format!("{activity} have been waiting")));
-        assert!(text.contains(&format!("{activity} work again")));
+
+        let longest_shown_s = text
+            .split(&format!("{activity} work again after about "))
+            .filter_map(|rest| rest.split(' ').next()?.parse().ok())
+            .fold(0.0, f64::max);
+        assert!(
+            longest_shown_s > longest_pause_s(&text, activity) - 1.0,
+            "{activity}"
+        );
     }
 }
 

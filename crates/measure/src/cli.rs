@@ -78,7 +78,7 @@ pub fn run(
     let duration = arguments.duration.unwrap_or(Duration::MAX);
     let mut shown: BTreeMap<Activity, Pause> = BTreeMap::new();
     while !stop.load(Ordering::Relaxed) && began.elapsed() < duration {
-        for (activity, pause) in measurement.pauses() {
+        for (activity, mut pause) in measurement.pauses() {
             let before = shown.entry(activity).or_default();
             if let Some(news) = news(before, &pause) {
                 let time = clock::utc();
@@ -89,6 +89,12 @@ pub fn run(
                     time.minute(),
                     time.second()
                 )?;
+            }
+
+            // When the worst partition works again, another one can be in a shorter pause. The
+            // line at the end must name the longest.
+            if pause.current >= PAUSE_MIN {
+                pause.current = pause.current.max(before.current);
             }
             *before = pause;
         }
