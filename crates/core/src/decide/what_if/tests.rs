@@ -74,16 +74,17 @@ fn second_broker_of_a_rack_sees_the_plan_for_the_first() {
     shows(
         &ask(&cluster(SIX), "rack:a", BrokerFailure::Crash),
         &expect![[r#"
-            If rack a fails now, running applications wait about 0.2 s, but no topic stops for good.
-            Tanist acts by itself, and writes work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9
-              s.
+            If rack a fails now, running applications wait about 1 s, but no topic stops for good.
+            Tanist acts by itself, and writes of new clients work again after about 0.2 s. Without it, Kafka replaces the leaders
+              after about 8.9 s.
             It is not known where Kafka's controllers run. This assumes that the active one and a majority survive.
             This assumes that Tanist's own nodes run elsewhere (node.shares_host_with).
             If a host loses its power or network, clients wait longer: see `tanist whatif rack:a --fault hang`.
             One more failure would then stop writes to 12 partitions of t1.
 
                                              KAFKA ALONE  WITH TANIST
-            Running applications wait        about 8.9 s  about 0.2 s
+            Running applications wait        about 8.9 s  about 1 s
+            New clients wait                 about 8.9 s  about 0.2 s
             Partitions without a leader      0            0
             Partitions that refuse acks=all  0            0
             Most leaders on one broker       10           6
@@ -210,8 +211,8 @@ fn each_fault_gets_its_finding() {
     }
 
     expect![[r#"
-        If b1 fails now, running applications wait about 0.2 s, but no topic stops for good.
-        Tanist acts by itself, and writes work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
+        If b1 fails now, running applications wait about 1 s, but no topic stops for good.
+        Tanist acts by itself, and writes of new clients work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
         If a host loses its power or network, clients wait longer: see `tanist whatif b1 --fault hang`.
         One more failure would then stop writes to 6 partitions of t1.
 
@@ -443,9 +444,9 @@ fn state_of_the_cluster_counts() {
         No failover helps: these writes fail until enough brokers are back.
         To see why these topics stop, and how to prevent it: tanist risks
 
-        If b1 fails now, running applications wait about 0.2 s, but it is not known whether topics stop for good.
+        If b1 fails now, running applications wait about 1 s, but it is not known whether topics stop for good.
         Tanist does not know min.insync.replicas of all topics, so more can stop. It needs the right DescribeConfigs, and up to 30 s for a new topic.
-        Tanist acts by itself, and writes work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
+        Tanist acts by itself, and writes of new clients work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
         If a host loses its power or network, clients wait longer: see `tanist whatif b1 --fault hang`.
         One more failure would then stop writes to 6 partitions of t1.
 
@@ -455,8 +456,8 @@ fn state_of_the_cluster_counts() {
         This assumes that Tanist's own nodes run elsewhere (node.shares_host_with).
         To see why these topics stop, and how to prevent it: tanist risks
 
-        If b2 fails now, 1 partition of t1 has no leader, and 1 partition of t1 refuses writes with acks=all. For other partitions, running applications wait about 0.2 s.
-        Tanist acts by itself, and the other writes work again after about 0.2 s. Without it, Kafka shrinks the ISRs after about 8.9 s.
+        If b2 fails now, 1 partition of t1 has no leader, and 1 partition of t1 refuses writes with acks=all. For other partitions, running applications wait about 1 s.
+        Tanist acts by itself, and the other writes of new clients work again after about 0.2 s. Without it, Kafka shrinks the ISRs after about 8.9 s.
         If a host loses its power or network, clients wait longer: see `tanist whatif b2 --fault hang`.
         One more failure would then stop writes to 6 partitions of t1.
         To see why these topics stop, and how to prevent it: tanist risks
@@ -477,14 +478,14 @@ fn single_failures_are_listed_with_the_worst_first() {
             3 of 9 single failures stop partitions. The worst is if rack b fails.
 
             FAILS   WITHOUT LEADER  REFUSE ACKS=ALL  LEADERS  KAFKA ALONE  WITH TANIST  TANIST
-            rack b  1               0                5        about 8.9 s  about 0.2 s  acts
-            b5      1               0                3        about 8.9 s  about 0.2 s  acts
-            rack c  0               1                1        about 8.9 s  about 0.2 s  acts
-            rack a  0               0                8        about 8.9 s  about 0.2 s  acts
-            b1      0               0                4        about 8.9 s  about 0.2 s  acts
-            b4      0               0                4        about 8.9 s  about 0.2 s  acts
-            b2      0               0                2        about 8.9 s  about 0.2 s  acts
-            b3      0               0                1        about 8.9 s  about 0.2 s  acts
+            rack b  1               0                5        about 8.9 s  about 1 s    acts
+            b5      1               0                3        about 8.9 s  about 1 s    acts
+            rack c  0               1                1        about 8.9 s  about 1 s    acts
+            rack a  0               0                8        about 8.9 s  about 1 s    acts
+            b1      0               0                4        about 8.9 s  about 1 s    acts
+            b4      0               0                4        about 8.9 s  about 1 s    acts
+            b2      0               0                2        about 8.9 s  about 1 s    acts
+            b3      0               0                1        about 8.9 s  about 1 s    acts
             b6      0               0                0        about 8.9 s  about 0.2 s  acts
 
             The times say how long running applications wait for partitions that do not stop. Kafka's controllers and Tanist's nodes
