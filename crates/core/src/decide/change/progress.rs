@@ -14,7 +14,7 @@ pub enum NextStep {
         index: usize,
         step: ChangeStep,
     },
-    /// Wait until the new replicas are in sync.
+    /// Wait until the metadata shows the new replicas in sync.
     Copying {
         partitions_left: u32,
     },
@@ -63,6 +63,24 @@ pub fn next_step(
 
                 (!open.is_empty()).then_some(ChangeStep::Reassign { partitions: open })
             }
+            ChangeStep::AddPartitions {
+                topic,
+                existing,
+                replicas,
+            } => {
+                let partitions = topology.partitions_of(*topic).count();
+                let is_unchanged = u32::try_from(partitions) == Ok(*existing);
+
+                // Brokers show the partitions a moment after Kafka's answer. If the change ended
+                // earlier, the next one for this topic would leave them out.
+                if is_accepted && is_unchanged {
+                    return NextStep::Copying {
+                        partitions_left: u32::try_from(replicas.len()).unwrap_or(u32::MAX),
+                    };
+                }
+
+                is_unchanged.then(|| step.clone())
+            }
             _ if is_accepted => None,
             ChangeStep::MoveLeaders { partitions } => {
                 let open: Vec<ReplicaChange> = partitions
@@ -71,13 +89,6 @@ pub fn next_step(
                     .cloned()
                     .collect();
                 (!open.is_empty()).then_some(ChangeStep::MoveLeaders { partitions: open })
-            }
-            ChangeStep::AddPartitions {
-                topic, existing, ..
-            } => {
-                let partitions = topology.partitions_of(*topic).count();
-                let is_unchanged = u32::try_from(partitions) == Ok(*existing);
-                is_unchanged.then(|| step.clone())
             }
             ChangeStep::CreateTopic(topic) => {
                 let exists = topology

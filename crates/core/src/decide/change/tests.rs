@@ -1176,6 +1176,21 @@ fn reassignment_file_is_read_and_written() {
 }
 
 #[test]
+fn added_partitions_are_done_only_when_metadata_shows_them() {
+    let mut cluster = Cluster::parse(SMALL);
+    let request = ChangeRequest::Partitions {
+        topic: topic("t1"),
+        count: PartitionCount::By(1),
+    };
+    let plan = cluster.plan(&request).unwrap();
+    let next = |cluster: &Cluster| next_step(&plan, 1, cluster.topology(), &[].into());
+    assert_eq!(next(&cluster), NextStep::Copying { partitions_left: 1 });
+
+    cluster.finish(&plan.steps[0]);
+    assert_eq!(next(&cluster), NextStep::Done);
+}
+
+#[test]
 fn cancelled_copies_begin_again_and_foreign_moves_stay() {
     let mut cluster = Cluster::parse(SMALL);
     let plan = cluster.plan(&replicas(3)).unwrap();
