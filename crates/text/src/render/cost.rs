@@ -30,6 +30,9 @@ pub fn kafka_alone_text(cost: Option<Cost>) -> String {
     match cost.kafka_alone {
         Some(Outage::About(time)) => format!("about {}", duration_text(time)),
         Some(Outage::Measured(time)) => format!("{} (measured)", duration_text(time)),
+        Some(Outage::UntilRepaired) if cost.beyond_help > 0 => {
+            "until repaired, as with Tanist".to_owned()
+        }
         Some(Outage::UntilRepaired) => "until repaired".to_owned(),
         None => "not known".to_owned(),
     }
