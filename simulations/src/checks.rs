@@ -181,7 +181,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "S17",
-        "no reported outage is clearly shorter than the true one, and no gain is clearly larger",
+        "no definite outage is clearly shorter than the true one, and no gain is clearly larger",
     ),
     (
         "L1",
