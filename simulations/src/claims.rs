@@ -37,7 +37,7 @@ struct Claim {
     meter: CostMeter,
     /// Whether a decision has met a throttle or a reassignment. Writes can then wait for seconds
     /// after the election, which Tanist cannot see, so it owes no definite figure.
-    has_met_copies: bool,
+    may_be_throttled: bool,
 
     /// For the message of a violation.
     records: Vec<(Timestamp, &'static str)>,
@@ -67,7 +67,7 @@ impl Claims {
                 opened_at: now,
                 updated_at: now,
                 meter: CostMeter::default(),
-                has_met_copies: false,
+                may_be_throttled: false,
                 records: Vec::new(),
             });
         }
@@ -76,7 +76,7 @@ impl Claims {
             claim.meter.note(record);
             if let Body::Decided(decision) = &record.body {
                 let seen = &decision.snapshot;
-                claim.has_met_copies |=
+                claim.may_be_throttled |=
                     !seen.throttled_topics.is_empty() || !seen.reassigning.is_empty();
             }
 
@@ -187,7 +187,7 @@ impl Claim {
 
         matches!(fault.kind, FaultKind::Kill | FaultKind::Hang)
             && u32::try_from(real.refusals.len()).is_ok_and(|hit| hit <= DEFINITE_PARTITIONS_MAX)
-            && !self.has_met_copies
+            && !self.may_be_throttled
             && fault.ended_at.is_none()
             && real.faults.trio_changed_at.plus(AFTEREFFECTS_MAX) < fault.began_at
             && is_only_fault(real, fault, Timestamp(0), real.now)

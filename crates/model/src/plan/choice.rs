@@ -144,7 +144,7 @@ pub enum Ineligible {
     Cordoned,
     Reassigning,
     StaleMetadata,
-    /// The best new leader would begin the wait for a follower that does not copy again, while the
-    /// old leader may only pause.
+    /// A follower does not copy, and an election would restart Kafka's wait for it. The old
+    /// leader may only be pausing.
     FollowerStalled,
 }
