@@ -6,6 +6,7 @@
 pub mod advice;
 pub mod effect;
 mod progress;
+pub mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -24,6 +25,7 @@ pub use progress::{
     Change, ChangeCommand, ChangeRecord, ChangeStage, ChangeStatus, ChangeSummary, ChangeView,
     ChangeWait,
 };
+use recovery::{PartitionRecovery, RecoveryScope, Unrecovered};
 
 /// The ID of a change, such as `chg-31`. Changes and incidents share their numbers: the index of
 /// the first record.
@@ -155,9 +157,18 @@ pub enum ChangeRequest {
     /// Restores what a change has replaced.
     #[command(about = "Restore what a change has replaced", display_order = 8)]
     Undo { change: ChangeId },
+    /// Elects the best surviving copy of partitions without a leader. This can lose records, and
+    /// cannot be undone.
+    #[command(skip)]
+    Recover { scope: RecoveryScope },
 }
 
 impl ChangeRequest {
+    /// Returns whether the request elects replicas that are not in sync.
+    pub fn is_recovery(&self) -> bool {
+        matches!(self, Self::Recover { .. })
+    }
+
     /// Returns whether the request begins or ends a demotion of brokers.
     pub fn demotes_or_promotes(&self) -> bool {
         matches!(self, Self::Demote { .. } | Self::Promote { .. })
@@ -257,6 +268,7 @@ pub struct ChangePlan {
 
 impl ChangePlan {
     /// Returns how many partitions get other replicas or leaders. Those that get both count twice.
+    /// Recovered partitions do not count, because they never wait for other changes.
     pub fn partition_count(&self) -> usize {
         let count = |step: &ChangeStep| match step {
             ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
@@ -265,6 +277,20 @@ impl ChangePlan {
             _ => 0,
         };
         self.steps.iter().map(count).sum()
+    }
+
+    /// Returns the room that the plan takes in the replicated state, as a number of moved
+    /// partitions. With its copies, a recovered partition is four times as large.
+    pub fn stored_size(&self) -> usize {
+        self.partition_count() + 4 * self.recoveries().count()
+    }
+
+    /// Returns the partitions without a leader that the plan recovers.
+    pub fn recoveries(&self) -> impl Iterator<Item = &PartitionRecovery> {
+        self.steps.iter().flat_map(|step| match step {
+            ChangeStep::Recover { partitions } => partitions.as_slice(),
+            _ => &[],
+        })
     }
 
     /// Returns the new replicas of all partitions whose data the plan may copy.
@@ -285,7 +311,9 @@ impl ChangePlan {
                 &ChangeStep::AddPartitions { .. } | &ChangeStep::CreateTopic(_)
             )
         };
-        !self.steps.iter().any(adds) && self.tanist_setting().is_none()
+        !self.steps.iter().any(adds)
+            && self.tanist_setting().is_none()
+            && !self.request.is_recovery()
     }
 
     /// Returns whether the plan changes the role or the token of a person.
@@ -316,6 +344,9 @@ pub enum ChangeStep {
     CancelReassignments { partitions: PartitionSet },
     /// Reorders replicas, so that the first one leads, and elects it. Copies no data.
     MoveLeaders { partitions: Vec<ReplicaChange> },
+    /// Puts the best copies of partitions without a leader first (`AlterPartitionReassignments`),
+    /// reads that order back, and elects them (`ElectLeaders`, unclean).
+    Recover { partitions: Vec<PartitionRecovery> },
     /// Changes settings of topics and brokers (`IncrementalAlterConfigs`).
     ChangeSettings { settings: Vec<SettingChange> },
     /// Adds partitions to a topic that has `existing` ones (`CreatePartitions`).
@@ -569,6 +600,8 @@ pub enum ChangeWarning {
     AllowsFastFailover,
     /// A demoted broker continues to lead these partitions, because no other replica can.
     KeepsLeading { partitions: NamedPartitions },
+    /// A recovery leaves these partitions without a leader.
+    NotRecovered(Unrecovered),
     /// The undo restores only the rest.
     ChangedSince(ChangedSince),
 }
@@ -596,6 +629,7 @@ impl ChangeWarning {
             | Self::MoreMoves { .. }
             | Self::SizesUnknown
             | Self::KeepsLeading { .. }
+| Self::NotRecovered(_)
             | Self::InternalTopic
             | Self::OldValueUnknown
             | Self::AllowsFastFailover
@@ -744,7 +778,8 @@ pub enum ChangeRefusal {
     InMaintenance {
         broker: BrokerId,
     },
-    /// The change added partitions or created a topic, which Tanist does not undo.
+    /// The change added partitions, created a topic or recovered partitions, which Tanist does not
+    /// undo.
     CannotUndo {
         change: ChangeId,
     },
@@ -758,6 +793,18 @@ pub enum ChangeRefusal {
         broker: BrokerId,
         partitions: NamedPartitions,
         nearest: Box<ChangeRequest>,
+    },
+    /// All partitions that a recovery is about have a leader.
+    NothingToRecover,
+    /// None of the partitions without a leader can be recovered now.
+    CannotRecover(Unrecovered),
+    /// Since the recovery was planned, a broker has returned or failed, or Kafka has elected the
+    /// replica for which it had waited. Earlier steps may have recovered other partitions.
+    CopiesChanged,
+    /// These brokers lead instead of the best copies, so more records may be lost than planned.
+    OtherReplicaElected {
+        partitions: NamedPartitions,
+        leaders: BTreeSet<BrokerId>,
     },
     /// Only admins change Tanist. Others may request an undo, and approve what an assistant
     /// suggests.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 
+use super::change::recovery::SurvivingCopy;
 use super::fast_failover::{KafkaRelease, OpenRequest};
 use super::finding::GrayFailure;
 use super::ids::{
@@ -59,6 +60,7 @@ pub enum Fact {
     Offsets(OffsetsReading),
     /// The answer of one broker to [`ProbeRequest::Sample`].
     Sample(OffsetsReading),
+    Copies(CopiesReading),
     /// The broker has passed a request on to the active controller, and has returned the answer.
     Forwarded {
         broker: BrokerId,
@@ -112,6 +114,7 @@ impl Fact {
             | Self::Quorum(_)
             | Self::Offsets(_)
             | Self::Sample(_)
+            | Self::Copies(_)
             | Self::Forwarded { .. }
             | Self::LogDirs(_)
             | Self::Reassignments { .. }
@@ -277,6 +280,26 @@ pub struct OffsetsReading {
     /// Of partitions that the broker leads. All in-sync replicas have the records before this
     /// offset. Empty if only log ends were read.
     pub high_watermarks: BTreeMap<PartitionId, Offset>,
+}
+
+/// What one broker has told about its replicas of all partitions without a leader.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CopiesReading {
+    pub broker: BrokerId,
+    pub sent_at: Timestamp,
+    /// With the leader epoch for which each answer holds. A partition is missing if the broker has
+    /// told its log end, but not its epochs.
+    pub copies: Arc<BTreeMap<PartitionId, (LeaderEpoch, CopyAnswer)>>,
+}
+
+/// What a broker has told about one of these replicas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CopyAnswer {
+    Described(SurvivingCopy),
+    /// Tanist may not read the epochs.
+    Denied,
+    /// The broker has not told its log end.
+    NoAnswer,
 }
 
 /// The log end offset of one replica, as its broker has reported it.

@@ -10,7 +10,7 @@ use kafka_protocol::ResponseError;
 
 use super::network::Pong;
 use tanist_model::change::{SettingOwner, TopicToCreate};
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use tanist_model::observation::{BrokerSettings, LogDirsReading, OffsetsReading, QuorumReading};
 pub use tanist_model::topology::OngoingReassignment;
 use tanist_model::topology::{BrokerState, Topology};
@@ -31,6 +31,14 @@ pub enum Request {
         hosted: Vec<PartitionId>,
         led: Vec<PartitionId>,
     },
+    /// Reads where these leader epochs end in the broker's own logs, also if it does not lead.
+    ///
+    /// It is a `Fetch` (version 12) beyond the end of each log, with the epoch as
+    /// `LastFetchedEpoch` (KIP-595), so it returns no records. It needs the right `Read`.
+    FetchEpochEnds(BTreeMap<PartitionId, LeaderEpoch>),
+    /// Reads the transactions that are open in the broker's own logs (`DescribeProducers`,
+    /// KIP-664). It needs the right `Read`.
+    OpenTransactions(Vec<PartitionId>),
     LogDirs,
     /// Reads the throttles of the broker, and its settings that people can change.
     BrokerSettings,
@@ -121,6 +129,10 @@ pub enum Reply {
     Pong(Pong),
     Quorum(QuorumReading),
     Offsets(OffsetsReading),
+    /// The error is `OffsetOutOfRange` if the epoch is newer than all epochs of the log.
+    FetchedEpochEnds(BTreeMap<PartitionId, Result<FetchedEpochEnd, ResponseError>>),
+    /// The first offset of each open transaction. Partitions with an error are missing.
+    OpenTransactions(BTreeMap<PartitionId, BTreeSet<Offset>>),
     LogDirs(LogDirsReading),
     BrokerSettings(BrokerSettings),
     TopicSettings(TopicSettings),
@@ -140,6 +152,14 @@ pub enum Reply {
     SettingResults(BTreeMap<SettingOwner, Option<ResponseError>>),
     TopicCreated(TopicId),
     Done,
+}
+
+/// A replica's answer to [`Request::FetchEpochEnds`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FetchedEpochEnd {
+    /// Where the next epoch of the log begins, or the log end if there is none.
+    pub end: Offset,
+    pub high_watermark: Offset,
 }
 
 /// See [`Fact::TopicSettings`](tanist_model::observation::Fact).

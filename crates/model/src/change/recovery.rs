@@ -1,0 +1,208 @@
+//! The recovery of partitions whose last in-sync replica is gone: the surviving copies, the one to
+//! elect, and what its election loses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use crate::operator::TopicName;
+use crate::operator::restart_check::NamedPartitions;
+use crate::topology::{Topology, has_same_brokers};
+
+/// Which partitions without a leader to recover.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RecoveryScope {
+    All,
+    /// Those with a replica on this broker.
+    Broker(BrokerId),
+    Topic(TopicName),
+    Partition {
+        topic: TopicName,
+        number: i32,
+    },
+}
+
+/// The log of one replica of a partition without a leader, as its broker has described it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SurvivingCopy {
+    pub broker: BrokerId,
+    /// The newest leader epoch in the log (KIP-101). `None` if the log has none, because it is
+    /// empty.
+    pub last_epoch: Option<LeaderEpoch>,
+    /// Where that epoch begins. Logs without this epoch have other records from here on, or none.
+    pub last_epoch_start: Offset,
+    pub log_end: Offset,
+    /// This replica knows that the records before this offset were acknowledged. Later ones may
+    /// have been, too.
+    pub high_watermark: Offset,
+    /// The first offsets of transactions whose end is not in this log, in ascending order.
+    /// Consumers with `read_committed` stop at the first. `None` if the broker has not told.
+    pub open_transactions: Option<Vec<Offset>>,
+}
+
+impl SurvivingCopy {
+    /// Returns how good the copy is. Higher is better.
+    ///
+    /// The epoch counts first. A former leader can have a long log of records that no follower has
+    /// copied, and lack those that its successor has acknowledged.
+    pub fn rank(&self) -> (Option<LeaderEpoch>, Offset) {
+        (self.last_epoch, self.log_end)
+    }
+}
+
+/// What the election of a copy loses of the records that were acknowledged with acks=all.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Loss {
+    /// Holds unless the copy's machine has lost power, and with it the last seconds of the log.
+    Nothing,
+    /// Counts offsets, so the marker at the end of a transaction counts as a record.
+    AtLeast(u64),
+    Unknown,
+}
+
+/// A copy that Kafka could elect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ElectableCopy {
+    pub copy: SurvivingCopy,
+    pub loss: Loss,
+}
+
+/// Why Tanist does not know the log of a replica.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum MissingCopy {
+    /// Kafka lists the broker as active, but it does not answer, or its log directory has failed.
+    NoAnswer,
+    Down,
+    /// Kafka accepts no list of replicas with this broker, so the recovery removes its replica.
+    Unregistered,
+    /// Kafka 3.9 does not tell these apart. The recovery removes the replica only if Kafka refuses
+    /// the new order with it.
+    DownOrUnregistered,
+}
+
+/// How one partition gets a leader again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PartitionRecovery {
+    pub partition: PartitionId,
+    /// The epoch without a leader, in which the copies were read. No log grows during it.
+    pub leader_epoch: LeaderEpoch,
+    /// The replicas before the recovery.
+    pub replicas: Vec<BrokerId>,
+    /// The last in-sync replicas, for which Kafka waits.
+    pub awaited: BTreeSet<BrokerId>,
+    /// The new leader.
+    pub best: ElectableCopy,
+    /// The other copies by rank. If the best one fails just before the election, Kafka elects the
+    /// first of these.
+    pub others: Vec<ElectableCopy>,
+    pub missing: BTreeMap<BrokerId, MissingCopy>,
+}
+
+/// What has become of a partition since its recovery was planned.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RecoveryProgress {
+    /// It still has no leader, and the same brokers run.
+    AwaitsElection,
+    /// The best copy leads, or the topic was deleted.
+    Done,
+    /// A replica leads that is neither the best copy nor one that Kafka has waited for.
+    OtherLeader(BrokerId),
+    /// The plan no longer describes it, for example because a broker has returned or failed.
+    Changed,
+}
+
+impl PartitionRecovery {
+    /// Returns the broker to elect.
+    pub fn new_leader(&self) -> BrokerId {
+        self.best.copy.broker
+    }
+
+    /// Returns all copies that have answered, the best one first.
+    pub fn copies(&self) -> impl Iterator<Item = &ElectableCopy> {
+        std::iter::once(&self.best).chain(&self.others)
+    }
+
+    /// Returns the brokers whose logs are not known for this reason.
+    pub fn missing_because(&self, reason: MissingCopy) -> impl Iterator<Item = BrokerId> {
+        self.missing
+            .iter()
+            .filter(move |(_, why)| **why == reason)
+            .map(|(broker, _)| *broker)
+    }
+
+    /// Returns the list of replicas for the election: the copies by rank, and then the unknown
+    /// ones. Kafka elects the first that runs.
+    pub fn new_order(&self) -> Vec<BrokerId> {
+        let mut order: Vec<BrokerId> = self.copies().map(|known| known.copy.broker).collect();
+        for broker in &self.replicas {
+            let why = self.missing.get(broker);
+            if why.is_some_and(|why| *why != MissingCopy::Unregistered) {
+                order.push(*broker);
+            }
+        }
+        order
+    }
+
+    /// Compares the plan with the present metadata.
+    pub fn progress(&self, topology: &Topology) -> RecoveryProgress {
+        let Some(partition) = topology.partitions.get(&self.partition) else {
+            return RecoveryProgress::Done;
+        };
+
+        // Metadata from before the plan shows a leader that is long gone.
+        if partition.leader_epoch < self.leader_epoch {
+            return RecoveryProgress::Changed;
+        }
+
+        match partition.leader {
+            Some(leader) if leader == self.new_leader() => return RecoveryProgress::Done,
+            Some(leader) if self.awaited.contains(&leader) => return RecoveryProgress::Changed,
+            Some(leader) => return RecoveryProgress::OtherLeader(leader),
+            None => {}
+        }
+
+        let has_failed = self
+            .copies()
+            .any(|known| !topology.is_active(known.copy.broker));
+        let has_returned = self
+            .missing
+            .iter()
+            .any(|(broker, why)| *why != MissingCopy::NoAnswer && topology.is_active(*broker));
+        let is_same_partition = partition.leader_epoch == self.leader_epoch
+            && has_same_brokers(&partition.replicas, &self.replicas);
+
+        if is_same_partition && !has_failed && !has_returned {
+            RecoveryProgress::AwaitsElection
+        } else {
+            RecoveryProgress::Changed
+        }
+    }
+}
+
+/// Why a plan elects no leader for a partition.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum RecoveryObstacle {
+    /// No replica answers.
+    NoCopy,
+    /// Tanist lacks the right `Read` on the topic, without which Kafka does not tell the epochs.
+    EpochsDenied,
+    /// A running broker has not described its copy yet. Tanist asks every 5 s.
+    NotReadYet,
+    /// A reassignment is still adding the best copy, and Kafka deletes it if that is cancelled.
+    BestCopyIsBeingAdded,
+    /// One plan has no room for more partitions. The next one takes these.
+    PlanIsFull,
+}
+
+/// The partitions that stay without a leader, by reason.
+pub type Unrecovered = BTreeMap<RecoveryObstacle, NamedPartitions>;
