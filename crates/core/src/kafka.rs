@@ -15,6 +15,7 @@ mod peer_selector;
 pub mod preflight;
 mod probe;
 mod rate_limiter;
+mod recovery;
 mod request;
 mod step_sender;
 pub mod timing;
@@ -22,7 +23,7 @@ pub mod timing;
 pub use client::Client;
 pub use network::{CallError, Cause, Network, Peer, Pong, Purpose};
 pub use request::{
-    ElectionKind, NewSettings, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply,
-    Request, TopicSettings, is_denial,
+    ElectionKind, FetchedEpochEnd, NewSettings, OngoingReassignment, Reassignment,
+    ReplicationFactorChange, Reply, Request, TopicSettings, is_denial,
 };
 pub use step_sender::{Applied, ApplyError, ReadBackResult, StepSender};

@@ -287,10 +287,7 @@ impl ChangePlan {
 
     /// Returns the partitions without a leader that the plan recovers.
     pub fn recoveries(&self) -> impl Iterator<Item = &PartitionRecovery> {
-        self.steps.iter().flat_map(|step| match step {
-            ChangeStep::Recover { partitions } => partitions.as_slice(),
-            _ => &[],
-        })
+        self.steps.iter().flat_map(ChangeStep::recoveries)
     }
 
     /// Returns the new replicas of all partitions whose data the plan may copy.
@@ -467,6 +464,14 @@ impl ChangeStep {
     pub fn moved_partitions(&self) -> &[ReplicaChange] {
         match self {
             Self::Reassign { partitions } | Self::MoveLeaders { partitions } => partitions,
+            _ => &[],
+        }
+    }
+
+    /// Returns the partitions without a leader that this step recovers.
+    pub fn recoveries(&self) -> &[PartitionRecovery] {
+        match self {
+            Self::Recover { partitions } => partitions,
             _ => &[],
         }
     }

@@ -294,6 +294,7 @@ impl Action {
             Self::RemoveFromIsr { .. }
             | Self::ReorderAndElect { .. }
             | Self::ElectPreferred { .. } => Risk::Reversible,
+            Self::Change(ChangeStep::Recover { .. }) => Risk::DataLoss,
             Self::Unregister { .. } | Self::Isolate { .. } | Self::Change(_) => Risk::Costly,
         }
     }

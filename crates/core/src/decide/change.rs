@@ -12,6 +12,7 @@ mod ownership;
 mod progress;
 mod queue;
 mod reassignment_file;
+mod recovery;
 mod replicas;
 mod retention;
 mod settings;
@@ -30,6 +31,7 @@ pub use self::effect::{change_effect, may_undo_itself, measure};
 pub use self::progress::{NextStep, next_step};
 pub use self::queue::{expected_replicas, out_of_date, readings_after};
 pub use self::reassignment_file::{ReassignmentFileError, read_reassignment, write_reassignment};
+pub use self::recovery::recovery_stop;
 pub(super) use self::settings::{invalid_value, unknown_setting};
 pub use self::throttle::{ThrottleWatch, foreign_throttles, set_throttle};
 pub use self::undo::{check_undo, drains};
@@ -116,6 +118,7 @@ pub fn plan_change(
         } => planner.create_topic(topic, *partitions, *profile),
         ChangeRequest::Reassign { replicas } => planner.reassign(replicas),
         ChangeRequest::Undo { change } => planner.undo(*change),
+        ChangeRequest::Recover { scope } => planner.recover(scope),
         ChangeRequest::BrokerSetting {
             broker,
             name,

@@ -314,6 +314,12 @@ pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
                 .iter()
                 .map(|moved| moved.partition);
             needed.extend(moved.filter(|id| topics.insert(id.topic)));
+            needed.extend(
+                change
+                    .recoveries()
+                    .iter()
+                    .map(|recovery| recovery.partition),
+            );
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod daily_traffic;
 mod disks;
+mod last_isrs;
 mod log_dirs;
 mod log_ends;
 mod lost_records;
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 pub use self::daily_traffic::DailyTraffic;
 pub use self::disks::{Disks, Volume};
+pub use self::last_isrs::LastIsrs;
 pub use self::log_dirs::BrokerLogDirs;
 pub(super) use self::log_ends::ReplicaLogEnd;
 pub use self::log_ends::{BrokerLogEnds, IDLE_AFTER};
@@ -30,8 +32,8 @@ use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, ControllerId, PartitionId, TopicId};
 use tanist_model::lost_records::LostRecords;
 use tanist_model::observation::{
-    BrokerSettings, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading, ProbeError,
-    ProbeKind, QuorumReading, TopicSettings, TopologyReading,
+    BrokerSettings, CopiesReading, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading,
+    ProbeError, ProbeKind, QuorumReading, TopicSettings, TopologyReading,
 };
 use tanist_model::operator::risk::NoOffsetsTopic;
 use tanist_model::operator::view::UnavailableProbe;
@@ -56,6 +58,9 @@ pub struct Readings {
     /// The newest metadata. For each partition, the highest leader epoch so far counts.
     pub topology: Option<CurrentTopology>,
     pub log_ends: BTreeMap<BrokerId, BrokerLogEnds>,
+    /// The replicas of partitions without a leader.
+    pub copies: BTreeMap<BrokerId, CopiesReading>,
+    pub last_isrs: LastIsrs,
     /// By leader.
     waiting_writes: BTreeMap<BrokerId, WaitingWrites>,
     /// Followers for which writes have waited, until they copy again.
@@ -179,6 +184,9 @@ impl Readings {
             Fact::Offsets(reading) => self.note_offsets(reading),
             Fact::Sample(reading) => self.note_sample(reading),
             Fact::LogDirs(reading) => self.note_log_dirs(reading),
+            Fact::Copies(reading) => {
+                self.copies.insert(reading.broker, reading.clone());
+            }
             Fact::Reassignments {
                 sent_at,
                 partitions,
@@ -248,6 +256,7 @@ impl Readings {
         };
 
         self.log_ends.retain(|broker, _| loads.contains_key(broker));
+        self.copies.retain(|broker, _| loads.contains_key(broker));
         for (leader, writes) in &mut self.waiting_writes {
             writes.retain_led(*leader, &topology);
         }
@@ -255,6 +264,10 @@ impl Readings {
             .retain(|broker, _| topology.is_active(*broker));
 
         if let Some(before) = &self.topology {
+            if !Arc::ptr_eq(&before.topology, &topology) {
+                self.last_isrs.note(&before.topology, &topology);
+            }
+
             for &broker in topology.brokers.keys() {
                 if topology.is_active(broker) && !before.topology.is_active(broker) {
                     self.unfenced_at.insert(broker, confirmed_at);

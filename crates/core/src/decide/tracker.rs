@@ -155,6 +155,7 @@ impl BrokerTracker {
             Fact::LocalHealth(sample) => self.local_health.note(at, *sample),
             Fact::LogDirs(_)
             | Fact::Sample(_)
+            | Fact::Copies(_)
             | Fact::Forwarded { .. }
             | Fact::Reassignments { .. }
             | Fact::TopicSettings { .. }

@@ -31,6 +31,7 @@ impl<N: Network> StepSender<N> {
     ) -> Result<StepStatus, ApplyError> {
         match step {
             ChangeStep::Reassign { partitions } => self.reassign(partitions, lease).await,
+            ChangeStep::Recover { partitions } => self.recover(partitions, lease).await,
             ChangeStep::CancelReassignments { partitions } => {
                 self.cancel_reassignments(partitions, lease).await
             }

@@ -4,6 +4,7 @@
 //! Each probe runs in a task of its own and uses its own connections, so a broker that hangs does
 //! not delay the others.
 
+mod copies;
 mod metadata_lag;
 mod pings;
 mod replicas;

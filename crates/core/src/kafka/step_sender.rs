@@ -763,7 +763,7 @@ pub(super) fn refusal_from(code: ResponseError) -> StepRefusal {
 
 /// Returns the error of a step whose new replica orders were sent, but whose election failed. The
 /// step must not count as "nothing sent".
-fn after_reorder(error: ApplyError) -> ApplyError {
+pub(super) fn after_reorder(error: ApplyError) -> ApplyError {
     match error {
         ApplyError::Unanswered(_) => error,
         error => ApplyError::Unanswered(format!(

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::problem::{AlertProblem, END_AFTER, Situation};
 use crate::decide::throttled_copies::throttled_copies;
 use tanist_model::change::effect::Worsening;
-use tanist_model::change::{Change, ChangeRequest, ChangeStatus};
+use tanist_model::change::{Change, ChangeRefusal, ChangeRequest, ChangeStatus};
 use tanist_model::ids::{Actor, PartitionId};
 use tanist_model::notification::AlertLevel;
 use tanist_text::render::alerts::{broken_rule, harmful_change, slow_copies, stopped_change};
@@ -94,7 +94,18 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
         }
 
         let text = stopped_change(*id, &change.status, &change.plan.request);
-        Some(AlertProblem::ticket(id.to_string(), text, Duration::ZERO))
+        let level = match change.status {
+            ChangeStatus::OutOfDate {
+                why: ChangeRefusal::OtherReplicaElected { .. },
+            } => AlertLevel::Page,
+            _ => AlertLevel::Ticket,
+        };
+        Some(AlertProblem::new(
+            id.to_string(),
+            text,
+            level,
+            Duration::ZERO,
+        ))
     })
 }
 

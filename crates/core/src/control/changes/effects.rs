@@ -77,8 +77,9 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
         && ended_ago >= wait
         && ended_ago < wait.saturating_add(MEASURED_WITHIN);
 
-    // Other brokers are meant to be busier after a demotion.
-    if !is_due || change.plan.request.demotes_or_promotes() || !is_calm(round) {
+    // Other brokers are meant to be busier after a demotion or a recovery.
+    let request = &change.plan.request;
+    if !is_due || request.demotes_or_promotes() || request.is_recovery() || !is_calm(round) {
         return;
     }
 

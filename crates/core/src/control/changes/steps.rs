@@ -5,7 +5,7 @@
 //! over.
 //!
 //! Only one change moves partitions at a time, and the others wait in a queue. Changes of settings
-//! and new topics do not wait for it.
+//! and new topics do not wait for it, nor do recoveries.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,9 @@ use crate::control::failover::decision::{DecisionContext, Proposal, act_verdict,
 use crate::control::failover::review::{PlanContext, awaited_outcome, request_review_once};
 use crate::control::records::IncidentRef;
 use crate::control::state::{Incident, State};
-use crate::decide::change::{NextStep, ThrottleWatch, next_step, out_of_date, set_throttle};
+use crate::decide::change::{
+    NextStep, ThrottleWatch, next_step, out_of_date, recovery_stop, set_throttle,
+};
 use crate::decide::detect::is_unreachable;
 use crate::decide::plan::{plan_digest, plan_leader_moves};
 use crate::decide::policy::Mode;
@@ -59,6 +61,9 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
     }
 
     measure_after(round);
+    if stop_outdated_recovery(round) {
+        return;
+    }
 
     let may_act = !snapshot.constraints.paused && round.step.options.policy.mode != Mode::Observe;
     if !may_act || !state.intents.is_empty() || round.predates_last_plan() {
@@ -78,6 +83,27 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
             return;
         }
     }
+}
+
+/// Ends a recovery whose approval no longer holds, or whose election another replica has won.
+/// Returns whether it did. People must hear of that even if they have paused Tanist meanwhile.
+fn stop_outdated_recovery(round: &mut DecisionContext<'_, '_>) -> bool {
+    let state = round.step.state;
+    for (id, change) in &state.changes {
+        if change.status != ChangeStatus::Running || state.has_intent(id.0) {
+            continue;
+        }
+
+        let steps_done = usize::from(change.steps_done);
+        if let Some(why) = recovery_stop(&change.plan, steps_done, &round.snapshot.topology) {
+            round
+                .records
+                .write_status(*id, ChangeStatus::OutOfDate { why });
+            return true;
+        }
+    }
+
+    false
 }
 
 fn is_backing_off(round: &DecisionContext<'_, '_>, id: ChangeId) -> bool {
@@ -149,6 +175,9 @@ fn continue_change(
     let copies = watch_copies(round, id, change);
     let stop = if copies.must_stop {
         StopCopies::All
+    } else if change.plan.request.is_recovery() {
+        // A failed broker is the reason for it.
+        StopCopies::None
     } else {
         stop_after_failures(round)
     };
@@ -356,7 +385,7 @@ fn steps_finished(change: &Change) -> usize {
     let last = accepted.saturating_sub(1);
     let moves_leaders = matches!(
         change.plan.steps.get(last),
-        Some(ChangeStep::MoveLeaders { .. })
+        Some(ChangeStep::MoveLeaders { .. } | ChangeStep::Recover { .. })
     );
 
     if moves_leaders && change.failed_attempts > 0 {

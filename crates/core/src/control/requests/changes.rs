@@ -16,6 +16,7 @@ use crate::decide::policy::Mode;
 use crate::decide::review::skipped_review;
 use crate::decide::tanist_settings::{MODE, plan_tanist_change};
 use tanist_model::change::advice::AdviceView;
+use tanist_model::change::recovery::RecoveryProgress;
 use tanist_model::change::{
     Change, ChangeCommand, ChangeId, ChangePlan, ChangeRecord, ChangeRefusal, ChangeRequest,
     ChangeStatus, ChangeStep, ChangeView, ChangeWarning,
@@ -174,6 +175,9 @@ fn new_change(
     let policy = &context.options.policy;
     let is_dangerous = plan.warnings.iter().any(ChangeWarning::needs_approval);
     let approvals_needed = match plan.risk {
+        // Partitions are down, and a person who is alone on call would otherwise use Kafka's unclean
+        // election, which can lose far more.
+        Risk::DataLoss if plan.request.is_recovery() => 1,
         Risk::DataLoss => DATA_LOSS_APPROVERS,
         // Tanist itself only requests replicas that partitions have lost.
         Risk::Costly => u8::from(policy.mode != Mode::Auto || *by != Actor::Tanist),
@@ -240,6 +244,10 @@ fn topics_of(step: &ChangeStep) -> Vec<TopicId> {
             .iter()
             .filter_map(|change| change.owner.topic())
             .collect(),
+        ChangeStep::Recover { partitions } => partitions
+            .iter()
+            .map(|recovery| recovery.partition.topic)
+            .collect(),
         ChangeStep::AddPartitions { topic, .. } => vec![*topic],
         ChangeStep::CreateTopic(_) | ChangeStep::ChangeTanist { .. } => Vec::new(),
     }
@@ -280,6 +288,9 @@ fn expects(
         ChangeStep::AddPartitions {
             topic, existing, ..
         } => u32::try_from(topology.partitions_of(*topic).count()) == Ok(*existing),
+        ChangeStep::Recover { partitions } => partitions
+            .iter()
+            .all(|recovery| recovery.progress(topology) == RecoveryProgress::AwaitsElection),
         ChangeStep::CreateTopic(topic) => topology
             .topics
             .values()
@@ -294,6 +305,13 @@ fn expects(
 fn needs_more_approvals(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
     new.as_ref()
         .is_ok_and(|new| new.approvals_needed > change.approvals_needed)
+}
+
+/// Returns whether a recovery would now show other copies or another loss than the approver has
+/// seen.
+fn has_other_copies(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
+    new.as_ref()
+        .is_ok_and(|new| new.plan.recoveries().ne(change.plan.recoveries()))
 }
 
 /// Returns why the disks no longer have enough space for a change. They may have filled up since it
@@ -516,10 +534,10 @@ impl RequestContext<'_, '_> {
             .changes
             .values()
             .filter(|other| !other.has_ended())
-            .map(|other| other.plan.partition_count())
+            .map(|other| other.plan.stored_size())
             .sum();
         if partitions > 0
-            && partitions.saturating_add(change.plan.partition_count()) > OPEN_PARTITIONS_MAX
+            && partitions.saturating_add(change.plan.stored_size()) > OPEN_PARTITIONS_MAX
         {
             return Answered::Now(refused(ChangeRefusal::TooManyOpenChanges));
         }
@@ -628,6 +646,7 @@ impl RequestContext<'_, '_> {
         if self.step.log_time >= expires_at
             || !is_up_to_date(&change.plan, self.step)
             || needs_more_approvals(change, &new)
+            || has_other_copies(change, &new)
         {
             return self.replace_change(id, new);
         }

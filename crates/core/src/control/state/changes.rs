@@ -396,7 +396,7 @@ impl State {
                 continue;
             }
 
-            let partitions = change.plan.partition_count();
+            let partitions = change.plan.stored_size();
             let is_recent = change
                 .ended_at
                 .is_some_and(|ended_at| now.since(ended_at) < CARRIED_OUT_KEPT_FOR);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use tanist_model::change::recovery::RecoveryProgress;
 use tanist_model::change::{ChangePlan, ChangeStep, ReplicaChange};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::topology::{Topology, has_same_brokers};
@@ -14,7 +15,7 @@ pub enum NextStep {
         index: usize,
         step: ChangeStep,
     },
-    /// Wait until the metadata shows the new replicas in sync.
+    /// Wait until the metadata shows the new replicas in sync, or the recovered leaders.
     Copying {
         partitions_left: u32,
     },
@@ -80,6 +81,19 @@ pub fn next_step(
                 }
 
                 is_unchanged.then(|| step.clone())
+            }
+            ChangeStep::Recover { partitions } => {
+                let mut open = partitions.clone();
+                open.retain(|recovery| recovery.progress(topology) != RecoveryProgress::Done);
+
+                // The next elections wait until the right replicas are seen to have won these.
+                if is_accepted && !open.is_empty() {
+                    return NextStep::Copying {
+                        partitions_left: u32::try_from(open.len()).unwrap_or(u32::MAX),
+                    };
+                }
+
+                (!open.is_empty()).then_some(ChangeStep::Recover { partitions: open })
             }
             _ if is_accepted => None,
             ChangeStep::MoveLeaders { partitions } => {

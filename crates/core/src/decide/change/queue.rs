@@ -58,6 +58,10 @@ pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Read
         let Some(partition) = topology.partitions.get_mut(&id) else {
             continue;
         };
+        // Nothing is copied without a leader, and a recovery must see that there is none.
+        if partition.leader.is_none() {
+            continue;
+        }
 
         let bytes = partition
             .replicas

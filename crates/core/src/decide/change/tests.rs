@@ -4,6 +4,7 @@ mod advice;
 mod clusters;
 mod effect;
 mod properties;
+mod recovery;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

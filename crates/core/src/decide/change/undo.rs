@@ -58,6 +58,7 @@ pub fn drains<'a>(
             | ChangeRequest::Promote { .. }
             | ChangeRequest::Balance { .. }
             | ChangeRequest::Create { .. }
+            | ChangeRequest::Recover { .. }
             | ChangeRequest::Reassign { .. } => {}
         }
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::context::{GuardContext, expected_blast_radius_objection};
 use super::{Objections, check_named_brokers, object_to};
+use tanist_model::change::recovery::PartitionRecovery;
 use tanist_model::change::{ChangeStep, ReplicaChange, TopicToCreate};
 use tanist_model::ids::BrokerId;
 use tanist_model::plan::{Action, Step};
@@ -129,6 +130,12 @@ pub(super) fn check_change_step(
                 .flat_map(|change| change.to.iter().copied())
                 .collect()
         }
+        ChangeStep::Recover { partitions } => {
+            for recovery in partitions {
+                check_recovery(recovery, context, objections);
+            }
+            return;
+        }
         ChangeStep::AddPartitions { replicas, .. }
         | ChangeStep::CreateTopic(TopicToCreate { replicas, .. }) => {
             replicas.iter().flatten().copied().collect()
@@ -140,6 +147,60 @@ pub(super) fn check_change_step(
     };
 
     check_named_brokers(&named, context, objections);
+}
+
+/// An unclean election is allowed only for a partition that has had no leader since its copies
+/// were read, and only of a running replica to which no other copy is superior (invariant 7).
+///
+/// An open request of a fast failover does not hold it: the partition would stay down for up to
+/// half an hour, and the order is read back just before the election.
+fn check_recovery(
+    recovery: &PartitionRecovery,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
+    let topology = &context.snapshot.topology;
+    let id = recovery.partition;
+    let Some(partition) = topology.partitions.get(&id) else {
+        objections.insert(Objection::ClusterStateChanged);
+        return;
+    };
+
+    let best = &recovery.best.copy;
+    if partition.leader.is_some()
+        || partition.leader_epoch != recovery.leader_epoch
+        || !topology.is_active(best.broker)
+    {
+        objections.insert(Objection::ClusterStateChanged);
+    }
+
+    let has_better_copy = recovery
+        .others
+        .iter()
+        .any(|other| (other.copy.last_epoch, other.copy.log_end) > (best.last_epoch, best.log_end));
+    if has_better_copy {
+        objections.insert(Objection::TargetNotInSync {
+            partition: id,
+            target: best.broker,
+        });
+    }
+
+    let order = recovery.new_order();
+    let adds_replica = order
+        .iter()
+        .any(|broker| !partition.replicas.contains(broker));
+    let drops_replica = partition
+        .replicas
+        .iter()
+        .any(|broker| !order.contains(broker) && context.is_registered(*broker));
+    if adds_replica || drops_replica {
+        objections.insert(Objection::NotAPermutation { partition: id });
+    }
+
+    // If the order is right already, Kafka gets no list of replicas.
+    if order != partition.replicas {
+        check_named_brokers(&order, context, objections);
+    }
 }
 
 fn check_reassignments(

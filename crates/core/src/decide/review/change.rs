@@ -1,11 +1,12 @@
 //! Writes down what the language model is asked about a requested change. As in `brief.rs`, the
 //! statements contain no names that users can choose.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::brief::broker_list;
 use super::rules::change_rule_check;
 use crate::decide::policy::Policy;
+use tanist_model::change::recovery::Loss;
 use tanist_model::change::{Change, ChangePlan, ChangeRequest, ChangeStep, ChangeWarning};
 use tanist_model::people::PersonSetting;
 use tanist_model::review::ReviewBrief;
@@ -31,6 +32,8 @@ pub fn build_change_brief(
         .into_iter()
         .take(DIFFERENCES_MAX)
         .collect();
+
+    statements.extend(recovery_statements(plan));
 
     let concerns: BTreeSet<&str> = plan.warnings.iter().filter_map(concern).collect();
     for concern in concerns {
@@ -75,6 +78,9 @@ fn request_text(request: &ChangeRequest) -> String {
         ),
         ChangeRequest::Reassign { .. } => "move partitions to other brokers".to_owned(),
         ChangeRequest::Undo { .. } => "undo an earlier change".to_owned(),
+        ChangeRequest::Recover { .. } => {
+            "elect the best surviving copy of partitions without a leader".to_owned()
+        }
     }
 }
 
@@ -122,6 +128,7 @@ fn differences(plan: &ChangePlan) -> BTreeSet<String> {
             }
             ChangeStep::ChangeSettings { .. }
             | ChangeStep::CancelReassignments { .. }
+            | ChangeStep::Recover { .. }
             | ChangeStep::CreateTopic(_) => {}
         }
     }
@@ -133,6 +140,31 @@ fn differences(plan: &ChangePlan) -> BTreeSet<String> {
         ));
     }
     lines
+}
+
+/// Returns what a recovery loses. Empty for other changes.
+fn recovery_statements(plan: &ChangePlan) -> Vec<String> {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for recovery in plan.recoveries() {
+        let loss = match recovery.best.loss {
+            Loss::Nothing => "the new leader has all acknowledged records",
+            Loss::AtLeast(_) => "acknowledged records are lost for good",
+            Loss::Unknown => "it is not known whether acknowledged records are lost",
+        };
+        *counts.entry(loss).or_default() += 1;
+
+        let transactions = recovery.best.copy.open_transactions.as_ref();
+        if transactions.is_some_and(|open| !open.is_empty()) {
+            *counts
+                .entry("an open transaction can block consumers")
+                .or_default() += 1;
+        }
+    }
+
+    counts
+        .into_iter()
+        .map(|(fact, count)| format!("For {}, {fact}.", count_text(count, "partition")))
+        .collect()
 }
 
 fn setting_text(name: &str, from: Option<&str>, to: Option<&str>) -> String {

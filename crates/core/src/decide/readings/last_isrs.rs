@@ -1,0 +1,47 @@
+//! Remembers which replicas were in sync when a partition last accepted writes with acks=all.
+//!
+//! Kafka forgets this for a follower that has crashed, although its log may have every record.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::topology::Topology;
+
+/// For each partition below its `min.insync.replicas`, the last ISR of that size that this node has
+/// seen. With a minimum of 1, no follower is known to have all records, so there is no entry.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct LastIsrs(Arc<BTreeMap<PartitionId, BTreeSet<BrokerId>>>);
+
+impl LastIsrs {
+    /// Returns whether the broker was in that ISR. `false` if the ISR is not known.
+    pub fn contains(&self, partition: &PartitionId, broker: BrokerId) -> bool {
+        self.0
+            .get(partition)
+            .is_some_and(|isr| isr.contains(&broker))
+    }
+
+    pub(super) fn note(&mut self, before: &Topology, now: &Topology) {
+        let mut last_isrs = BTreeMap::new();
+        for (id, partition, topic) in now.partitions_with_topics() {
+            let min_isr = partition.min_isr(topic).unwrap_or(1);
+            if min_isr < 2 || partition.isr.len() >= min_isr {
+                continue;
+            }
+
+            let last_isr = match before.partitions.get(id) {
+                Some(earlier) if earlier.isr.len() >= min_isr => Some(&earlier.isr),
+                _ => self.0.get(id),
+            };
+
+            // Another in-sync replica shows an unclean election, or an ISR that this node missed.
+            if let Some(last_isr) = last_isr
+                && partition.complete_copies().is_subset(last_isr)
+            {
+                last_isrs.insert(*id, last_isr.clone());
+            }
+        }
+
+        self.0 = Arc::new(last_isrs);
+    }
+}

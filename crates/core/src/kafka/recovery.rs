@@ -1,0 +1,265 @@
+//! Elects the best surviving copies of partitions without a leader.
+//!
+//! This is the only unclean election that Tanist requests (invariant 7), and it cannot be undone:
+//! within a second, the other replicas cut their logs to that of the new leader. The request names
+//! no broker, and Kafka takes the first replica that runs. So the step checks that the copies are
+//! still those that a person has approved, sorts them by rank, and reads that order back before it
+//! elects. If the best copy fails in the last moment, the second best wins, as the plan has said.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use super::StepSender;
+use super::network::{Network, Purpose};
+use super::preflight::step_status;
+use super::request::{ElectionKind, Reassignment, ReplicationFactorChange, Reply, Request};
+use super::step_sender::{ApplyError, PeerPreference, SendLease, after_reorder};
+use super::timing::RECHECK_TIMEOUT;
+use tanist_model::change::recovery::{MissingCopy, PartitionRecovery, RecoveryProgress};
+use tanist_model::ids::{BrokerId, Offset, PartitionId};
+use tanist_model::record::{StepRefusal, StepStatus};
+use tanist_model::topology::Topology;
+
+/// Between two readings of the new order. Brokers usually show it after some milliseconds.
+const ORDER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+impl<N: Network> StepSender<N> {
+    /// Sends nothing if one of the partitions or copies has changed.
+    pub(super) async fn recover(
+        &self,
+        recoveries: &[PartitionRecovery],
+        lease: SendLease,
+    ) -> Result<StepStatus, ApplyError> {
+        let mut preference = PeerPreference::default();
+        let topology = self
+            .reread_unchanged(recoveries, &mut preference, lease)
+            .await?;
+        self.check_logs(recoveries, lease).await?;
+        // This finds a broker that reaches the controller.
+        self.ongoing_reassignments(&mut preference, lease).await?;
+
+        let unordered = recoveries
+            .iter()
+            .filter(|recovery| replicas_of(recovery, &topology) != recovery.new_order())
+            .collect();
+        self.sort_replicas(unordered, &preference, lease).await?;
+
+        let refused = self
+            .elect_first_replicas(recoveries, &preference, lease)
+            .await
+            .map_err(after_reorder)?;
+        let elected: Vec<PartitionId> = recoveries
+            .iter()
+            .map(|recovery| recovery.partition)
+            .filter(|id| refused.iter().all(|(_, refused)| refused != id))
+            .collect();
+        Ok(step_status(&elected, &refused))
+    }
+
+    /// Reads the partitions again, and fails unless all still wait for the planned election.
+    async fn reread_unchanged(
+        &self,
+        recoveries: &[PartitionRecovery],
+        preference: &mut PeerPreference,
+        lease: SendLease,
+    ) -> Result<Arc<Topology>, ApplyError> {
+        let topics = recoveries
+            .iter()
+            .map(|recovery| recovery.partition.topic)
+            .collect();
+        let topology = self.reread_partitions(&topics, preference, lease).await?;
+
+        let is_unchanged = recoveries
+            .iter()
+            .all(|recovery| recovery.progress(&topology) == RecoveryProgress::AwaitsElection);
+        if is_unchanged {
+            Ok(topology)
+        } else {
+            Err(ApplyError::Stale(StepRefusal::Stale))
+        }
+    }
+
+    /// Fails unless each running broker has the log that the plan shows, or still does not answer.
+    /// The metadata would not show a broker that has restarted with another disk.
+    async fn check_logs(
+        &self,
+        recoveries: &[PartitionRecovery],
+        lease: SendLease,
+    ) -> Result<(), ApplyError> {
+        let mut planned: BTreeMap<BrokerId, BTreeMap<PartitionId, Option<Offset>>> =
+            BTreeMap::new();
+        for recovery in recoveries {
+            let known = recovery
+                .copies()
+                .map(|known| (known.copy.broker, Some(known.copy.log_end)));
+            let silent = recovery
+                .missing_because(MissingCopy::NoAnswer)
+                .map(|broker| (broker, None));
+            for (broker, log_end) in known.chain(silent) {
+                planned
+                    .entry(broker)
+                    .or_default()
+                    .insert(recovery.partition, log_end);
+            }
+        }
+
+        let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
+        let checks = planned
+            .into_iter()
+            .map(|(broker, log_ends)| self.check_logs_of(broker, log_ends, within));
+        join_all(checks).await.into_iter().collect()
+    }
+
+    /// A planned log end of `None` means that the replica has not answered.
+    async fn check_logs_of(
+        &self,
+        broker: BrokerId,
+        planned: BTreeMap<PartitionId, Option<Offset>>,
+        within: Duration,
+    ) -> Result<(), ApplyError> {
+        let request = Request::Offsets {
+            hosted: planned.keys().copied().collect(),
+            led: Vec::new(),
+        };
+        let log_ends = match self
+            .client
+            .ask(broker, Purpose::Steps, request, within)
+            .await
+        {
+            Ok(Reply::Offsets(reading)) => reading.log_ends,
+            _ if planned.values().all(Option::is_none) => return Ok(()),
+            _ => {
+                let message = format!("{broker} did not confirm its copies in time");
+                return Err(ApplyError::Unreachable(message));
+            }
+        };
+
+        for (id, planned_end) in planned {
+            if log_ends.get(&id).map(|end| end.offset) != planned_end {
+                return Err(ApplyError::Stale(StepRefusal::Stale));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the new orders. If Kafka refuses one, tries the next of [`possible_orders`].
+    async fn sort_replicas(
+        &self,
+        mut unordered: Vec<&PartitionRecovery>,
+        preference: &PeerPreference,
+        lease: SendLease,
+    ) -> Result<(), ApplyError> {
+        let mut attempt = 0;
+        while !unordered.is_empty() {
+            let request = reorder_request(&unordered, attempt)
+                .ok_or_else(|| refused_order(StepRefusal::InvalidReplicas))?;
+            let refused = match self.send_for_partitions(request, preference, lease).await {
+                Err(error) if attempt > 0 => return Err(after_reorder(error)),
+                result => result?,
+            };
+
+            let mut invalid = BTreeSet::new();
+            for (why, id) in refused {
+                if why != StepRefusal::InvalidReplicas {
+                    return Err(refused_order(why));
+                }
+                invalid.insert(id);
+            }
+
+            unordered.retain(|recovery| invalid.contains(&recovery.partition));
+            attempt += 1;
+        }
+        Ok(())
+    }
+
+    /// Waits until the metadata shows the copies in the order of their ranks, and then elects.
+    /// Returns the partitions that Kafka refused.
+    async fn elect_first_replicas(
+        &self,
+        recoveries: &[PartitionRecovery],
+        forwarder: &PeerPreference,
+        lease: SendLease,
+    ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
+        // The lease ends this loop.
+        loop {
+            let topology = self
+                .reread_unchanged(recoveries, &mut PeerPreference::default(), lease)
+                .await?;
+            if recoveries
+                .iter()
+                .all(|recovery| has_copies_first(recovery, &topology))
+            {
+                break;
+            }
+            self.client.network.sleep(ORDER_CHECK_INTERVAL).await;
+        }
+
+        let request = Request::ElectLeaders {
+            kind: ElectionKind::Unclean,
+            partitions: recoveries
+                .iter()
+                .map(|recovery| recovery.partition)
+                .collect(),
+        };
+        self.send_for_partitions(request, forwarder, lease).await
+    }
+}
+
+fn refused_order(why: StepRefusal) -> ApplyError {
+    let message = "Kafka refused a new order of replicas, so Tanist requested no election";
+    ApplyError::Refused(why, message.to_owned())
+}
+
+fn replicas_of<'a>(recovery: &PartitionRecovery, topology: &'a Topology) -> &'a [BrokerId] {
+    topology
+        .partitions
+        .get(&recovery.partition)
+        .map_or(&[], |partition| &partition.replicas)
+}
+
+fn has_copies_first(recovery: &PartitionRecovery, topology: &Topology) -> bool {
+    let ranked: Vec<BrokerId> = recovery.copies().map(|known| known.copy.broker).collect();
+    replicas_of(recovery, topology).starts_with(&ranked)
+}
+
+/// Returns `None` if a partition has no order left to try.
+fn reorder_request(recoveries: &[&PartitionRecovery], attempt: usize) -> Option<Request> {
+    let mut reassignments = Vec::new();
+    for recovery in recoveries {
+        let order = possible_orders(recovery).into_iter().nth(attempt)?;
+        reassignments.push(Reassignment {
+            partition: recovery.partition,
+            replicas: Some(order),
+        });
+    }
+
+    // The factor changes without an unregistered broker. During a reassignment, Kafka also takes
+    // the present list for a change, because it does not count the replicas that are being removed.
+    Some(Request::Reassign {
+        reassignments,
+        factor_change: ReplicationFactorChange::Allowed,
+    })
+}
+
+/// Returns the lists of replicas to try, the complete one first.
+///
+/// Kafka 3.9 shows that a broker is unregistered only by refusing a list that names it. So the
+/// later lists lack one of the brokers in doubt, and at last all of them.
+fn possible_orders(recovery: &PartitionRecovery) -> Vec<Vec<BrokerId>> {
+    let in_doubt: Vec<BrokerId> = recovery
+        .missing_because(MissingCopy::DownOrUnregistered)
+        .collect();
+
+    let mut orders = vec![recovery.new_order()];
+    for left_out in in_doubt.chunks(1).chain([in_doubt.as_slice()]) {
+        let mut order = recovery.new_order();
+        order.retain(|broker| !left_out.contains(broker));
+        orders.push(order);
+    }
+
+    orders.dedup();
+    orders
+}
