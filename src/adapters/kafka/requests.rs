@@ -32,6 +32,10 @@ use tanist_model::topology::{OngoingReassignment, Topology};
 /// Number of partitions in one request, which then has about 400 kB.
 const PARTITIONS_PER_REQUEST: usize = 10_000;
 
+/// The answer lists every recent producer of each partition, and an answer that is too long closes
+/// the connection.
+const PARTITIONS_PER_PRODUCERS_REQUEST: usize = 100;
+
 const TOPICS_PER_REQUEST: usize = 500;
 
 /// The settings of topics that decide how safe records are and how long they stay, and those that
@@ -229,6 +233,8 @@ impl Exchange {
             Request::Offsets { hosted, led } => {
                 Reply::Offsets(self.read_offsets(&hosted, &led, &names).await?)
             }
+            Request::FetchEpochEnds(epochs) => self.read_epoch_ends(epochs).await?,
+            Request::OpenTransactions(ids) => self.read_open_transactions(&ids, &names).await?,
             Request::LogDirs => Reply::LogDirs(log_dirs_reading(
                 self.broker(),
                 &open.log_dirs(within).await?,
@@ -327,6 +333,46 @@ impl Exchange {
             log_ends,
             high_watermarks,
         })
+    }
+
+    async fn read_epoch_ends(
+        &self,
+        epochs: BTreeMap<PartitionId, LeaderEpoch>,
+    ) -> Result<Reply, CallError> {
+        let asked: Vec<_> = epochs.iter().map(|(id, epoch)| (*id, *epoch)).collect();
+
+        let mut ends = BTreeMap::new();
+        for chunk in asked.chunks(PARTITIONS_PER_REQUEST) {
+            ends.extend(self.open.epoch_ends(chunk, self.within).await?.body);
+        }
+
+        ends.retain(|id, _| epochs.contains_key(id));
+        Ok(Reply::FetchedEpochEnds(ends))
+    }
+
+    async fn read_open_transactions(
+        &self,
+        partitions: &[PartitionId],
+        names: &TopicNames,
+    ) -> Result<Reply, CallError> {
+        let asked: Vec<TopicPartition> = partitions
+            .iter()
+            .filter_map(|id| names.partition_name(*id).ok())
+            .collect();
+
+        let mut transactions = BTreeMap::new();
+        for chunk in asked.chunks(PARTITIONS_PER_PRODUCERS_REQUEST) {
+            let answer = self.open.open_transactions(chunk, self.within).await?;
+            for (partition, starts) in answer.body {
+                if chunk.contains(&partition)
+                    && let Some(id) = names.partition(&partition)
+                {
+                    transactions.insert(id, starts);
+                }
+            }
+        }
+
+        Ok(Reply::OpenTransactions(transactions))
     }
 
     async fn create_partitions(

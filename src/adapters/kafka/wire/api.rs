@@ -23,6 +23,10 @@ pub enum Api {
     /// The position of every node in the metadata log.
     DescribeQuorum,
     ListOffsets,
+    /// The ends of leader epochs. Only the lab fetches records.
+    Fetch,
+    /// The open transactions of a replica.
+    DescribeProducers,
     DescribeLogDirs,
     ListPartitionReassignments,
     DescribeConfigs,
@@ -44,7 +48,6 @@ pub enum Api {
     UnregisterBroker,
     // Only the lab can encode the following requests. They are listed so that its connections check
     // rights and versions too.
-    Fetch,
     Produce,
     DeleteTopics,
     /// Sets the password of a user.
@@ -89,7 +92,7 @@ impl Api {
     fn row(self) -> (i16, i16, i16, Touch) {
         match self {
             Self::Produce => (0, 9, 9, Touch::Changes),
-            // The metadata log can only be read by topic ID, which version 13 introduced.
+            // 12 added the ends of epochs, 13 topic IDs, which the metadata log requires.
             Self::Fetch => (1, 13, 13, Touch::Looks),
             Self::ListOffsets => (2, 7, 7, Touch::Looks),
             Self::Metadata => (3, 12, 12, Touch::Looks),
@@ -120,6 +123,7 @@ impl Api {
             Self::DescribeQuorum => (55, 1, 2, Touch::Looks),
             // 1 added controllers, 2 (Kafka 4.0) fenced brokers.
             Self::DescribeCluster => (60, 1, 2, Touch::Looks),
+            Self::DescribeProducers => (61, 0, 0, Touch::Looks),
             Self::BrokerHeartbeat => (63, 0, 0, Touch::Changes),
             Self::UnregisterBroker => (64, 0, 0, Touch::Changes),
             Self::ConsumerGroupDescribe => (69, 0, 0, Touch::Looks),

@@ -12,12 +12,11 @@ use super::connection::{Decoded, Decoder, read_answer};
 use super::reader::Malformed;
 use super::samples::{Sample, nodes_allowing, samples};
 use super::{
-    Api, Operation, acls, admin, cluster, groups, log_dirs, login, moves, offsets, quorum, topics,
-    topology, versions,
+    Api, Operation, acls, admin, cluster, copies, groups, log_dirs, login, moves, offsets, quorum,
+    topics, topology, versions,
 };
 
-const LAB_REQUESTS: [Api; 5] = [
-    Api::Fetch,
+const LAB_REQUESTS: [Api; 4] = [
     Api::Produce,
     Api::DeleteTopics,
     Api::AlterUserScramCredentials,
@@ -51,6 +50,8 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
         Api::DescribeCluster => decode_to_text(api, version, bytes, cluster::decode),
         Api::DescribeQuorum => decode_to_text(api, version, bytes, quorum::decode),
         Api::ListOffsets => decode_to_text(api, version, bytes, offsets::decode),
+        Api::Fetch => decode_to_text(api, version, bytes, copies::decode_epoch_ends),
+        Api::DescribeProducers => decode_to_text(api, version, bytes, copies::decode_transactions),
         Api::DescribeLogDirs => decode_to_text(api, version, bytes, log_dirs::decode),
         Api::ListPartitionReassignments => {
             decode_to_text(api, version, bytes, moves::decode_reassignments)

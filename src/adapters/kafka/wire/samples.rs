@@ -5,9 +5,10 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsResponse, ApiKey, ApiVersionsResponse, BrokerId,
     ConsumerGroupDescribeResponse, CreatePartitionsResponse, CreateTopicsResponse,
     DescribeAclsResponse, DescribeClusterResponse, DescribeConfigsResponse, DescribeGroupsResponse,
-    DescribeLogDirsResponse, DescribeQuorumResponse, DescribeTopicPartitionsResponse,
-    ElectLeadersResponse, GroupId, IncrementalAlterConfigsResponse, ListGroupsResponse,
-    ListOffsetsResponse, ListPartitionReassignmentsResponse, MetadataResponse, OffsetFetchResponse,
+    DescribeLogDirsResponse, DescribeProducersResponse, DescribeQuorumResponse,
+    DescribeTopicPartitionsResponse, ElectLeadersResponse, FetchResponse, GroupId,
+    IncrementalAlterConfigsResponse, ListGroupsResponse, ListOffsetsResponse,
+    ListPartitionReassignmentsResponse, MetadataResponse, OffsetFetchResponse,
     SaslAuthenticateResponse, SaslHandshakeResponse, TopicName, UnregisterBrokerResponse,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
@@ -194,6 +195,52 @@ fn ends() -> ListOffsetsResponse {
         ListOffsetsTopicResponse::default()
             .with_name(topic("t"))
             .with_partitions(vec![end, lost]),
+    ])
+}
+
+fn epoch_ends() -> FetchResponse {
+    use kafka_protocol::messages::fetch_response::{
+        AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData,
+    };
+    let found = PartitionData::default()
+        .with_high_watermark(70)
+        .with_aborted_transactions(None)
+        .with_diverging_epoch(EpochEndOffset::default().with_epoch(4).with_end_offset(77));
+    let too_new = PartitionData::default()
+        .with_partition_index(1)
+        .with_error_code(1)
+        .with_high_watermark(-1);
+    let without_end = PartitionData::default()
+        .with_partition_index(2)
+        .with_aborted_transactions(Some(vec![AbortedTransaction::default()]))
+        .with_records(Some(Bytes::from_static(b"records")));
+    let without_watermark = found
+        .clone()
+        .with_partition_index(3)
+        .with_high_watermark(-1);
+
+    FetchResponse::default().with_responses(vec![
+        FetchableTopicResponse::default()
+            .with_topic_id(Uuid::from_u128(9))
+            .with_partitions(vec![found, too_new, without_end, without_watermark]),
+    ])
+}
+
+fn producers() -> DescribeProducersResponse {
+    use kafka_protocol::messages::describe_producers_response::{
+        PartitionResponse, ProducerState, TopicResponse,
+    };
+    let producer = |start: i64| ProducerState::default().with_current_txn_start_offset(start);
+    let open = PartitionResponse::default().with_active_producers(vec![producer(-1), producer(60)]);
+    let idle = PartitionResponse::default().with_partition_index(1);
+    let denied = PartitionResponse::default()
+        .with_partition_index(2)
+        .with_error_code(29);
+
+    DescribeProducersResponse::default().with_topics(vec![
+        TopicResponse::default()
+            .with_name(topic("t"))
+            .with_partitions(vec![open, idle, denied]),
     ])
 }
 
@@ -479,6 +526,8 @@ pub(super) fn samples() -> Vec<Sample> {
         sample(Api::DescribeQuorum, 1, &quorum_of(1)),
         sample(Api::DescribeQuorum, 2, &quorum_of(2)),
         sample(Api::ListOffsets, 7, &ends()),
+        sample(Api::Fetch, 13, &epoch_ends()),
+        sample(Api::DescribeProducers, 0, &producers()),
         sample(Api::DescribeLogDirs, 4, &dirs()),
         cordoned(),
         sample(Api::ListPartitionReassignments, 0, &reassigning()),

@@ -1,14 +1,23 @@
 //! Tests connections with fake brokers that send invalid answers, hang or close the connection.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::fake_broker::{FakeBroker, Peer, all_versions, frame};
+use super::samples::samples;
 use super::{
     Api, CloseReason, Connection, Endpoint, Obstacle, Options, ResponseError, Rights, Sent,
-    TopicFilter, WireError,
+    TopicFilter, TopicPartition, WireError,
 };
+use kafka_protocol::messages::{
+    DescribeProducersRequest, ElectLeadersRequest, FetchRequest, RequestHeader,
+};
+use kafka_protocol::protocol::Decodable;
 use strum::IntoEnumIterator as _;
+use tanist_core::kafka::FetchedEpochEnd;
+use tanist_model::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use tokio::io::AsyncWriteExt;
+use uuid::Uuid;
 
 const SHORT: Duration = Duration::from_millis(200);
 const LONG: Duration = Duration::from_secs(10);
@@ -500,4 +509,109 @@ async fn ping_sends_a_new_request() {
     })
     .await;
     open(&broker).await.ping(LONG).await.unwrap();
+}
+
+/// Starts a fake broker that answers with the sample of `api`, and passes on the decoded requests.
+async fn answering_with_sample<R: Decodable + Send + 'static>(
+    api: Api,
+) -> (FakeBroker, tokio::sync::mpsc::UnboundedReceiver<R>) {
+    let (sender, requests) = tokio::sync::mpsc::unbounded_channel();
+    let broker = negotiated(move |mut peer| {
+        let sender = sender.clone();
+        async move {
+            let sample = samples()
+                .into_iter()
+                .find(|sample| sample.api == api)
+                .unwrap();
+            while let Some(mut request) = peer.request().await {
+                RequestHeader::decode(&mut request.bytes, 2).unwrap();
+                let body = R::decode(&mut request.bytes, request.version).unwrap();
+                sender.send(body).unwrap();
+                peer.answer(request.correlation, &sample.bytes).await;
+            }
+        }
+    })
+    .await;
+
+    (broker, requests)
+}
+
+#[tokio::test]
+async fn epoch_ends_are_fetched_beyond_all_records() {
+    let (broker, mut requests) = answering_with_sample::<FetchRequest>(Api::Fetch).await;
+    let topic = TopicId(Uuid::from_u128(9).into_bytes());
+    let id = |number| PartitionId { topic, number };
+    let epochs = [0, 1, 2, 3].map(|number| (id(number), LeaderEpoch(5)));
+
+    let answer = open(&broker).await.epoch_ends(&epochs, LONG).await.unwrap();
+    let found = FetchedEpochEnd {
+        end: Offset(77),
+        high_watermark: Offset(70),
+    };
+    assert_eq!(
+        answer.body,
+        [
+            (id(0), Ok(found)),
+            (id(1), Err(ResponseError::OffsetOutOfRange))
+        ]
+    );
+
+    // With the ID of a broker, a leader would take the request for the progress of that follower.
+    let request = requests.recv().await.unwrap();
+    assert_eq!(request.replica_id.0, -1);
+    assert_eq!(request.session_epoch, -1);
+    assert_eq!(request.max_wait_ms, 0);
+    assert_eq!(request.topics[0].topic_id, Uuid::from_u128(9));
+
+    let partition = &request.topics[0].partitions[1];
+    assert_eq!(partition.partition, 1);
+    assert_eq!(partition.fetch_offset, i64::MAX);
+    assert_eq!(partition.last_fetched_epoch, 5);
+    assert_eq!(partition.current_leader_epoch, -1);
+}
+
+#[tokio::test]
+async fn transactions_of_a_denied_partition_stay_unknown() {
+    let (broker, mut requests) =
+        answering_with_sample::<DescribeProducersRequest>(Api::DescribeProducers).await;
+    let name = |number| TopicPartition::new("t", number);
+
+    let connection = open(&broker).await;
+    let answer = connection
+        .open_transactions(&[0, 1, 2].map(name), LONG)
+        .await
+        .unwrap();
+    assert_eq!(
+        answer.body,
+        [
+            (name(0), BTreeSet::from([Offset(60)])),
+            (name(1), BTreeSet::new())
+        ]
+    );
+
+    let request = requests.recv().await.unwrap();
+    assert_eq!(request.topics[0].partition_indexes, [0, 1, 2]);
+}
+
+#[tokio::test]
+async fn unclean_election_covers_only_named_partitions() {
+    let (broker, mut requests) =
+        answering_with_sample::<ElectLeadersRequest>(Api::ElectLeaders).await;
+    let connection = Connection::open(&broker.endpoint, &Options::new(Rights::ReadWrite))
+        .await
+        .unwrap();
+    let unclean = super::ElectionKind::Unclean;
+
+    connection
+        .elect(unclean, &[TopicPartition::new("t", 4)], LONG)
+        .await
+        .unwrap();
+    let request = requests.recv().await.unwrap();
+    assert_eq!(request.election_type, 1);
+    assert_eq!(request.topic_partitions.unwrap()[0].partitions, [4]);
+
+    // Kafka takes null for all partitions of the cluster.
+    connection.elect(unclean, &[], LONG).await.unwrap();
+    let request = requests.recv().await.unwrap();
+    assert_eq!(request.topic_partitions, Some(Vec::new()));
 }
