@@ -102,6 +102,7 @@ pub(crate) async fn check(
         (Ability::ChangeTopicSettings, metadata.change_settings),
         (Ability::CreateTopics, changes(Ability::CreateTopics)),
         (Ability::ThrottleCopies, changes(Ability::ThrottleCopies)),
+        (Ability::CompareCopies, metadata.compare_copies),
     ];
 
     let session_ms = broker_setting(connection, &cluster, KafkaTimeout::BrokerSession.name()).await;
@@ -330,18 +331,25 @@ struct TopicAccess {
     log_ends: Access,
     add_partitions: Access,
     change_settings: Access,
+    compare_copies: Access,
     unneeded_rights: Vec<String>,
 }
 
 impl TopicAccess {
     fn all(access: &Access) -> Self {
-        let [settings, log_ends, add_partitions, change_settings] =
-            [(); 4].map(|()| access.clone());
+        let [
+            settings,
+            log_ends,
+            add_partitions,
+            change_settings,
+            compare_copies,
+        ] = [(); 5].map(|()| access.clone());
         Self {
             settings,
             log_ends,
             add_partitions,
             change_settings,
+            compare_copies,
             unneeded_rights: Vec::new(),
         }
     }
@@ -397,14 +405,16 @@ async fn check_topics(
         .await
         .map(|answer| answer.body);
 
-    let [add_partitions, change_settings] = [Operation::Alter, Operation::AlterConfigs]
-        .map(|operation| right_access(allowed.as_ref(), operation));
+    let [add_partitions, change_settings, compare_copies] =
+        [Operation::Alter, Operation::AlterConfigs, Operation::Read]
+            .map(|operation| right_access(allowed.as_ref(), operation));
     let unneeded_rights = allowed.map(Allowed::unneeded).unwrap_or_default();
     TopicAccess {
         settings,
         log_ends,
         add_partitions,
         change_settings,
+        compare_copies,
         unneeded_rights,
     }
 }

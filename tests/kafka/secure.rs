@@ -863,6 +863,7 @@ async fn printed_acls_are_enough_for_a_failover() {
 #[cfg(feature = "soak")]
 fn printed_acls(text: &str) -> Vec<kafka_protocol::messages::create_acls_request::AclCreation> {
     let number = |operation: &str| match operation {
+        "Read" => 3,
         "Create" => 5,
         "Alter" => 7,
         "Describe" => 8,

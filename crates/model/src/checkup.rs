@@ -100,6 +100,8 @@ pub enum Ability {
     ChangeTopicSettings,
     CreateTopics,
     ThrottleCopies,
+    /// Read the leader epochs and open transactions of a partition that has no leader.
+    CompareCopies,
 }
 
 /// Whether Kafka would carry out a request.
@@ -261,7 +263,7 @@ pub enum Improvement {
 
 impl Ability {
     /// Every ability: first those that read, then those that change Kafka.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::ReadMetadata,
         Self::ReadTopicSettings,
         Self::ReadLogEnds,
@@ -274,6 +276,7 @@ impl Ability {
         Self::ChangeTopicSettings,
         Self::CreateTopics,
         Self::ThrottleCopies,
+        Self::CompareCopies,
     ];
 
     /// Returns the operation and the resource of the ACL that it needs.
@@ -289,10 +292,11 @@ impl Ability {
             Self::ChangeTopicSettings => ("AlterConfigs", "all topics"),
             Self::CreateTopics => ("Create", "the cluster"),
             Self::ThrottleCopies => ("AlterConfigs", "the cluster"),
+            Self::CompareCopies => ("Read", "all topics"),
         }
     }
 
-    /// Returns whether only `tanist change` and the repair of lost replicas need it.
+    /// Returns whether only `tanist change`, `tanist recover` or the repair of replicas needs it.
     fn is_only_for_changes(self) -> bool {
         matches!(
             self,
@@ -300,6 +304,7 @@ impl Ability {
                 | Self::ChangeTopicSettings
                 | Self::CreateTopics
                 | Self::ThrottleCopies
+                | Self::CompareCopies
         )
     }
 

@@ -45,7 +45,7 @@ pub mod trends;
 pub mod what_if;
 mod why;
 
-pub use acls::acls;
+pub use acls::{acls, recovery_right_hint};
 pub use advice::advice_text;
 pub use alerts::open_alerts;
 pub use answer::{answer, answer_text, model_turn, other_commands, role_source};

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::formatting::shell_word;
+use crate::{Text, actions, text};
 use tanist_model::acl::{AclResource, ResourceType};
 use tanist_model::operator::view::Mode;
 
@@ -60,6 +61,12 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
         ));
     }
 
+    sections.push((
+        "# Optional: only `tanist recover` needs this, to compare the copies of a partition.\n\
+         # It also allows this user to read all records of these topics. Tanist reads none.\n",
+        on_topics(&["Read"]),
+    ));
+
     sections.retain(|(_, grants)| !grants.is_empty());
     let list = |entry: &dyn Fn(&Grant<'_>) -> String| {
         let section = |(comment, grants): &(&str, Vec<Grant<'_>>)| {
@@ -99,6 +106,15 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
     ));
 
     text
+}
+
+/// Says how to grant the right without which `tanist recover` cannot compare copies.
+pub fn recovery_right_hint() -> Text {
+    text!(
+        "Give Tanist's Kafka user the right Read on the topics, which also allows reading their \
+         records: `{}` prints the command.",
+        actions::command("tanist doctor --acls --config FILE")
+    )
 }
 
 /// Explains why there are no commands for some resources, and what to do instead.

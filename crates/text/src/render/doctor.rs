@@ -330,6 +330,7 @@ fn purpose(ability: Ability) -> &'static str {
         Ability::ChangeTopicSettings => "change topic settings (tanist change)",
         Ability::CreateTopics => "create topics (tanist change)",
         Ability::ThrottleCopies => "limit the traffic of copies (tanist change)",
+        Ability::CompareCopies => "compare surviving copies (tanist recover)",
     }
 }
 
@@ -364,7 +365,7 @@ mod tests {
             session_timeout: DEFAULT_SESSION_TIMEOUT,
             access,
             unneeded_rights: vec!["IdempotentWrite".to_owned()],
-            unneeded_topic_rights: ["Read", "Write"].map(str::to_owned).into(),
+            unneeded_topic_rights: ["Write", "Delete"].map(str::to_owned).into(),
             settings: CheckupSettings {
                 isolate_after: None,
                 mode,

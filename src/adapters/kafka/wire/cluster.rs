@@ -45,6 +45,8 @@ pub enum Operation {
     Create,
     /// Change settings.
     AlterConfigs,
+    /// Read the leader epochs and open transactions of replicas. It also allows reading records.
+    Read,
 }
 
 /// The operations that the caller may perform on the cluster or on a topic.
@@ -71,12 +73,7 @@ impl Allowed {
     /// a topic.
     pub fn unneeded(self) -> Vec<String> {
         // The numbers of the operations in Kafka's AclOperation.
-        let names = [
-            (3, "Read"),
-            (4, "Write"),
-            (6, "Delete"),
-            (12, "IdempotentWrite"),
-        ];
+        let names = [(4, "Write"), (6, "Delete"), (12, "IdempotentWrite")];
         names
             .into_iter()
             .filter(|(number, _)| self.0 & (1 << number) != 0)
@@ -89,6 +86,7 @@ impl Operation {
     /// Kafka encodes each operation as the bit with its number in `AclOperation`.
     fn bit(self) -> i32 {
         match self {
+            Self::Read => 1 << 3,
             Self::Create => 1 << 5,
             Self::Alter => 1 << 7,
             Self::Describe => 1 << 8,

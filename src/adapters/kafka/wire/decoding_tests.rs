@@ -150,6 +150,13 @@ fn permissions_are_decoded_from_kafkas_bits() {
 }
 
 #[test]
+fn read_is_not_among_the_unneeded_rights() {
+    let read_and_write = cluster::Allowed(0b1_1000);
+    assert!(read_and_write.may(Operation::Read));
+    assert_eq!(read_and_write.unneeded(), ["Write"]);
+}
+
+#[test]
 fn decoding_samples_cover_every_supported_version() {
     let samples = samples();
     for api in Api::iter().filter(|api| !LAB_REQUESTS.contains(api)) {
