@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use crate::Text;
 use crate::render::formatting::{escape, shell_word};
 use tanist_model::action::Action;
+use tanist_model::change::recovery::RecoveryScope;
 use tanist_model::change::{BalanceGoal, ChangeCommand, ChangeId, ChangeRequest, PartitionCount};
 use tanist_model::checkup::BrokerFailure;
 use tanist_model::demotion::DemotionEnd;
@@ -303,12 +304,12 @@ pub fn change(request: &ChangeRequest) -> Text {
     let needs_file = matches!(request, ChangeRequest::Reassign { .. });
     let propose =
         (!needs_file).then(|| RequestBody::Change(ChangeCommand::propose(request.clone())));
-    tanist(&format!("change {}", change_words(request)), propose)
+    tanist(&request_words(request), propose)
 }
 
 /// Shows what a change would do.
 pub fn preview(request: ChangeRequest) -> Text {
-    let words = format!("change {} --dry-run", change_words(&request));
+    let words = format!("{} --dry-run", request_words(&request));
     tanist(&words, RequestBody::Change(ChangeCommand::preview(request)))
 }
 
@@ -352,7 +353,18 @@ pub fn promote(broker: BrokerId) -> Text {
     )
 }
 
+/// Returns the words after `tanist`.
+fn request_words(request: &ChangeRequest) -> String {
+    let words = change_words(request);
+    if request.is_recovery() {
+        words
+    } else {
+        format!("change {words}")
+    }
+}
+
 /// Returns the words after `tanist change`.
+#[expect(clippy::too_many_lines, reason = "one command for each request")]
 fn change_words(request: &ChangeRequest) -> String {
     match request {
         ChangeRequest::Replicas {
@@ -451,6 +463,14 @@ fn change_words(request: &ChangeRequest) -> String {
         }
         ChangeRequest::Reassign { .. } => "reassign FILE".to_owned(),
         ChangeRequest::Undo { change } => format!("undo {change}"),
+        ChangeRequest::Recover { scope } => match scope {
+            RecoveryScope::All => "recover --all".to_owned(),
+            RecoveryScope::Broker(broker) => format!("recover --broker {broker}"),
+            RecoveryScope::Topic(topic) => format!("recover --topic {topic}"),
+            RecoveryScope::Partition { topic, number } => {
+                format!("recover --topic {topic} --partition {number}")
+            }
+        },
     }
 }
 

@@ -30,6 +30,7 @@ mod overview;
 mod plans;
 mod probe_errors;
 pub mod prompt;
+mod recovery;
 mod replay;
 mod replication;
 mod requests;

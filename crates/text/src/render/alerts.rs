@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::cost::{approval_text, writes_text};
+use super::recovery::after_other_replica;
 use super::risks;
 use tanist_model::broker_record::Isolation;
 use tanist_model::chain::gap::AuditGap;
 use tanist_model::change::effect::ChangeEffect;
-use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStatus};
+use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStatus};
 use tanist_model::cost::WriteStop;
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::fast_failover::FAST_FAILOVER;
@@ -280,10 +281,14 @@ pub fn stopped_change(
         "Request it again"
     };
 
-    let details = vec![
-        text!("{next}: {}", actions::change(request)),
-        text!("Details: {}", actions::show_change(change)),
-    ];
+    let mut details = match status {
+        ChangeStatus::OutOfDate {
+            why: ChangeRefusal::OtherReplicaElected { .. },
+        } => after_other_replica(request),
+        _ => vec![text!("{next}: {}", actions::change(request))],
+    };
+    details.push(text!("Details: {}", actions::show_change(change)));
+
     AlertText::new(
         text!("{change} has stopped: {}", why_stopped(status)),
         details,

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use tanist_model::change::{
-    ChangeId, ChangeRecord, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView, ChangeWait,
+    ChangeId, ChangeRecord, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView,
+    ChangeWait,
 };
+use tanist_model::operator::replication::PartitionProblem;
 use tanist_model::review::HoldReason;
 use tanist_model::topology::Topology;
 
@@ -15,6 +17,7 @@ use super::formatting::{
     TopicNames, bytes_text, count_text, duration_text, escape, join_and, quoted, reason_suffix,
     table, table_text, utc_minute_text, wrap,
 };
+use super::recovery::after_other_replica;
 use super::requests::request_text;
 use super::review::{hold_reason, review_lines};
 use super::sentences;
@@ -143,7 +146,7 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
             "\n{}",
             effect_table(&view.plan.preview, effect, style)
         )),
-        None if view.plan.request.demotes_or_promotes() => {}
+        None if view.plan.request.demotes_or_promotes() || view.plan.request.is_recovery() => {}
         None if view.summary.status == ChangeStatus::Done
             && view.plan.tanist_setting().is_none() =>
         {
@@ -329,6 +332,9 @@ fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<Text> {
                 text!("Reject it: {}", actions::reject_change(id)),
             ]
         }
+        ChangeStatus::Running if view.plan.request.is_recovery() => {
+            vec![text!("Progress: {}", actions::show_change(id)), end()]
+        }
         ChangeStatus::Running => vec![
             text!("Progress: {}", actions::show_change(id)),
             text!("Stop copying for a while: {}", actions::pause_change(id)),
@@ -344,6 +350,13 @@ fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<Text> {
                 actions::change(&ChangeRequest::Undo { change: id })
             )]
         }
+        ChangeStatus::Done if view.plan.request.is_recovery() => vec![text!(
+            "Before you replace brokers or disks, check that all partitions have a leader: {}",
+            actions::partitions(Some(PartitionProblem::Offline))
+        )],
+        ChangeStatus::OutOfDate {
+            why: ChangeRefusal::OtherReplicaElected { .. },
+        } => after_other_replica(&view.plan.request),
         ChangeStatus::Expired | ChangeStatus::OutOfDate { .. } => {
             vec![text!(
                 "Request it again: {}",

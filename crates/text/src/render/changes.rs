@@ -10,6 +10,7 @@ use super::formatting::{
     TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas,
     named_partitions, quoted, similar_text, wrap,
 };
+use super::recovery::{NO_UNDO, other_replica_elected, recovery_lines, unrecovered_lines};
 use super::requests::request_text;
 use crate::{Text, actions, text};
 use tanist_model::broker_setting::broker_setting;
@@ -19,6 +20,7 @@ use tanist_model::change::{
     RetentionForecast, SettingChange, SettingOwner, TopicOwner, TopicToCreate,
 };
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::operator::replication::PartitionProblem;
 use tanist_model::people::PersonSetting;
 use tanist_model::plan::Risk;
 use tanist_model::tanist_setting::tanist_setting;
@@ -101,6 +103,12 @@ pub(super) fn plan_lines(
     undo: Option<Text>,
     names: &Topology,
 ) -> Vec<(&'static str, Text)> {
+    if plan.request.is_recovery() {
+        let mut lines = recovery_lines(plan, names);
+        lines.extend(undo.map(|line| ("undo", line)));
+        return lines;
+    }
+
     let mut lines: Vec<(&str, Text)> = Vec::new();
     lines.extend(moves(plan, names).into_iter().map(|line| ("does", line)));
     lines.extend(costs(plan).into_iter().map(|line| ("costs", line.into())));
@@ -138,6 +146,7 @@ fn undo_action(plan: &ChangePlan, id: Option<ChangeId>) -> Text {
 fn undo_text(plan: &ChangePlan, action: Option<Text>) -> Option<Text> {
     match &plan.request {
         ChangeRequest::Return { .. } | ChangeRequest::TanistSetting { .. } => action,
+        ChangeRequest::Recover { .. } => Some(NO_UNDO.into()),
         _ if !plan.can_undo() => Some(text!(
             "Not possible: Kafka cannot remove partitions, and Tanist deletes no topics."
         )),
@@ -205,6 +214,8 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
                         .push(change.partition);
                 }
             }
+            // `recovery_lines` describes these steps.
+            ChangeStep::Recover { .. } => {}
             ChangeStep::CancelReassignments { partitions } => {
                 lines.push(text!("stops copying {}", topics.partitions(partitions)));
             }
@@ -538,6 +549,7 @@ fn warning_text(warning: &ChangeWarning, names: &Topology) -> Text {
              or Kafka is moving them.",
             named_partitions(partitions)
         ),
+        ChangeWarning::NotRecovered(unrecovered) => Text::join(unrecovered_lines(unrecovered), " "),
         ChangeWarning::ConsumersMissRecords => {
             "Consumers with auto.offset.reset=latest, which is the default, miss the first \
              records of the new partitions: they notice them only after up to 5 minutes \
@@ -902,9 +914,26 @@ fn reason(refusal: &ChangeRefusal) -> Text {
             actions::end_maintenance(*broker)
         ),
         ChangeRefusal::CannotUndo { change } => text!(
-            "{change} cannot be undone: it has created partitions. Kafka cannot remove \
-             partitions, and Tanist deletes no topics."
+            "{change} cannot be undone: it has created or recovered partitions. Kafka can neither \
+             remove partitions nor restore lost records, and Tanist deletes no topics."
         ),
+        ChangeRefusal::NothingToRecover => text!(
+            "There is nothing to recover: Kafka lists a leader for each of these partitions. To \
+             see whether others have none: {}",
+            actions::partitions(Some(PartitionProblem::Offline))
+        ),
+        ChangeRefusal::CannotRecover(unrecovered) => {
+            Text::join(unrecovered_lines(unrecovered), " ")
+        }
+        ChangeRefusal::CopiesChanged => text!(
+            "The copies have changed since the plan was made, for example because a broker has \
+             returned or failed. Some partitions may have a leader by now: `{}` lists the others.",
+            actions::partitions(Some(PartitionProblem::Offline))
+        ),
+        ChangeRefusal::OtherReplicaElected {
+            partitions,
+            leaders,
+        } => other_replica_elected(partitions, leaders),
         ChangeRefusal::OnlyForAdmins => {
             text!(
                 "Only an admin can do this: {}, or {}",
@@ -1310,7 +1339,7 @@ mod tests {
             spec:
 
             Tanist has not drained b3, so it does not know which replicas to move back. To use the broker again: tanist change balance --replicas
-            chg-31 cannot be undone: it has created partitions. Kafka cannot remove partitions, and Tanist deletes no topics.
+            chg-31 cannot be undone: it has created or recovered partitions. Kafka can neither remove partitions nor restore lost records, and Tanist deletes no topics.
             chg-31 has not ended yet. End it first: tanist reject chg-31 --reason TEXT
             There is nothing to undo, because somebody has changed this since: retention.ms of orders.
             b2 is down and has a replica of orders-0. Kafka could not finish this change until b2 returns. Bring b2 back, or replace its replicas first.

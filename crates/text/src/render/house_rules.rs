@@ -36,6 +36,13 @@ pub fn change_description(plan: &ChangePlan, topology: &Topology) -> Vec<String>
                 }
                 continue;
             }
+            ChangeStep::Recover { partitions } => {
+                for recovery in partitions {
+                    leaders.insert(recovery.new_leader());
+                    topics.insert(recovery.partition.topic);
+                }
+                continue;
+            }
             ChangeStep::AddPartitions { replicas, .. } => replicas,
             ChangeStep::CreateTopic(topic) => &topic.replicas,
             ChangeStep::CancelReassignments { .. }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::formatting::{count_text, duration_text, escape, full_sentence, join_and, quoted};
+use super::recovery::recovery_sentence;
 use tanist_model::change::{BalanceGoal, ChangeRequest, PartitionCount, TopicProfile};
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::operator::TopicName;
@@ -118,6 +119,7 @@ fn sentence(request: &ChangeRequest) -> String {
             )
         }
         ChangeRequest::Undo { change } => format!("undo {change}"),
+        ChangeRequest::Recover { scope } => recovery_sentence(scope),
     }
 }
 

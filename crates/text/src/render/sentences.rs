@@ -756,6 +756,10 @@ pub(super) fn plan_in_short(plan: &Plan, names: &TopicNames) -> String {
                     .collect();
                 parts.push(format!("{} ({})", change_step(change), named(&ids)));
             }
+            Action::Change(change @ ChangeStep::Recover { partitions }) => {
+                let ids: Vec<_> = partitions.iter().map(|one| one.partition).collect();
+                parts.push(format!("{} ({})", change_step(change), named(&ids)));
+            }
             other if other.moves().is_empty() => parts.push(action(other)),
             _ => {}
         }
@@ -824,6 +828,12 @@ fn change_step(step: &ChangeStep) -> String {
         ChangeStep::MoveLeaders { partitions } => {
             format!(
                 "move the leadership of {}",
+                count_text(partitions.len(), "partition")
+            )
+        }
+        ChangeStep::Recover { partitions } => {
+            format!(
+                "elect the best surviving copy of {}",
                 count_text(partitions.len(), "partition")
             )
         }

@@ -1,0 +1,486 @@
+//! The plan of `tanist recover`, and why partitions cannot be recovered. The reader was perhaps just
+//! woken, and decides something that cannot be undone, so the loss comes first.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::acls::recovery_right_hint;
+use super::formatting::{
+    TopicNames, count_text, join_and, join_sentences, named_partitions, shell_word,
+};
+use crate::{Text, actions, text};
+use tanist_model::change::recovery::{
+    Loss, MissingCopy, PartitionRecovery, RecoveryObstacle, RecoveryScope, SurvivingCopy,
+    Unrecovered,
+};
+use tanist_model::change::{ChangePlan, ChangeRequest, ChangeWarning};
+use tanist_model::ids::{BrokerId, Offset};
+use tanist_model::operator::replication::PartitionProblem;
+use tanist_model::operator::restart_check::NamedPartitions;
+use tanist_model::topology::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topology};
+
+/// A plan shows the copies of this many partitions. More would push the loss off the screen.
+const DETAILED_MAX: usize = 5;
+
+pub(super) const NO_UNDO: &str = "Not possible: all other replicas delete the records that the new \
+    leader lacks, also those that return later.";
+
+/// Returns what a recovery loses and does, each line with its label.
+pub(super) fn recovery_lines(plan: &ChangePlan, topology: &Topology) -> Vec<(&'static str, Text)> {
+    let names = TopicNames::from_topology(topology);
+    let mut all: Vec<&PartitionRecovery> = plan.recoveries().collect();
+    all.sort_by_key(|recovery| (Reverse(severity(recovery.best.loss)), recovery.partition));
+
+    let mut omitted = Vec::new();
+    for warning in &plan.warnings {
+        if let ChangeWarning::NotRecovered(unrecovered) = warning {
+            omitted.extend(unrecovered_lines(unrecovered));
+        }
+    }
+
+    let sections = [
+        ("loses", loss_lines(&all, &names)),
+        ("omits", omitted),
+        ("first", vec![start_first(&all)]),
+        ("does", election_lines(&all, &names)),
+        ("copies", copy_lines(&all, &names)),
+        ("missing", missing_lines(&all, &names)),
+        ("warning", Vec::from_iter(next_replica_warning(&all))),
+        ("warning", transaction_lines(&all, topology, &names)),
+        ("warning", internal_topic_lines(&all, &names)),
+    ];
+
+    let mut lines = Vec::new();
+    for (label, section) in sections {
+        lines.extend(section.into_iter().map(|line| (label, line)));
+    }
+    lines
+}
+
+/// Orders losses. Higher is worse.
+fn severity(loss: Loss) -> (u64, bool) {
+    (known_records(loss), loss != Loss::Nothing)
+}
+
+/// Returns how many records are certainly lost.
+fn known_records(loss: Loss) -> u64 {
+    match loss {
+        Loss::AtLeast(records) => records,
+        Loss::Nothing | Loss::Unknown => 0,
+    }
+}
+
+/// Adds up the losses of several partitions.
+fn total(losses: impl Iterator<Item = Loss>) -> Loss {
+    losses.fold(Loss::Nothing, |sum, loss| {
+        match known_records(sum).saturating_add(known_records(loss)) {
+            0 if sum == Loss::Nothing => loss,
+            0 => Loss::Unknown,
+            records => Loss::AtLeast(records),
+        }
+    })
+}
+
+/// Returns the words after "loses".
+fn loss_text(loss: Loss) -> String {
+    match loss {
+        Loss::Nothing => "nothing".to_owned(),
+        Loss::AtLeast(records) => format!("at least {}", count_text(records, "record")),
+        Loss::Unknown => "an unknown number of records".to_owned(),
+    }
+}
+
+/// Counts and names the partitions that match. `None` if there are none.
+fn partitions_where(
+    all: &[&PartitionRecovery],
+    names: &TopicNames,
+    is_match: impl Fn(&PartitionRecovery) -> bool,
+) -> Option<String> {
+    let mut ids = Vec::new();
+    for &recovery in all {
+        if is_match(recovery) {
+            ids.push(recovery.partition);
+        }
+    }
+
+    let listed = names.partitions(&ids.iter().copied().collect());
+    match ids.len() {
+        0 => None,
+        1 => Some(listed),
+        count => Some(format!("{count} partitions ({listed})")),
+    }
+}
+
+fn loss_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
+    let mut lines = Vec::new();
+    if let Some(lossy) =
+        partitions_where(all, names, |one| matches!(one.best.loss, Loss::AtLeast(_)))
+    {
+        let records = known_records(total(all.iter().map(|one| one.best.loss)));
+        lines.push(text!(
+            "At least {} of {lossy}.",
+            count_text(records, "acknowledged record")
+        ));
+    }
+
+    if let Some(unknown) = partitions_where(all, names, |one| one.best.loss == Loss::Unknown) {
+        lines.push(text!(
+            "Not known for {unknown}: the best copy may lack acknowledged records."
+        ));
+    }
+
+    if let Some(complete) = partitions_where(all, names, |one| one.best.loss == Loss::Nothing) {
+        lines.push(text!(
+            "Nothing of {complete} that was acknowledged with acks=all, unless the new leader's \
+             machine has lost power."
+        ));
+    }
+
+    lines
+}
+
+/// Names the way that needs no recovery, and the mistake that loses everything.
+fn start_first(all: &[&PartitionRecovery]) -> Text {
+    let mut stopped: BTreeSet<BrokerId> = BTreeSet::new();
+    let mut silent: BTreeSet<BrokerId> = BTreeSet::new();
+    for recovery in all {
+        for (broker, why) in &recovery.missing {
+            if *why == MissingCopy::NoAnswer {
+                silent.insert(*broker);
+            } else {
+                stopped.insert(*broker);
+            }
+        }
+    }
+
+    let mut sentences = Vec::new();
+    if !stopped.is_empty() {
+        let stopped = join_and(stopped);
+        sentences.push(format!(
+            "If you can, start {stopped} with the old disks instead. Otherwise, keep {stopped} \
+             stopped until the recovery is done."
+        ));
+    }
+    if !silent.is_empty() {
+        sentences.push(format!(
+            "Check the network and the disks of {}, which may have better copies.",
+            join_and(silent)
+        ));
+    }
+
+    sentences.push(
+        "Replace disks only afterwards: Kafka can elect an empty replica, which erases all copies."
+            .to_owned(),
+    );
+    sentences.join(" ").into()
+}
+
+/// Names the new leaders, and the replicas that the partitions lose.
+fn election_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
+    let mut leaders: BTreeMap<BrokerId, usize> = BTreeMap::new();
+    for recovery in all {
+        *leaders.entry(recovery.new_leader()).or_default() += 1;
+    }
+
+    let elected = leaders
+        .iter()
+        .map(|(broker, count)| format!("{broker} for {}", count_text(*count, "partition")));
+    let mut lines = vec![text!(
+        "elects the best copy (an unclean election): {}",
+        join_and(elected)
+    )];
+
+    for (reason, condition) in [
+        (MissingCopy::Unregistered, "because"),
+        (MissingCopy::DownOrUnregistered, "only if it turns out that"),
+    ] {
+        for (broker, partitions) in missing_replicas(all, names, reason) {
+            lines.push(text!(
+                "removes the replica on {broker} from {partitions}, {condition} {broker} is not \
+                 registered"
+            ));
+        }
+    }
+
+    lines
+}
+
+/// Returns the brokers whose copies are unknown for this reason, each with its partitions.
+fn missing_replicas(
+    all: &[&PartitionRecovery],
+    names: &TopicNames,
+    reason: MissingCopy,
+) -> Vec<(BrokerId, String)> {
+    let mut brokers: BTreeSet<BrokerId> = BTreeSet::new();
+    for recovery in all {
+        brokers.extend(recovery.missing_because(reason));
+    }
+
+    let mut replicas = Vec::new();
+    for broker in brokers {
+        let partitions =
+            partitions_where(all, names, |one| one.missing.get(&broker) == Some(&reason));
+        replicas.extend(partitions.map(|partitions| (broker, partitions)));
+    }
+    replicas
+}
+
+fn missing_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
+    let mut lines = Vec::new();
+    for (reason, state) in [
+        (
+            MissingCopy::NoAnswer,
+            "does not answer or has a failed disk",
+        ),
+        (MissingCopy::Down, "is down"),
+        (MissingCopy::Unregistered, "is not registered"),
+        (MissingCopy::DownOrUnregistered, "is down or not registered"),
+    ] {
+        for (broker, partitions) in missing_replicas(all, names, reason) {
+            lines.push(text!(
+                "{broker} {state}, so Tanist cannot compare its copy of {partitions}."
+            ));
+        }
+    }
+    lines
+}
+
+/// Describes each copy of the first partitions. `all` begins with the worst loss.
+fn copy_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
+    let mut lines = Vec::new();
+    for recovery in all.iter().take(DETAILED_MAX) {
+        let mut copies = vec![format!(
+            "{} is the best and loses {}",
+            copy_text(&recovery.best.copy),
+            loss_text(recovery.best.loss)
+        )];
+        for other in &recovery.others {
+            copies.push(format!(
+                "{} would lose {}",
+                copy_text(&other.copy),
+                loss_text(other.loss)
+            ));
+        }
+
+        lines.push(text!(
+            "{}: {}",
+            names.partition(&recovery.partition),
+            join_sentences(copies)
+        ));
+    }
+
+    if all.len() > DETAILED_MAX {
+        lines.push(text!(
+            "and {}; the largest known losses come first (all of them: -o json)",
+            count_text(all.len() - DETAILED_MAX, "more partition")
+        ));
+    }
+
+    lines
+}
+
+fn copy_text(copy: &SurvivingCopy) -> String {
+    let epoch = match copy.last_epoch {
+        Some(epoch) => format!("epoch {}", epoch.0),
+        None => "empty".to_owned(),
+    };
+    format!("{} ({epoch}, log end {})", copy.broker, copy.log_end)
+}
+
+/// Returns `None` if no partition has a second replica that runs.
+fn next_replica_warning(all: &[&PartitionRecovery]) -> Option<Text> {
+    let mut losses = Vec::new();
+    for recovery in all {
+        if let Some(next) = recovery.others.first() {
+            losses.push(next.loss);
+        } else if recovery
+            .missing
+            .values()
+            .any(|why| *why == MissingCopy::NoAnswer)
+        {
+            losses.push(Loss::Unknown);
+        }
+    }
+
+    let extent = match losses.len() {
+        0 => return None,
+        1 => String::new(),
+        count => format!(" if it happens to {count} partitions"),
+    };
+    Some(text!(
+        "If the best copy fails just before the election, Kafka elects the next replica. That \
+         loses {}{extent}. Tanist then stops and pages you.",
+        loss_text(total(losses.into_iter()))
+    ))
+}
+
+fn first_open_transaction(recovery: &PartitionRecovery) -> Option<Offset> {
+    let open = recovery.best.copy.open_transactions.as_ref()?;
+    open.first().copied()
+}
+
+fn transaction_lines(
+    all: &[&PartitionRecovery],
+    topology: &Topology,
+    names: &TopicNames,
+) -> Vec<Text> {
+    let mut lines = Vec::new();
+    if let Some(open) = partitions_where(all, names, |one| first_open_transaction(one).is_some()) {
+        lines.push(text!(
+            "Transactions are open in {open}. If the end of one is lost, consumers with \
+             read_committed stop there until you abort it. An abort drops its records, even if the \
+             producer had committed them."
+        ));
+        lines.extend(
+            all.iter()
+                .find_map(|one| abort_advice(one, topology, names)),
+        );
+    }
+
+    if let Some(unknown) =
+        partitions_where(all, names, |one| one.best.copy.open_transactions.is_none())
+    {
+        lines.push(text!(
+            "It is not known whether transactions are open in {unknown}. They can block consumers \
+             with read_committed."
+        ));
+    }
+
+    lines
+}
+
+/// Says how to abort the first open transaction of a partition, if it has one.
+fn abort_advice(
+    recovery: &PartitionRecovery,
+    topology: &Topology,
+    names: &TopicNames,
+) -> Option<Text> {
+    let offset = first_open_transaction(recovery)?;
+    let topic = topology.topics.get(&recovery.partition.topic)?;
+    let tool = "kafka-transactions.sh --bootstrap-server KAFKA:9092";
+    let partition = format!(
+        "--topic {} --partition {}",
+        shell_word(&topic.name),
+        recovery.partition.number
+    );
+
+    Some(text!(
+        "If consumers of {} stay at offset {offset} after the recovery, run `{}`. Only if that \
+         lists the transaction, run `{}`.",
+        names.partition(&recovery.partition),
+        actions::command(format!("{tool} find-hanging {partition}")),
+        actions::command(format!("{tool} abort {partition} --start-offset {offset}"))
+    ))
+}
+
+/// Says what the recovery of Kafka's own topics means for clients.
+fn internal_topic_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
+    let topics = [
+        (
+            OFFSETS_TOPIC,
+            "the offsets of consumer groups",
+            "Groups whose commits are lost read records again. A group that loses all its commits \
+             starts at auto.offset.reset, and can skip records.",
+        ),
+        (
+            TRANSACTIONS_TOPIC,
+            "the state of transactions",
+            "Transactions whose state is lost can stay open in any topic, and block consumers \
+             with read_committed. Their producers can fail, and then need a restart.",
+        ),
+    ];
+
+    let mut lines = Vec::new();
+    for (topic, content, after_loss) in topics {
+        let ids = names.topic_ids(topic);
+        let losses: Vec<Loss> = all
+            .iter()
+            .filter(|one| ids.contains(&one.partition.topic))
+            .map(|one| one.best.loss)
+            .collect();
+        if losses.is_empty() {
+            continue;
+        }
+
+        let effect = match total(losses.into_iter()) {
+            Loss::Nothing => "If nothing is lost, as planned, they continue where they were.",
+            Loss::AtLeast(_) | Loss::Unknown => after_loss,
+        };
+        lines.push(text!("{topic} holds {content}. {effect}"));
+    }
+    lines
+}
+
+/// Says for each reason which partitions stay without a leader, and what to do.
+pub(super) fn unrecovered_lines(unrecovered: &Unrecovered) -> Vec<Text> {
+    let mut lines = Vec::new();
+    for (obstacle, partitions) in unrecovered {
+        let partitions = named_partitions(partitions);
+        lines.push(match obstacle {
+            RecoveryObstacle::NoCopy => text!(
+                "No replica of {partitions} answers. Start a broker that has one, with its old \
+                 disks: see `{}`.",
+                actions::partitions(Some(PartitionProblem::Offline))
+            ),
+            RecoveryObstacle::EpochsDenied => text!(
+                "Tanist may not read the leader epochs of {partitions}, so it cannot tell which \
+                 copy is the best. {}",
+                recovery_right_hint()
+            ),
+            RecoveryObstacle::NotReadYet => text!(
+                "Tanist has not read all copies of {partitions} yet. Try again in a few seconds."
+            ),
+            RecoveryObstacle::BestCopyIsBeingAdded => text!(
+                "A reassignment is still adding the best copy of {partitions}, so Tanist does not \
+                 elect it. Do not cancel the reassignment, because Kafka then deletes this copy. \
+                 Start the other replicas with their old disks: see `{}`.",
+                actions::partitions(Some(PartitionProblem::Offline))
+            ),
+            RecoveryObstacle::PlanIsFull => text!(
+                "This plan has no room for {partitions}. Request the recovery again when it is done."
+            ),
+        });
+    }
+    lines
+}
+
+/// Says who leads instead of the best copies.
+pub(super) fn other_replica_elected(
+    partitions: &NamedPartitions,
+    leaders: &BTreeSet<BrokerId>,
+) -> Text {
+    text!(
+        "Kafka has elected {} for {} instead of the best copy, so more records may be lost than \
+         planned.",
+        join_and(leaders),
+        named_partitions(partitions)
+    )
+}
+
+/// Says how to save what is left after Kafka has elected another replica than the best one.
+pub(super) fn after_other_replica(request: &ChangeRequest) -> Vec<Text> {
+    vec![
+        "If the broker with the best copy is down, keep it stopped until you have copied its log \
+         directories. When it starts, it deletes the records that the new leader lacks."
+            .into(),
+        "The election cannot be undone. Tell the owners of these topics.".into(),
+        text!(
+            "If other partitions still have no leader: {}",
+            actions::change(request)
+        ),
+    ]
+}
+
+/// Returns the request in fixed words.
+pub(super) fn recovery_sentence(scope: &RecoveryScope) -> String {
+    match scope {
+        RecoveryScope::All => "recover all partitions without a leader".to_owned(),
+        RecoveryScope::Broker(broker) => {
+            format!("recover the partitions of {broker} that have no leader")
+        }
+        RecoveryScope::Topic(topic) => {
+            format!("recover the partitions of topic {topic} that have no leader")
+        }
+        RecoveryScope::Partition { topic, number } => format!("recover partition {topic}-{number}"),
+    }
+}
