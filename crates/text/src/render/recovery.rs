@@ -484,3 +484,154 @@ pub(super) fn recovery_sentence(scope: &RecoveryScope) -> String {
         RecoveryScope::Partition { topic, number } => format!("recover partition {topic}-{number}"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+    use crate::render::Style;
+    use crate::render::alerts::stopped_change;
+    use crate::render::changes::{plan_text, refusal_text};
+    use tanist_model::change::recovery::ElectableCopy;
+    use tanist_model::change::{ChangeId, ChangePreview, ChangeRefusal, ChangeStatus, ChangeStep};
+    use tanist_model::fixture::ORDERS;
+    use tanist_model::ids::{IncidentId, LeaderEpoch, PartitionId};
+    use tanist_model::plan::Risk;
+    use tanist_model::topology::Topic;
+
+    const RECOVER_ALL: ChangeRequest = ChangeRequest::Recover {
+        scope: RecoveryScope::All,
+    };
+
+    fn copy(broker: i32, log_end: u64, loss: Loss) -> ElectableCopy {
+        let copy = SurvivingCopy {
+            broker: BrokerId(broker),
+            last_epoch: Some(LeaderEpoch(1)),
+            last_epoch_start: Offset(0),
+            log_end: Offset(log_end),
+            high_watermark: Offset(log_end),
+            open_transactions: Some(Vec::new()),
+        };
+        ElectableCopy { copy, loss }
+    }
+
+    /// b1 is gone, and b3 has a better copy than b2.
+    fn recovery(number: i32, loss: Loss, b1: MissingCopy) -> PartitionRecovery {
+        PartitionRecovery {
+            partition: PartitionId {
+                topic: ORDERS,
+                number,
+            },
+            leader_epoch: LeaderEpoch(2),
+            replicas: [1, 2, 3].map(BrokerId).into(),
+            awaited: [BrokerId(1)].into(),
+            best: copy(3, 5000, loss),
+            others: vec![copy(2, 1000, Loss::AtLeast(4000 + known_records(loss)))],
+            missing: [(BrokerId(1), b1)].into(),
+        }
+    }
+
+    fn shown(topic: &str, partitions: Vec<PartitionRecovery>) -> String {
+        let plan = ChangePlan {
+            request: RECOVER_ALL,
+            risk: Risk::DataLoss,
+            steps: vec![ChangeStep::Recover { partitions }],
+            finally: None,
+            preview: ChangePreview::default(),
+            warnings: Vec::new(),
+        };
+        let topic = Topic {
+            name: topic.to_owned(),
+            internal: false,
+            min_isr: Some(2),
+        };
+        let names = Topology {
+            topics: [(ORDERS, topic)].into(),
+            ..Topology::default()
+        };
+        plan_text(&plan, None, &names, Style::plain(100)).plain()
+    }
+
+    #[test]
+    fn unknown_loss_never_adds_up_to_nothing() {
+        for losses in [
+            [Loss::Unknown, Loss::Nothing],
+            [Loss::Nothing, Loss::Unknown],
+        ] {
+            assert_eq!(total(losses.into_iter()), Loss::Unknown);
+        }
+
+        let losses = [Loss::AtLeast(2), Loss::Unknown, Loss::AtLeast(3)];
+        assert_eq!(total(losses.into_iter()), Loss::AtLeast(5));
+    }
+
+    #[test]
+    fn plan_begins_with_the_loss_and_offers_no_undo() {
+        let text = shown(
+            "orders",
+            vec![recovery(0, Loss::Nothing, MissingCopy::Down)],
+        );
+        assert!(!text.contains("change undo"), "{text}");
+        expect![[""]].assert_eq(&text);
+    }
+
+    #[test]
+    fn plan_names_removals_transactions_and_group_offsets() {
+        let mut open = recovery(0, Loss::AtLeast(1), MissingCopy::Unregistered);
+        open.best.copy.open_transactions = Some(vec![Offset(4900)]);
+        expect![[""]].assert_eq(&shown("orders", vec![open]));
+
+        let mut unknown = recovery(0, Loss::Unknown, MissingCopy::DownOrUnregistered);
+        unknown.best.copy.open_transactions = None;
+        expect![[""]].assert_eq(&shown(OFFSETS_TOPIC, vec![unknown]));
+    }
+
+    #[test]
+    fn large_plan_fits_on_a_screen_with_the_worst_first() {
+        let partitions = (0..1000).map(|number| {
+            let loss = match number {
+                700 => Loss::Unknown,
+                800 => Loss::AtLeast(20),
+                900 => Loss::AtLeast(500),
+                _ => Loss::Nothing,
+            };
+            recovery(number, loss, MissingCopy::Down)
+        });
+
+        let text = shown("orders", partitions.collect());
+        assert!(text.lines().count() <= 40, "{text}");
+        assert!(text.contains("copies  orders-900:"), "{text}");
+        expect![[""]].assert_eq(&text);
+    }
+
+    #[test]
+    fn each_obstacle_says_what_to_do() {
+        let partitions: NamedPartitions = [("orders".to_owned(), [0].into())].into();
+        let texts = [
+            RecoveryObstacle::NoCopy,
+            RecoveryObstacle::EpochsDenied,
+            RecoveryObstacle::NotReadYet,
+            RecoveryObstacle::BestCopyIsBeingAdded,
+            RecoveryObstacle::PlanIsFull,
+        ]
+        .map(|obstacle| {
+            let unrecovered = [(obstacle, partitions.clone())].into();
+            refusal_text(&ChangeRefusal::CannotRecover(unrecovered)).plain()
+        });
+        expect![[""]].assert_eq(&texts.join("\n"));
+    }
+
+    #[test]
+    fn page_about_another_leader_protects_the_best_copy() {
+        let why = ChangeRefusal::OtherReplicaElected {
+            partitions: [("orders".to_owned(), [0].into())].into(),
+            leaders: [BrokerId(2)].into(),
+        };
+        let status = ChangeStatus::OutOfDate { why };
+
+        let alert = stopped_change(ChangeId(IncidentId(31)), &status, &RECOVER_ALL);
+        let lines = std::iter::once(alert.title).chain(alert.details);
+        expect![[""]].assert_eq(&Text::join(lines, "\n").plain());
+    }
+}
