@@ -12,6 +12,7 @@ pub mod dry_run;
 pub mod exit;
 pub mod output;
 pub mod people;
+mod recovery;
 pub mod respondent;
 pub mod restart;
 pub mod simulate;

@@ -45,6 +45,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "restart-check",
             "restart",
             "isolate",
+            "recover",
         ],
     ),
     ("Ask in plain English", &["ask", "chat", "mcp"]),

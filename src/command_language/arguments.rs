@@ -16,6 +16,7 @@ use super::demotion::{DemoteArguments, PromoteArguments};
 use super::dry_run::{ReplayArguments, SnapshotArguments, WhatIfArguments};
 use super::output::OutputFormat;
 use super::people::{PersonName, role_request, token_request};
+use super::recovery::RecoverArguments;
 use super::restart::{RestartArguments, RestartCall};
 use super::simulate::{DemoArguments, SimulateArguments, Simulation};
 use tanist_model::chain::ChainHead;
@@ -286,6 +287,23 @@ enum CommandArguments {
     Promote {
         #[command(flatten)]
         arguments: PromoteArguments,
+        /// Tell your colleagues why. With house rules, the language model compares the plan with it
+        #[arg(long)]
+        reason: Option<Reason>,
+    },
+    /// Elect the best surviving copy of partitions without a leader (can lose records)
+    ///
+    /// Start the failed broker with its old disks instead if you can. Otherwise, keep it stopped
+    /// until the recovery is done.
+    ///
+    /// This command shows each copy, and what its election loses. Kafka changes only after `tanist
+    /// approve`, in every mode. That cannot be undone.
+    Recover {
+        #[command(flatten)]
+        arguments: RecoverArguments,
+        /// Only show the plan
+        #[arg(long)]
+        dry_run: bool,
         /// Tell your colleagues why. With house rules, the language model compares the plan with it
         #[arg(long)]
         reason: Option<Reason>,
@@ -1014,6 +1032,17 @@ impl CommandArguments {
             Self::Change(arguments) => arguments.into_query(),
             Self::Demote { arguments, reason } => propose(arguments.into(), reason),
             Self::Promote { arguments, reason } => propose(arguments.into(), reason),
+            Self::Recover {
+                arguments,
+                dry_run: true,
+                reason,
+            } => Query::Single(RequestBody::Change(ChangeCommand::Preview {
+                request: arguments.into(),
+                reason,
+            })),
+            Self::Recover {
+                arguments, reason, ..
+            } => propose(arguments.into(), reason),
             Self::Undo { incident } => Query::Single(RequestBody::Undo { incident }),
             Self::Isolate { broker } => Query::Single(RequestBody::Isolate { broker }),
             Self::Pause { reason } => Query::Single(RequestBody::Pause { reason }),

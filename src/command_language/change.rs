@@ -6,6 +6,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use super::arguments::Query;
 use super::demotion::{DemoteArguments, PromoteArguments};
+use super::recovery::RecoverArguments;
 use tanist_core::decide::change::read_reassignment;
 use tanist_model::change::{BalanceGoal, ChangeCommand, ChangeId, ChangeRequest, PartitionCount};
 use tanist_model::ids::BrokerId;
@@ -106,6 +107,9 @@ enum RequestSubcommand {
     /// Spread the load evenly over the brokers
     #[command(display_order = 6)]
     Balance(BalanceArguments),
+    /// Elect the best surviving copy of partitions without a leader (the same as `tanist recover`)
+    #[command(display_order = 9)]
+    Recover(RecoverArguments),
 }
 
 #[derive(Debug, Args)]
@@ -191,6 +195,7 @@ impl RequestSubcommand {
             Self::Direct(request) => request,
             Self::Demote(arguments) => arguments.into(),
             Self::Promote(arguments) => arguments.into(),
+            Self::Recover(arguments) => arguments.into(),
             Self::Partitions {
                 topic,
                 count: PartitionCountArguments { to, by },

@@ -31,7 +31,7 @@ const fn tool(command: &'static str, tool: &'static str, argument: Argument) -> 
 }
 
 /// Longer commands come before their beginnings.
-const TOOL_COMMANDS: [ToolCommand; 28] = [
+const TOOL_COMMANDS: [ToolCommand; 29] = [
     tool("status", "status", Argument::None),
     tool("advise", "advise", Argument::None),
     tool("brokers", "brokers", Argument::None),
@@ -97,6 +97,7 @@ const TOOL_COMMANDS: [ToolCommand; 28] = [
         Argument::Whole("change"),
     ),
     tool("change undo", "suggest_change", Argument::Whole("change")),
+    tool("recover", "suggest_change", Argument::Whole("change")),
 ];
 
 /// Returns a text with the call of a tool in place of each action that a tool can do.
@@ -158,6 +159,10 @@ mod tests {
             (
                 "tanist whatif b1 rack:a --fault hang",
                 "whatif(failed=\"b1,rack:a\", fault=\"hang\")",
+            ),
+            (
+                "tanist recover --all",
+                "suggest_change(change=\"recover --all\")",
             ),
             // People approve, not assistants.
             ("tanist approve chg-31", "tanist approve chg-31"),
