@@ -8,6 +8,7 @@ use super::incident::finding_of;
 use super::moment::{Day, Moment, Period};
 use super::{AuditEntry, TopicName};
 use crate::broker_record::Transition;
+use crate::change::recovery::RecoveryScope;
 use crate::change::{ChangeId, ChangeRecord, ChangeRequest, ChangeStatus, ChangeStep};
 use crate::ids::{BrokerId, IdError, IncidentId, Person, RecordIndex};
 use crate::notification::AlertLevel;
@@ -285,6 +286,9 @@ impl Body {
                     ChangeRequest::Demote { brokers, .. } | ChangeRequest::Promote { brokers } => {
                         brokers.contains(&wanted)
                     }
+                    ChangeRequest::Recover { .. } => plan
+                        .recoveries()
+                        .any(|recovery| recovery.replicas.contains(&wanted)),
                     ChangeRequest::BrokerSetting { broker, .. } => {
                         broker.is_none_or(|broker| broker == wanted)
                     }
@@ -323,7 +327,10 @@ impl Body {
                 ChangeRequest::Replicas { topic, .. }
                 | ChangeRequest::Partitions { topic, .. }
                 | ChangeRequest::Setting { topic, .. }
-                | ChangeRequest::Create { topic, .. } => topic == wanted,
+                | ChangeRequest::Create { topic, .. }
+                | ChangeRequest::Recover {
+                    scope: RecoveryScope::Topic(topic) | RecoveryScope::Partition { topic, .. },
+                } => topic == wanted,
                 ChangeRequest::Reassign { replicas } => replicas.contains_key(wanted),
                 _ => false,
             },

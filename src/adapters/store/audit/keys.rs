@@ -115,6 +115,11 @@ impl MentionedIds {
                 ) => self
                     .partitions
                     .extend(partitions.iter().map(|change| change.partition)),
+                Action::Change(ChangeStep::Recover { partitions }) => {
+                    for recovery in partitions {
+                        self.partitions.insert(recovery.partition);
+                    }
+                }
                 Action::Change(_) => {}
             }
         }
