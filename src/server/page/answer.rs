@@ -125,6 +125,8 @@ fn is_temporary(why: &ChangeRefusal) -> bool {
             | ChangeRefusal::NotEnded { .. }
             | ChangeRefusal::ChangeIsRunning { .. }
             | ChangeRefusal::TooManyOpenChanges
+            | ChangeRefusal::CannotRecover(_)
+            | ChangeRefusal::CopiesChanged
             | ChangeRefusal::ClusterChanged
             | ChangeRefusal::ClusterUnknown
     )
@@ -177,6 +179,9 @@ fn start(site: &Site, view: &ChangeView, attempt: &Attempt) -> Markup {
         site.visitor.role >= UserRole::Approver && !changes::needs_second_person(site);
     let (label, approves) = match view.summary.approvals_needed {
         0 => ("Start this change", false),
+        1 if may_approve && view.plan.request.is_recovery() => {
+            ("Approve and recover (cannot be undone)", true)
+        }
         1 if may_approve => ("Approve and start", true),
         _ if may_approve => ("Approve, and wait for a second person", true),
         _ => ("Request approval", false),

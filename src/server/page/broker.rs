@@ -6,16 +6,18 @@ use maud::{Markup, html};
 
 use super::controls::with_controls;
 use super::frame::Tab;
-use super::partitions::{count_link, only, partition_link};
+use super::partitions::{count_link, offer_recovery, only, partition_link};
 use super::parts::{self, Sign, dot, view};
 use super::site::{Page, PageError, Site};
 use super::{chart, topics, what_if};
 use crate::server::access::Visitor;
+use tanist_model::change::recovery::RecoveryScope;
 use tanist_model::change::{ChangeCommand, ChangeRequest};
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::event::EventFilter;
+use tanist_model::operator::impact::Availability;
 use tanist_model::operator::moment::Moment;
 use tanist_model::operator::replication::{BrokerReplicasView, BrokersView, PartitionQuery};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck, RestartCheckView};
@@ -74,12 +76,18 @@ pub(super) async fn page(
         Vec::new()
     };
     disks.retain(|disk| disk.broker == id);
+
+    let is_awaited = status
+        .impacts
+        .iter()
+        .any(|impact| impact.effect == Availability::NoLeader && impact.down.contains(&id));
     let parts = vec![
         parts::verdict(
             sign,
             &headline,
             &html! {
                 (more) " " (what_if::link(&[FailureTarget::Broker(id)].into(), "What if it fails?"))
+                @if is_awaited { " " (offer_recovery(RecoveryScope::Broker(id), &site.visitor)) }
             },
         ),
         answers(

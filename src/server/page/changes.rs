@@ -332,12 +332,13 @@ fn reject(visitor: &Visitor, change: ChangeId, label: &str) -> Markup {
 }
 
 /// Kafka can remove neither partitions nor, without losing records, topics. Settings of Tanist have
-/// a page of their own.
+/// a page of their own. A recovery is final.
 fn can_be_undone(request: &ChangeRequest) -> bool {
     !matches!(
         request,
         ChangeRequest::Partitions { .. }
             | ChangeRequest::Create { .. }
+            | ChangeRequest::Recover { .. }
             | ChangeRequest::TanistSetting { .. }
     )
 }

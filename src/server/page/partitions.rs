@@ -6,10 +6,14 @@ use std::fmt::Display;
 use axum::http::Uri;
 use maud::{Markup, html};
 
+use super::controls::with_controls;
 use super::frame::Tab;
 use super::parts::{self, Sign, broker_link};
 use super::site::{Page, PageError, Site, parameter};
 use super::topic;
+use crate::server::access::Visitor;
+use tanist_model::change::ChangeRequest;
+use tanist_model::change::recovery::RecoveryScope;
 use tanist_model::ids::{BrokerId, Rack};
 use tanist_model::operator::replication::{
     PartitionCounts, PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
@@ -19,6 +23,7 @@ use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, TopicName};
 use tanist_text::render::formatting::join_and;
 use tanist_text::render::{self, count_text};
+use tanist_text::{actions, text};
 
 /// How many partitions a list shows: at first, and after each "Show more". A node sends at most
 /// 2,000.
@@ -211,7 +216,7 @@ pub(super) async fn page(
     let headline = headline(query, view.counts.matching(query.problem));
     let parts = vec![
         parts::verdict(sign, &headline, &found),
-        list(query, &view, status),
+        list(query, &view, status, &site.visitor),
     ];
 
     Ok(Page {
@@ -317,7 +322,12 @@ pub(super) fn search_form() -> Markup {
 }
 
 /// The answer to a query, with links to its problems and to more rows.
-pub(super) fn list(query: &PartitionQuery, view: &PartitionsView, status: &StatusView) -> Markup {
+pub(super) fn list(
+    query: &PartitionQuery,
+    view: &PartitionsView,
+    status: &StatusView,
+    visitor: &Visitor,
+) -> Markup {
     let shown = u32::try_from(view.partitions.len()).unwrap_or(u32::MAX);
     let count = view.counts.matching(query.problem);
     html! {
@@ -330,6 +340,9 @@ pub(super) fn list(query: &PartitionQuery, view: &PartitionsView, status: &Statu
                 (search_form())
             }
             (problem_links(query, view.counts))
+            @if view.partitions.iter().any(|partition| partition.leader.is_none()) {
+                p { (offer_recovery(recovery_scope(query), visitor)) }
+            }
             @if shown > 0 { (table(&view.partitions, status)) }
             @if shown < count { p.soft {
                 "These are " (shown) " of " (count) ". "
@@ -341,6 +354,24 @@ pub(super) fn list(query: &PartitionQuery, view: &PartitionsView, status: &Statu
                 }
             } }
         }
+    }
+}
+
+/// Says how partitions get a leader again. The button only shows the plan.
+pub(super) fn offer_recovery(scope: RecoveryScope, visitor: &Visitor) -> Markup {
+    let advice = text!(
+        "Some partitions have no leader. Start their brokers with the old disks if you can. \
+         Otherwise, recover first, and replace brokers or disks only afterwards: {}",
+        actions::change(&ChangeRequest::Recover { scope })
+    );
+    with_controls(&advice, visitor)
+}
+
+fn recovery_scope(query: &PartitionQuery) -> RecoveryScope {
+    match (&query.topic, query.filter.broker) {
+        (Some(topic), _) => RecoveryScope::Topic(topic.clone()),
+        (None, Some(broker)) => RecoveryScope::Broker(broker),
+        (None, None) => RecoveryScope::All,
     }
 }
 

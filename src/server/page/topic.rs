@@ -61,7 +61,7 @@ pub(super) async fn page(
         last_hour,
         super::groups::of_topic(site, name).await,
         change(name, &view, &site.visitor),
-        partitions::list(&query, &view, status),
+        partitions::list(&query, &view, status, &site.visitor),
         html! { section.part id="size" { @if let Some(size) = size { (facts(size)) } } },
         history(
             "Leaders, replicas and settings in the last 7 days.",
