@@ -16,7 +16,7 @@ tests:
           - exp_labels: { severity: critical, cluster: eu }
             exp_annotations:
               summary: 4 Kafka partitions have no leader
-              description: "Clients can neither read nor write them. See which brokers hold them: tanist partitions --offline"
+              description: "Clients can neither read nor write them. Start their brokers with their disks if you can. Otherwise, recover first, and replace brokers or disks only afterwards. See the brokers and the command: tanist status"
               runbook: docs/alerts.md#kafka-alerts
       - { alertname: KafkaPartitionsOffline, eval_time: 2m30s }
 

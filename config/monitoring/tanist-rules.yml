@@ -14,7 +14,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} Kafka partitions have no leader"
-          description: "Clients can neither read nor write them. See which brokers hold them: tanist partitions --offline"
+          description: "Clients can neither read nor write them. Start their brokers with their disks if you can. Otherwise, recover first, and replace brokers or disks only afterwards. See the brokers and the command: tanist status"
           runbook: docs/alerts.md#kafka-alerts
       - alert: KafkaPartitionsUnderMinIsr
         expr: max without (instance, pod) (tanist_partitions_under_min_isr) > 0

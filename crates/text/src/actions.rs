@@ -188,6 +188,16 @@ pub fn isolate(broker: BrokerId) -> Text {
     )
 }
 
+/// Offers `tanist recover` for all partitions without a leader.
+pub fn recover_all() -> Text {
+    tanist("recover --all", None)
+}
+
+/// Offers `tanist recover` for a broker's partitions without a leader.
+pub fn recover_broker(broker: BrokerId) -> Text {
+    tanist(&format!("recover --broker {broker}"), None)
+}
+
 /// Offers `tanist undo`, which restores the replica order from before the incident.
 pub fn undo(incident: IncidentId) -> Text {
     tanist(&format!("undo {incident}"), RequestBody::Undo { incident })

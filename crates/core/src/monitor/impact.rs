@@ -359,7 +359,8 @@ mod tests {
     fn partition_without_leader_needs_its_last_copy() {
         let last_copy = "broker b2 fenced\nbroker b3 fenced\np0 led none of 2,3 isr 3";
         let expected = "1 partition of t1 has no leader, so clients can neither write nor read, \
-            because b3 is down. Start b3.";
+            because b3 is down. Start b3 with its disks if you can. Otherwise, recover first \
+            (`tanist recover --broker b3`), and replace brokers or disks only afterwards.";
         assert_eq!(impacts(&[last_copy], &[]), [expected]);
     }
 

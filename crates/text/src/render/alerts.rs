@@ -666,19 +666,18 @@ fn partition_details(partitions: &AffectedPartitions, hung: &BTreeSet<BrokerId>)
     let mut details: Vec<Text> = Vec::new();
     if !partitions.offline.is_empty() {
         let copies = join_and(&partitions.last_copies);
-        let start = sentences::start_or_restart(&partitions.last_copies, hung);
         details.push(match partitions.last_copies.len() {
-            0 => {
-                "Kafka knows no broker with a complete copy. Bring back all brokers that are down."
-                    .into()
-            }
+            0 => "Kafka knows no broker with a complete copy.".into(),
             1 => text!(
-                "Only {copies} has a complete copy. {start} first, and do not replace its disks."
+                "Kafka waits for {copies}, because it knows no other complete copy. If {copies} \
+                 starts with empty disks, all copies can be erased."
             ),
             _ => text!(
-                "Only {copies} have complete copies. {start} first, and do not replace their disks."
+                "Kafka waits for {copies}, because it knows no other complete copies. If they \
+                 start with empty disks, all copies can be erased."
             ),
         });
+        details.push(sentences::start_or_recover(&partitions.last_copies, hung));
     }
 
     if !partitions.under_min_isr.is_empty() {
@@ -882,7 +881,9 @@ fn keep_disks_text(FailedBroker { broker, data, .. }: &FailedBroker) -> Option<T
         )),
         BrokerData::LastCopy => Some(text!(
             "Keep the disks of {broker}: it was the last replica in sync. If it starts with \
-             empty disks, all copies can be erased."
+             empty disks, all copies can be erased. If its disks are lost, recover first (`{}`), \
+             and replace them only afterwards.",
+            actions::recover_broker(*broker)
         )),
     }
 }

@@ -11,7 +11,7 @@ use tanist_model::operator::{AnswerFound, Explanation};
 use super::Style;
 use super::formatting::{count_text, full_sentence, join_and, time_text, wrap};
 use super::risks::{have, partitions, refuse, total};
-use super::sentences::start_or_restart;
+use super::sentences::{start_or_recover, start_or_restart};
 use crate::{Text, actions, text};
 
 /// Returns "4 partitions of orders refuse writes with acks=all since 02:46:44 UTC, because b2 is
@@ -212,6 +212,11 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
             text!(" {}.", start_or_restart(down, hung)),
         ),
     };
+
+    let is_gone = matches!(trouble, BrokerTrouble::Down | BrokerTrouble::Unresponsive);
+    if impact.effect == Availability::NoLeader && is_gone && !down.is_empty() {
+        return (since + &cause, text!(" {}", start_or_recover(down, hung)));
+    }
 
     (since + &cause, next)
 }

@@ -6,7 +6,7 @@ use tanist_model::change::ChangeStatus;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::notification::{AlertLevel, Notification};
-use tanist_model::operator::impact::Impact;
+use tanist_model::operator::impact::{Availability, Impact};
 use tanist_model::operator::risk::FailureForecast;
 use tanist_model::operator::view::{IncidentState, IncidentView, Quorum, StatusView};
 use tanist_model::plan::PlanDigest;
@@ -90,13 +90,17 @@ pub fn overview(
         .iter()
         .filter(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. }));
 
-    // An incident says what to do about its broker.
+    // An incident says what to do about its broker, but not how to recover partitions.
     let has_incident = |broker: &BrokerId| {
         view.incidents
             .iter()
             .any(|incident| incident.broker == *broker)
     };
-    let is_new = |impact: &&Impact| impact.down.is_empty() || !impact.down.iter().all(has_incident);
+    let is_new = |impact: &&Impact| {
+        impact.effect == Availability::NoLeader
+            || impact.down.is_empty()
+            || !impact.down.iter().all(has_incident)
+    };
     let advice = view.impacts.iter().filter(is_new).map(impact_advice);
     let advice = advice.filter(|advice| !advice.is_empty());
     let work = waiting
@@ -419,7 +423,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use tanist_model::operator::impact::{Availability, BrokerTrouble};
+    use tanist_model::operator::impact::BrokerTrouble;
     use tanist_model::restart::Restart;
 
     fn lines(overview: &Overview) -> String {

@@ -1,5 +1,6 @@
 //! `tanist brokers` and `tanist partitions`: first the problems in one sentence, then the table.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tanist_model::operator::replication::{
@@ -12,6 +13,7 @@ use super::Style;
 use super::formatting::{
     bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, wrap,
 };
+use super::sentences::start_or_recover;
 use crate::{Text, actions, text};
 
 /// Older metadata can be wrong, so the reader is warned.
@@ -125,6 +127,11 @@ pub(super) fn partitions(view: &PartitionsView, style: Style) -> Text {
     }
 
     text.push(&wrap(&partitions_summary(&view.counts), style));
+    if view.partitions.iter().any(|row| row.leader.is_none()) {
+        let unknown = BTreeSet::new();
+        text.push(&wrap(&start_or_recover(&unknown, &unknown), style));
+    }
+
     let mut table = table(
         style,
         &["partition", "problem", "leader", "in sync", "behind"],

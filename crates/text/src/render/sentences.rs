@@ -103,6 +103,29 @@ pub(super) fn start_or_restart(down: &BTreeSet<BrokerId>, hung: &BTreeSet<Broker
     ))
 }
 
+/// Says how partitions get a leader again. Kafka waits for the brokers in `awaited`, which is empty
+/// if they are not known. An empty replacement of such a broker can erase all other copies.
+pub(super) fn start_or_recover(awaited: &BTreeSet<BrokerId>, hung: &BTreeSet<BrokerId>) -> Text {
+    let start = start_or_restart(awaited, hung);
+    let (start, recover) = match awaited.first() {
+        None => (
+            "Start any broker that is down with its disks".to_owned(),
+            actions::recover_all(),
+        ),
+        Some(broker) if awaited.len() == 1 => (
+            format!("{start} with its disks"),
+            actions::recover_broker(*broker),
+        ),
+        Some(_) => (format!("{start} with their disks"), actions::recover_all()),
+    };
+
+    text!(
+        "{start} if you can. Otherwise, recover first (`{}`), and replace brokers or disks only \
+         afterwards.",
+        recover
+    )
+}
+
 /// Returns a sentence for each objection. Those about a broker that is not in sync become one,
 /// however many partitions it has.
 pub(super) fn objections<'a>(

@@ -244,7 +244,7 @@ fn broker_data(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Broker
         if copies.iter().eq([&broker]) {
             return BrokerData::LastCopy;
         }
-        if copies.is_disjoint(&working) {
+        if partition.leader.is_none() || copies.is_disjoint(&working) {
             data = BrokerData::MayBeNeeded;
         }
     }
