@@ -11,7 +11,7 @@ use tanist_model::ids::{BrokerId, NodeId};
 use tanist_model::maintenance::{Maintenance, Maintenances};
 use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::observation::{ProbeKind, Reachability};
-use tanist_model::operator::impact::PartitionsAtRisk;
+use tanist_model::operator::impact::{Availability, Impact, PartitionsAtRisk};
 use tanist_model::operator::view::{
     BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, Mode, NodeView,
     ObservationView, PauseView, Quorum, StatusView,
@@ -404,7 +404,7 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
         (_, None) => {
             let next = state.as_ref().map_or_else(
                 || "Tanist has not decided yet".into(),
-                |state| next_text(incident, state),
+                |state| next_text(incident, state, &view.impacts),
             );
             text!("{}; {}", sentences::problem(*kind, *broker), next)
         }
@@ -452,7 +452,24 @@ pub(super) fn failback_time(failback: &FailbackView) -> String {
     }
 }
 
-fn next_text(incident: &IncidentView, state: &IncidentState) -> Text {
+/// Says who leads a broker's partitions after its failover. The new leaders may have failed too.
+fn leaders_after_failover(broker: BrokerId, impacts: &[Impact]) -> &'static str {
+    let mut text = "other brokers lead its partitions";
+    for impact in impacts {
+        match impact.effect {
+            Availability::NoLeader if impact.down.contains(&broker) => {
+                return "it has replicas of partitions without a leader";
+            }
+            Availability::NoLeader | Availability::LeaderUnreachable => {
+                text = "its failover has ended";
+            }
+            Availability::RefusesWrites | Availability::AtMinIsr | Availability::Full => {}
+        }
+    }
+    text
+}
+
+fn next_text(incident: &IncidentView, state: &IncidentState, impacts: &[Impact]) -> Text {
     match state {
         IncidentState::InFlight(_)
             if incident.failed_over && incident.kind.hangs()
@@ -490,7 +507,7 @@ fn next_text(incident: &IncidentView, state: &IncidentState) -> Text {
             let done = if *kind == FindingKind::SlowFollower {
                 "Tanist has taken it out of the ISRs"
             } else {
-                "other brokers lead its partitions"
+                leaders_after_failover(*broker, impacts)
             };
             text!("{done}. {next}")
         }

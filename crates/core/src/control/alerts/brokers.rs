@@ -106,7 +106,7 @@ pub(super) fn outage_problem(
     for failed in &mut brokers {
         // The brokers that had taken over have failed since.
         if matches!(failed.response, Response::FailedOver { .. })
-            && without_leaders.contains(&failed.broker)
+            && (without_leaders.contains(&failed.broker) || failed.data != BrokerData::Copied)
         {
             failed.response = Response::None;
         }

@@ -58,7 +58,7 @@ pub(super) fn lacks_only(partition: &UnhealthyPartition, maintenance: &BTreeSet<
 }
 
 /// Returns the alert that covers an unhealthy partition: that of the newest failure among its
-/// missing replicas.
+/// missing replicas. If it has no leader, the brokers that Kafka waits for come first.
 pub(super) fn responsible_alert(
     partition: &UnhealthyPartition,
     situation: Situation<'_>,
@@ -108,8 +108,12 @@ pub(super) fn responsible_alert(
     state
         .incidents
         .iter()
-        .rev()
-        .find(|(_, incident)| failed.contains(&incident.finding.broker))
+        .filter(|(_, incident)| failed.contains(&incident.finding.broker))
+        .max_by_key(|(id, incident)| {
+            let is_awaited = partition.availability == Availability::NoLeader
+                && partition.blame.down.contains(&incident.finding.broker);
+            (is_awaited, **id)
+        })
         .map(|(_, incident)| incident.alert)
 }
 
