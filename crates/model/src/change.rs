@@ -792,6 +792,13 @@ pub enum ChangeRefusal {
     Unhealthy {
         partitions: NamedPartitions,
     },
+    /// The broker cannot be drained, because these partitions of it have no leader.
+    NoLeaderToCopyFrom {
+        broker: BrokerId,
+        partitions: NamedPartitions,
+        /// The brokers that are down and that Kafka waits for.
+        awaited: BTreeSet<BrokerId>,
+    },
     /// Kafka could not end the move of these partitions until this broker returns, because it has a
     /// replica of them. `nearest` replaces its replicas.
     ReplicaDown {

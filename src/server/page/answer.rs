@@ -116,6 +116,7 @@ fn is_temporary(why: &ChangeRefusal) -> bool {
     matches!(
         why,
         ChangeRefusal::Unhealthy { .. }
+            | ChangeRefusal::NoLeaderToCopyFrom { .. }
             | ChangeRefusal::ReplicaDown { .. }
             | ChangeRefusal::BrokerDown { .. }
             | ChangeRefusal::TooFewBrokers { .. }

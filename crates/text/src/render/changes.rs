@@ -941,6 +941,16 @@ fn reason(refusal: &ChangeRefusal) -> Text {
                 actions::command("tanist people role NAME ROLE")
             )
         }
+        ChangeRefusal::NoLeaderToCopyFrom {
+            broker,
+            partitions,
+            awaited,
+        } => text!(
+            "The replicas of {broker} cannot move to other brokers, because there is no leader to \
+             copy {} from. {}",
+            named_partitions(partitions),
+            super::sentences::start_or_recover(awaited, &BTreeSet::new())
+        ),
         ChangeRefusal::Unhealthy { partitions } => text!(
             "{} cannot change now, because replicas are missing or Kafka is moving them. Try \
              again when they are healthy: see `{}`.",

@@ -346,7 +346,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
         }
         Inaction::NoPlan(NoPlan::ReplicaUnregistered(broker, set)) => text!(
             "Kafka accepts no other leader for {}, because their replica {broker} is not \
-             registered: start {broker}, or run `{}`",
+             registered: start {broker}, or run `{}` once all its partitions have a leader",
             names.partitions(set),
             actions::change(&ChangeRequest::Drain { broker: *broker })
         ),

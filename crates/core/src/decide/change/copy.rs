@@ -185,6 +185,9 @@ impl Planner<'_> {
             .filter_map(|change| Some((self.awaited_broker(change)?, change.partition)))
             .collect();
         if let Some((broker, _)) = waiting.first().copied() {
+            // The refusal below advises a drain, which must not come before a recovery.
+            self.check_leaders_for_drain(broker)?;
+
             let partitions = self.named(
                 waiting
                     .into_iter()

@@ -145,6 +145,8 @@ impl Planner<'_> {
 
     pub(super) fn drain(&self, broker: BrokerId) -> Result<ChangePlan, ChangeRefusal> {
         self.cluster.check_broker(broker)?;
+        self.check_leaders_for_drain(broker)?;
+
         let placement = Placement::Drain { broker };
         let placed = self.place(&placement).map_err(|why| {
             self.no_place(why, |topic, available| {
@@ -152,6 +154,29 @@ impl Planner<'_> {
             })
         })?;
         self.change_replicas(replica_changes(placed))
+    }
+
+    /// Refuses if a partition of this broker has no leader. It must be recovered before a drain.
+    pub(super) fn check_leaders_for_drain(&self, broker: BrokerId) -> Result<(), ChangeRefusal> {
+        let topology = self.cluster.topology;
+        let mut offline = Vec::new();
+        let mut awaited: BTreeSet<BrokerId> = BTreeSet::new();
+        for (id, partition) in &topology.partitions {
+            if partition.leader.is_none() && partition.replicas.contains(&broker) {
+                offline.push(*id);
+                awaited.extend(partition.complete_copies());
+            }
+        }
+        if offline.is_empty() {
+            return Ok(());
+        }
+
+        awaited.retain(|copy| !topology.is_active(*copy));
+        Err(ChangeRefusal::NoLeaderToCopyFrom {
+            broker,
+            partitions: self.named(offline),
+            awaited,
+        })
     }
 
     /// Returns the request with which a drain leaves enough brokers for a topic.

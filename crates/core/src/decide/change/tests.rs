@@ -1286,3 +1286,16 @@ fn promotion_needs_a_demoted_broker_that_is_in_sync() {
         Err(ChangeRefusal::Unhealthy { .. })
     ));
 }
+
+#[test]
+fn drain_without_a_leader_names_the_awaited_broker() {
+    let cluster =
+        Cluster::parse("broker b1 fenced\nbroker b2\nbroker b3\np0 led none of 1,2 isr 1\n");
+    for broker in [1, 2].map(BrokerId) {
+        let refusal = cluster.plan(&ChangeRequest::Drain { broker });
+        let Err(ChangeRefusal::NoLeaderToCopyFrom { awaited, .. }) = &refusal else {
+            panic!("{refusal:?}");
+        };
+        assert!(awaited.iter().eq(&[BrokerId(1)]));
+    }
+}
