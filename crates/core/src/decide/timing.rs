@@ -36,6 +36,12 @@ pub const SETTLES_WITHIN: Duration = COPIED_WITHIN.saturating_mul(7);
 /// What lasts for this long does not pass by itself.
 pub const PERSISTENT_AFTER: Duration = FENCED_WITHIN;
 
+/// How long a broker or controller may stay away until that is a ticket.
+pub const DOWN_MAX: Duration = Duration::from_mins(5);
+
+/// Like [`DOWN_MAX`], for a broker after a controlled shutdown.
+pub const SHUT_DOWN_MAX: Duration = Duration::from_mins(30);
+
 /// The default of `replica.lag.time.max.ms`. A leader then drops the followers that do not copy.
 pub(super) const REPLICA_LAG_TIME_MAX: Duration = Duration::from_secs(30);
 

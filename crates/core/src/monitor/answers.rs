@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use super::Monitor;
-use tanist_model::change::advice::AdviceView;
+use tanist_model::change::advice::{AdviceView, Problem};
 use tanist_model::ids::BrokerId;
+use tanist_model::operator::impact::Availability;
 use tanist_model::operator::question::NamedPartition;
 use tanist_model::operator::risk::{FailureTarget, Risk};
 use tanist_model::operator::view::StatusView;
@@ -40,6 +41,16 @@ impl Monitor {
             .map(|view| view.risks)
             .unwrap_or_default();
         view.urgent = risks.into_iter().filter(Risk::is_urgent).collect();
+
+        // The planner knows only the metadata, in which a dead broker can still lead.
+        if status
+            .impacts
+            .iter()
+            .any(|impact| impact.effect == Availability::LeaderUnreachable)
+        {
+            view.advice
+                .retain(|advice| !matches!(advice.problem, Problem::DeadBroker { .. }));
+        }
     }
 
     /// Compares the timeouts of all brokers with those that Tanist recommends.

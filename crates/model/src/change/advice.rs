@@ -53,6 +53,8 @@ pub enum UncheckedLoad {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Problem {
+    /// A broker stays down, so this many partitions lack a replica. All of them have a leader.
+    DeadBroker { broker: BrokerId, partitions: u32 },
     /// One broker has much more load than the others: its share of the mean, in percent.
     UnevenLoad {
         goal: Goal,

@@ -12,6 +12,7 @@ use tanist_model::change::ChangeRequest;
 use tanist_model::change::advice::{
     Advice, AdviceView, Goal, HotPartition, KafkaTimeout, Problem, Remedy, UncheckedLoad,
 };
+use tanist_model::ids::BrokerId;
 use tanist_model::plan::Risk;
 use tanist_model::topic_setting::MIN_ISR;
 
@@ -23,8 +24,15 @@ pub(super) fn advice(view: &AdviceView, style: Style) -> Text {
             .map(|risk| wrap(&text!("SOON: {}", risk_text(risk)), style)),
     );
     let is_first = view.impacts.is_empty() && view.urgent.is_empty();
+    let has_dead_broker = view
+        .advice
+        .iter()
+        .any(|one| matches!(one.problem, Problem::DeadBroker { .. }));
     text += match (view.advice.is_empty(), &view.unchecked) {
-        (false, _) if !is_first => "When this is solved, these changes would help most:\n",
+        // A drain can be what ends the outage.
+        (false, _) if !is_first && !has_dead_broker => {
+            "When this is solved, these changes would help most:\n"
+        }
         (true, _) if !is_first => "",
         (false, _) => {
             "This would help most. Begin with the first, and ask again when it is done.\n"
@@ -88,6 +96,7 @@ pub fn advice_text(advice: &Advice) -> Text {
 
 fn problem(problem: &Problem) -> String {
     match problem {
+        Problem::DeadBroker { broker, partitions } => dead_broker(*broker, *partitions),
         Problem::UnevenLoad {
             goal,
             before_percent,
@@ -171,23 +180,28 @@ fn problem(problem: &Problem) -> String {
                 join_and(brokers)
             )
         }
-        Problem::HotPartitions { partitions } => {
-            let hot = |partition: &HotPartition| {
-                format!(
-                    "{}-{} ({} % of a broker's mean {})",
-                    escape(&partition.topic),
-                    partition.number,
-                    partition.percent,
-                    load(partition.goal)
-                )
-            };
-
-            format!(
-                "Single partitions have more load than a whole broker should: {}.",
-                join_commas(partitions.iter().map(hot))
-            )
-        }
+        Problem::HotPartitions { partitions } => format!(
+            "Single partitions have more load than a whole broker should: {}.",
+            join_commas(partitions.iter().map(hot_partition))
+        ),
     }
+}
+
+fn dead_broker(broker: BrokerId, partitions: u32) -> String {
+    format!(
+        "{broker} stays down, and has a replica of {}. If you cannot start it, drain it.",
+        count_text(partitions, "partition")
+    )
+}
+
+fn hot_partition(partition: &HotPartition) -> String {
+    format!(
+        "{}-{} ({} % of a broker's mean {})",
+        escape(&partition.topic),
+        partition.number,
+        partition.percent,
+        load(partition.goal)
+    )
 }
 
 fn load(goal: Goal) -> &'static str {
@@ -261,6 +275,9 @@ fn rows(advice: &Advice) -> Vec<(&'static str, Text)> {
 
 fn effect(problem: &Problem) -> Option<String> {
     match problem {
+        Problem::DeadBroker { broker, .. } => {
+            Some(format!("working brokers have the replicas of {broker}"))
+        }
         Problem::UnevenLoad {
             before_percent,
             after_percent,
@@ -322,7 +339,6 @@ mod tests {
 
     use super::*;
     use tanist_model::change::{BalanceGoal, ChangePreview, ChangeRefusal, ExcludedBrokers};
-    use tanist_model::ids::BrokerId;
 
     fn few_replicas(replicas: u16, failures_before: u16) -> Problem {
         let topic = "orders".parse().unwrap();

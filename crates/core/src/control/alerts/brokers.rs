@@ -17,7 +17,7 @@ use crate::decide::partition_health::{UnhealthyPartition, is_in_sync};
 use crate::decide::plan::is_all_restored;
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
-use crate::decide::timing::{FENCED_WITHIN, PERSISTENT_AFTER};
+use crate::decide::timing::{DOWN_MAX, FENCED_WITHIN, PERSISTENT_AFTER, SHUT_DOWN_MAX};
 use tanist_model::broker_record::Suspicion;
 use tanist_model::exact::Minus;
 use tanist_model::finding::{Ballot, FindingKind};
@@ -40,12 +40,6 @@ const FAILOVER_TIME: Duration = Duration::from_secs(2);
 /// How long a broker that was shut down may leave partitions without a leader before somebody is
 /// paged. A planned restart takes less.
 const PLANNED_OFFLINE_MAX: Duration = Duration::from_secs(25);
-
-/// How long a broker or controller may stay away until that is a ticket, and a broker after a
-/// controlled shutdown.
-const DOWN_MAX: Duration = Duration::from_mins(5);
-
-const SHUT_DOWN_MAX: Duration = Duration::from_mins(30);
 
 /// How often a broker may fail before that is a ticket, even if it returns each time.
 const FAILURES_MAX: u16 = 2;

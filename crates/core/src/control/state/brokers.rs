@@ -6,12 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{OriginalPartitionOrder, State};
 use crate::decide::partition_health::has_only_some_of;
 use crate::decide::plan::write_rate;
+use crate::decide::timing::{DOWN_MAX, SHUT_DOWN_MAX};
 use tanist_model::broker_record::{
     BrokerOutage, BrokerRecord, CoolDown, EARLIER_OUTAGES_KEPT_FOR, EARLIER_OUTAGES_MAX, Isolation,
     Phase, Proof, Suspicion, Transition, Trial,
 };
+use tanist_model::change::ChangeRequest;
 use tanist_model::fast_failover::OpenRequest;
-use tanist_model::finding::Finding;
+use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId};
 use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan};
 use tanist_model::record::{Decision, Outcome, Resolution, StepStatus};
@@ -39,6 +41,35 @@ impl State {
             .filter(|outage| !outage.has_had_plan())
             .map(|outage| outage.incident)
             .collect()
+    }
+
+    /// Returns the brokers that have been down for so long that they may never return. Leaves out
+    /// those that are in maintenance or are being drained.
+    pub(in crate::control) fn dead_brokers(
+        &self,
+        now: LogTime,
+        topology: &Topology,
+    ) -> BTreeSet<BrokerId> {
+        let mut dead = BTreeSet::new();
+        for incident in self.incidents.values() {
+            let broker = incident.finding.broker;
+            let down_max = match incident.finding.kind {
+                FindingKind::BrokerShutDown => SHUT_DOWN_MAX,
+                kind if kind.is_failure() => DOWN_MAX,
+                _ => continue,
+            };
+            if !topology.is_active(broker) && now.since(self.failed_at(broker)) >= down_max {
+                dead.insert(broker);
+            }
+        }
+
+        for plan in self.queued_plans() {
+            if let ChangeRequest::Drain { broker } = &plan.request {
+                dead.remove(broker);
+            }
+        }
+
+        &dead - &self.active_maintenance(now)
     }
 
     /// Returns when a broker with an open incident last failed.

@@ -51,6 +51,9 @@ impl State {
             maintenance: self.active_maintenance(now),
             demoted,
             recovering,
+            dead: topology
+                .map(|topology| self.dead_brokers(now, topology))
+                .unwrap_or_default(),
             orders_before_demotion,
             lost_replicas,
         }

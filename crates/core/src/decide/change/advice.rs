@@ -1,8 +1,8 @@
 //! Finds the changes that help a cluster most.
 //!
-//! What can lose records or stop writes comes first: dangerous settings and topics with too few
-//! replicas. Then follow uneven leaders, uneven replicas, and partitions that only the producers
-//! can relieve.
+//! What can lose records or stop writes comes first: dead brokers, dangerous settings and topics
+//! with too few replicas. Then follow uneven leaders, uneven replicas, and partitions that only the
+//! producers can relieve.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ use tanist_model::change::advice::{
     Advice, AdviceView, HotPartition, Problem, Remedy, UncheckedLoad,
 };
 use tanist_model::change::{BalanceGoal, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest};
-use tanist_model::ids::{PartitionId, TopicId};
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::TopicName;
 use tanist_model::timeouts;
 use tanist_model::topic_setting::{MIN_ISR, UNCLEAN_ELECTIONS};
@@ -57,6 +57,9 @@ pub fn advise(
     let unconfirmed = advisor.unconfirmed_topics();
 
     let mut advice = Vec::new();
+    for broker in &work.dead {
+        advice.extend(advisor.drain(*broker));
+    }
     for (topic, partitions) in unclean.iter().take(TOPICS_MAX) {
         advice.extend(advisor.clean(topic, *partitions));
     }
@@ -128,6 +131,20 @@ impl<'a> Advisor<'a> {
             &self.cluster.work,
             self.policy,
         )
+    }
+
+    /// Advises to drain a dead broker, unless its partitions must be recovered first.
+    fn drain(&self, broker: BrokerId) -> Option<Advice> {
+        let request = ChangeRequest::Drain { broker };
+        let plan = self.plan(&request);
+        if matches!(plan, Err(ChangeRefusal::NoLeaderToCopyFrom { .. })) {
+            return None;
+        }
+
+        let all = self.cluster.topology.partitions.values();
+        let hosted = all.filter(|partition| partition.replicas.contains(&broker));
+        let partitions = count(hosted.count());
+        advice(Problem::DeadBroker { broker, partitions }, request, plan)
     }
 
     fn spread_load(&self) -> Result<(Vec<Advice>, Option<UncheckedLoad>), ChangeRefusal> {

@@ -171,3 +171,20 @@ fn timeouts_of_unread_brokers_are_not_known() {
     assert!(compared[0].too_long.iter().eq(&[BrokerId(1)]));
     assert!(compared[0].unknown.iter().eq(&[BrokerId(3)]));
 }
+
+#[test]
+fn dead_broker_is_drained_unless_it_has_a_last_copy() {
+    for (partition, expected) in [
+        ("p0 led b1 of 1,2,4 isr 1,2 min 2", true),
+        ("p0 led none of 1,2,4 isr 4 min 2", false),
+    ] {
+        let mut cluster = Cluster::parse(&format!("{BROKERS}broker b4 fenced\n{partition}\n"));
+        cluster.work.dead.insert(BrokerId(4));
+
+        let advice = cluster.advise().advice;
+        let drains = advice
+            .iter()
+            .any(|one| matches!(one.problem, Problem::DeadBroker { .. }));
+        assert_eq!(drains, expected, "{advice:?}");
+    }
+}
