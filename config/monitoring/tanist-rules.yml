@@ -89,7 +89,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Kafka broker {{ $labels.broker }} has been down for 10 minutes"
-          description: "Restart it. See what happened: tanist why b{{ $labels.broker }}"
+          description: "Restart it with its disks. If it is gone for good, see whether to drain it or to recover first (tanist advise). See what happened: tanist why b{{ $labels.broker }}"
           runbook: docs/alerts.md#kafka-alerts
       - alert: KafkaLogDirOffline
         expr: max without (instance, pod) (tanist_log_dir_offline) == 1

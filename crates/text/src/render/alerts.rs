@@ -77,10 +77,22 @@ pub struct AlertText {
 pub struct Outage<'a> {
     pub brokers: Vec<FailedBroker<'a>>,
     pub partitions: AffectedPartitions,
+    pub drains: Vec<DrainOffer>,
 
     /// Why nodes cannot judge a broker.
     pub errors: BTreeSet<ProbeError>,
     pub topology: &'a Topology,
+}
+
+/// What the drain of a broker that stays dead would copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DrainOffer {
+    pub broker: BrokerId,
+    pub replicas: usize,
+    /// Replicas of unknown size do not count.
+    pub bytes_min: u64,
+    /// Whether a partition has a replica on every working broker already.
+    pub needs_new_broker: bool,
 }
 
 /// What an alert needs to know about one failed broker.
@@ -415,6 +427,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
 
     details.extend(outage.errors.iter().map(|error| error_text(*error).into()));
     details.extend(next_step(&down, &hung, outage));
+    details.extend(outage.drains.iter().map(drain_text));
     let subjects = if down.is_empty() {
         outage.brokers.iter().collect()
     } else {
@@ -886,6 +899,28 @@ fn keep_disks_text(FailedBroker { broker, data, .. }: &FailedBroker) -> Option<T
             actions::recover_broker(*broker)
         )),
     }
+}
+
+/// Offers a drain. Its size is rounded down to a power of ten, because each new text of an alert is
+/// a record and a notification.
+fn drain_text(offer: &DrainOffer) -> Text {
+    let broker = offer.broker;
+    let size = match offer.bytes_min.checked_ilog10() {
+        Some(digits @ 6..) => format!(" (at least {})", bytes_text(10_u64.pow(digits))),
+        _ => String::new(),
+    };
+    let first = if offer.needs_new_broker {
+        "add a broker, and then "
+    } else {
+        ""
+    };
+
+    text!(
+        "If {broker} is gone for good, {first}copy its {}{size} from the leaders to other \
+         brokers: {}",
+        count_text(offer.replicas, "replica"),
+        actions::change(&ChangeRequest::Drain { broker })
+    )
 }
 
 /// Says what the reader should do with the brokers.

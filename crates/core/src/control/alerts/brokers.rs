@@ -30,8 +30,8 @@ use tanist_model::snapshot::Snapshot;
 use tanist_model::time::millis;
 use tanist_model::topology::{OngoingReassignment, PartitionSet, Topology};
 use tanist_text::render::alerts::{
-    AffectedPartitions, BrokerData, FailedBroker, Outage, Recovery, Response, controllers_down,
-    new_connections_fail, outage, pauses, recovered, slow_brokers,
+    AffectedPartitions, BrokerData, DrainOffer, FailedBroker, Outage, Recovery, Response,
+    controllers_down, new_connections_fail, outage, pauses, recovered, slow_brokers,
 };
 
 /// A failover by Tanist takes less than this.
@@ -125,6 +125,7 @@ pub(super) fn outage_problem(
         .collect();
 
     let report = Outage {
+        drains: drain_offers(&brokers, unhealthy, situation),
         brokers,
         partitions,
         errors,
@@ -137,6 +138,68 @@ pub(super) fn outage_problem(
         since_wall_ms,
         levels,
     }
+}
+
+/// Returns the drains that help in an outage: those of its own brokers, and those of brokers that
+/// failed earlier and keep its partitions from accepting writes.
+fn drain_offers(
+    brokers: &[FailedBroker],
+    unhealthy: &[&UnhealthyPartition],
+    situation: Situation<'_>,
+) -> Vec<DrainOffer> {
+    let Situation {
+        snapshot,
+        state,
+        policy,
+        ..
+    } = situation;
+
+    let mut offers = Vec::new();
+    for broker in state.dead_brokers(snapshot.taken_at, &snapshot.topology) {
+        let is_own = brokers.iter().any(|failed| failed.broker == broker);
+        let stops_writes = unhealthy.iter().any(|partition| {
+            !partition.availability.accepts_writes() && partition.blame.down.contains(&broker)
+        });
+        if (is_own || stops_writes) && broker_data(broker, snapshot, policy) == BrokerData::Copied {
+            offers.extend(drain_offer(broker, &snapshot.topology, situation.readings));
+        }
+    }
+    offers
+}
+
+/// Returns `None` if the broker has no replicas, or if Kafka could not move them now. A whole plan
+/// would take too long for an alert, so the planner may still refuse, for example for full disks.
+fn drain_offer(broker: BrokerId, topology: &Topology, readings: &Readings) -> Option<DrainOffer> {
+    let is_active = |other: &&BrokerId| topology.is_active(**other);
+    let active_brokers = topology.brokers.keys().filter(is_active).count();
+    let waits_for_all = !readings.moves_end_without_other_replicas();
+    let mut offer = DrainOffer {
+        broker,
+        replicas: 0,
+        bytes_min: 0,
+        needs_new_broker: false,
+    };
+
+    for (id, partition) in &topology.partitions {
+        if !partition.replicas.contains(&broker) {
+            continue;
+        }
+
+        let leader = partition.leader?;
+        let active_replicas = partition.replicas.iter().filter(is_active).count();
+        let is_another_down = active_replicas + 1 < partition.replicas.len();
+        if partition.reassigning || (waits_for_all && is_another_down) {
+            return None;
+        }
+
+        let dirs = readings.log_dirs.get(&leader);
+        let bytes = dirs.and_then(|dirs| dirs.replica_bytes(id));
+        offer.replicas += 1;
+        offer.bytes_min = offer.bytes_min.saturating_add(bytes.unwrap_or(0));
+        offer.needs_new_broker |= active_replicas == active_brokers;
+    }
+
+    (offer.replicas > 0).then_some(offer)
 }
 
 /// Returns how the broker of an incident has failed, and how far it has recovered.

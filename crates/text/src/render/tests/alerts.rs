@@ -72,6 +72,7 @@ fn check(
         &outage(&Outage {
             brokers,
             partitions,
+            drains: Vec::new(),
             errors: BTreeSet::new(),
             topology: &topology(),
         }),
@@ -111,6 +112,7 @@ fn only_silent_brokers_leave_clients_waiting() {
         let alert = outage(&Outage {
             brokers: vec![failed(2, kind, 1, recovery)],
             partitions: AffectedPartitions::default(),
+            drains: Vec::new(),
             errors: BTreeSet::new(),
             topology: &topology(),
         });
