@@ -56,6 +56,20 @@ impl Log {
         )
     }
 
+    /// Returns the first offset after the records of this epoch and of all older ones, as Kafka's
+    /// `LeaderEpochFileCache.endOffsetFor` does. `None` if the epoch is newer than all records.
+    ///
+    /// An epoch without records does not count, because followers learn epochs from records.
+    pub(super) fn end_offset_for(&self, epoch: LeaderEpoch) -> Option<u64> {
+        let last_epoch = self.epoch_at(self.end.checked_sub(1)?)?;
+        if epoch > last_epoch {
+            return None;
+        }
+
+        let next = self.epochs.iter().find(|(other, _)| *other > epoch);
+        Some(next.map_or(self.end, |(_, start)| *start))
+    }
+
     /// Returns where each epoch's records start between `from` and `to`. The first start is never
     /// before `from`.
     pub(super) fn epoch_starts(
@@ -181,6 +195,14 @@ mod tests {
             [0, 1, 2].map(|epoch| log.epoch_end(LeaderEpoch(epoch))),
             [Some(3), None, Some(7)]
         );
+    }
+
+    #[test]
+    fn epoch_ends_where_the_next_one_with_records_begins() {
+        let ends =
+            [0, 1, 2, 3, 4].map(|epoch| log("1x3 3x4 4x0").end_offset_for(LeaderEpoch(epoch)));
+        assert_eq!(ends, [Some(0), Some(3), Some(3), Some(7), None]);
+        assert_eq!(log("").end_offset_for(LeaderEpoch(0)), None);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use super::events::ModelEvent;
 use super::fault::{Direction, Listener};
 use super::protocol::{
-    Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint,
+    Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint, Request,
 };
 use super::state::{
     Connection, ConnectionState, Connectivity, NetworkPath, PathState, ProcessState, Socket,
@@ -518,7 +518,11 @@ impl ClusterRequest {
     pub(super) fn needs_topic_rights(&self) -> bool {
         matches!(
             self,
-            Self::Produce { .. } | Self::Fetch(_) | Self::FindLeader(_) | Self::ListOffsets(_)
+            Self::Produce { .. }
+                | Self::Fetch(_)
+                | Self::FindLeader(_)
+                | Self::ListOffsets(_)
+                | Self::Shared(Request::FetchEpochEnds(_) | Request::OpenTransactions(_))
         )
     }
 

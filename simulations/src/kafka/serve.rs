@@ -1,7 +1,7 @@
 //! Answers requests at brokers and controllers. Brokers answer from their own metadata, which may
 //! be outdated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -11,8 +11,9 @@ use super::protocol::{Answer, ClusterRequest, Endpoint, LogDirs, Reply, Request}
 use super::spec::Version;
 use super::state::{Broker, DiskState, IncarnationId, PartitionIndex, ProcessState, Socket};
 use super::{Kafka, timing};
+use tanist_core::kafka::FetchedEpochEnd;
 use tanist_model::change::SettingOwner;
-use tanist_model::ids::{BrokerId, ControllerId, Offset, PartitionId};
+use tanist_model::ids::{BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::observation::LogEnd;
 use tanist_model::topology::BrokerState;
 
@@ -110,6 +111,12 @@ impl Kafka {
                 };
                 self.answer(socket, answer, timing::LOCAL_WORK);
             }
+            ClusterRequest::Shared(Request::FetchEpochEnds(epochs)) => {
+                self.fetch_epoch_ends(socket, id, &epochs)
+            }
+            ClusterRequest::Shared(Request::OpenTransactions(partitions)) => {
+                self.open_transactions(socket, id, &partitions)
+            }
             ClusterRequest::DescribeLogDirs => self.log_dirs(socket, id),
             ClusterRequest::DescribeConfigs => {
                 let (broker_throttles, topic_throttles) = self.throttles(id);
@@ -197,7 +204,9 @@ impl Kafka {
                 Answer::ApiVersions(self.version.release()),
                 timing::PING_WORK,
             ),
-            ClusterRequest::Shared(Request::Metadata(_))
+            ClusterRequest::Shared(
+                Request::Metadata(_) | Request::FetchEpochEnds(_) | Request::OpenTransactions(_),
+            )
             | ClusterRequest::ListOffsets(_)
             | ClusterRequest::DescribeLogDirs
             | ClusterRequest::DescribeConfigs
@@ -327,6 +336,58 @@ impl Kafka {
             partition.id,
             end.ok_or_else(|| self.not_leader_error(id, partition.id)),
         ))
+    }
+
+    /// Answers a `Fetch` beyond the end of each log. The broker need not lead.
+    fn fetch_epoch_ends(
+        &mut self,
+        socket: Socket,
+        id: BrokerId,
+        epochs: &BTreeMap<PartitionId, LeaderEpoch>,
+    ) {
+        let mut ends = BTreeMap::new();
+        for (partition, epoch) in epochs {
+            ends.insert(*partition, self.fetch_epoch_end(id, *partition, *epoch));
+        }
+        self.answer(socket, Reply::FetchedEpochEnds(ends), timing::LOCAL_WORK);
+    }
+
+    fn fetch_epoch_end(
+        &mut self,
+        id: BrokerId,
+        partition: PartitionId,
+        epoch: LeaderEpoch,
+    ) -> Result<FetchedEpochEnd, ResponseError> {
+        let index = self
+            .index_at_broker(id, partition)
+            .ok_or(ResponseError::UnknownTopicOrPartition)?;
+        self.append_writes_until_now(index);
+        let Some(replica) = self.partition(index).and_then(|known| known.replica(id)) else {
+            return Err(self.not_leader_error(id, partition));
+        };
+
+        // Kafka reads -1 as "no epoch", and then refuses the offset.
+        match replica.log.end_offset_for(epoch) {
+            Some(end) if epoch.0 >= 0 => Ok(FetchedEpochEnd {
+                end: Offset(end),
+                high_watermark: Offset(replica.high_watermark),
+            }),
+            _ => Err(ResponseError::OffsetOutOfRange),
+        }
+    }
+
+    /// Answers `DescribeProducers`. The model has no transactions.
+    fn open_transactions(&mut self, socket: Socket, id: BrokerId, partitions: &[PartitionId]) {
+        let mut open = BTreeMap::new();
+        for partition in partitions {
+            let replica = self
+                .index_at_broker(id, *partition)
+                .and_then(|index| self.partition(index)?.replica(id));
+            if replica.is_some() {
+                open.insert(*partition, BTreeSet::new());
+            }
+        }
+        self.answer(socket, Reply::OpenTransactions(open), timing::LOCAL_WORK);
     }
 
     /// Answers `DescribeLogDirs`. It reads the file system, so it waits while the disk is blocked.
