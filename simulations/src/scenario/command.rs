@@ -109,6 +109,8 @@ pub enum ChangeAction {
     MinIsr(u16),
     /// Changes `act.mode`.
     Mode(Mode),
+    /// Recovers the partitions without a leader: all, or those with a replica on this broker.
+    Recover(Option<BrokerId>),
     Approve,
     Reject,
     Pause,
@@ -130,6 +132,8 @@ impl fmt::Display for ChangeAction {
             Self::Balance(BalanceGoal::Replicas) => f.write_str("balance replicas"),
             Self::MinIsr(least) => write!(f, "min-isr {least}"),
             Self::Mode(mode) => write!(f, "mode {mode}"),
+            Self::Recover(None) => f.write_str("recover all"),
+            Self::Recover(Some(broker)) => write!(f, "recover {broker}"),
             Self::Approve => f.write_str("approve"),
             Self::Reject => f.write_str("reject"),
             Self::Pause => f.write_str("pause"),

@@ -267,6 +267,11 @@ fn parse_change<'a>(
             ChangeAction::Mode(mode.parse().map_err(|_| error(mode))?),
             rest,
         ),
+        ["recover", "all", rest @ ..] => (ChangeAction::Recover(None), rest),
+        ["recover", id, rest @ ..] => (
+            ChangeAction::Recover(Some(id.parse().map_err(|_| error(id))?)),
+            rest,
+        ),
         ["approve", rest @ ..] => (ChangeAction::Approve, rest),
         ["reject", rest @ ..] => (ChangeAction::Reject, rest),
         ["pause", rest @ ..] => (ChangeAction::Pause, rest),

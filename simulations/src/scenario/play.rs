@@ -12,6 +12,7 @@ use crate::kafka::protocol::{
 use crate::never_worse::{OutageComparison, judge};
 use crate::world::{NodeFaultError, TimelineEvent, World};
 use tanist_core::control::event::PauseFile;
+use tanist_model::change::recovery::RecoveryScope;
 use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeStatus, PartitionCount};
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::demotion::DemotionEnd;
@@ -726,6 +727,9 @@ fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option
             name: "act.mode".to_owned(),
             value: Some(mode.to_string()),
             reason: Some(reason),
+        },
+        ChangeAction::Recover(broker) => ChangeRequest::Recover {
+            scope: broker.map_or(RecoveryScope::All, RecoveryScope::Broker),
         },
         ChangeAction::Undo => ChangeRequest::Undo { change: newest()? },
         ChangeAction::Approve => {

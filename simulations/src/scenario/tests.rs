@@ -457,6 +457,8 @@ fn printed_commands_can_be_parsed() {
         "clock n3 jumps -86400000ms",
         "link n1 n2 cut loss=10 duplicate=5 delay=30ms",
         "approve by alice via n2",
+        "change recover all by alice via n1",
+        "change recover b1 by alice via n1",
         "maintenance b1 for 2h by alice via n1",
         "end-maintenance b1 by alice via n1",
         "change replicas 2 by alice via n1",

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster_watcher::ClusterChange;
 use crate::inbox::AlertMessage;
-use crate::kafka::protocol::{ReplicationFactorChange, Request};
+use crate::kafka::protocol::{ElectionKind, ReplicationFactorChange, Request};
 use crate::world::TimelineEvent;
 use tanist_core::kafka::NewSettings;
 use tanist_model::change::{ChangeId, ChangeRecord, SettingOwner};
@@ -404,6 +404,10 @@ fn request_text(request: &Request) -> String {
 
             format!("{verb} {}", partitions_text(&ids))
         }
+        Request::ElectLeaders {
+            kind: ElectionKind::Unclean,
+            partitions,
+        } => format!("elect {} (unclean)", partitions_text(partitions)),
         Request::ElectLeaders { partitions, .. } => {
             format!("elect {}", partitions_text(partitions))
         }
