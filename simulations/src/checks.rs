@@ -15,6 +15,7 @@ mod fast_failover;
 mod incidents;
 mod kafka_requests;
 mod lasting_faults;
+mod recovery;
 mod schedule;
 mod trio;
 
@@ -101,7 +102,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("6", "a pause file on any node pauses all nodes"),
     (
         "7",
-        "new leaders are in sync; there are no unclean elections",
+        "new leaders are in sync; only a recovery that a person has approved elects uncleanly",
     ),
     (
         "8",
@@ -130,7 +131,10 @@ pub const INVARIANTS: &[(&str, &str)] = &[
         "S2",
         "each change belongs to a committed plan and is sent only once",
     ),
-    ("S3", "no record acknowledged with acks=all is lost"),
+    (
+        "S3",
+        "no record acknowledged with acks=all is lost, except by an approved recovery",
+    ),
     (
         "S4",
         "Tanist changes nothing while it is paused, without a majority, or on a broker in \
@@ -155,7 +159,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     (
         "S11",
         "a fast failover is allowed by the settings, takes a way that has just worked, and is \
-         overtaken by no other change",
+         overtaken by no change other than a recovery",
     ),
     (
         "S12",
@@ -182,6 +186,10 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     (
         "S17",
         "no definite outage is clearly shorter than the true one, and no gain is clearly larger",
+    ),
+    (
+        "S18",
+        "a recovery chooses the copy with the most acknowledged records, and its stated loss holds",
     ),
     (
         "L1",
@@ -431,7 +439,9 @@ pub(crate) struct Checks {
     detection: DetectionTracker,
     trio_health: TrioHealth,
     schedule: schedule::CheckSchedule,
-    losses_reported: usize,
+    lost_ranges_checked: usize,
+    consumer_losses_checked: usize,
+    recoveries: recovery::Recoveries,
     removed_replicas_checked: usize,
     fast_failovers: fast_failover::FastFailovers,
     /// Partitions to which another tool has given other replicas.

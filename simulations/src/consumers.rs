@@ -20,6 +20,7 @@ use super::kafka::protocol::{
     FetchRequest,
 };
 use super::kafka::spec::{ClusterSpec, WriteRate};
+use super::kafka::truth::UncleanElection;
 use super::sim_rng::SimRng;
 use consumed_log::{ConsumedLog, RecordLoss};
 use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
@@ -300,6 +301,20 @@ impl Consumer {
 
 fn has_records(news: &ClientEvent) -> bool {
     matches!(news, ClientEvent::Answered { answer, .. } if matches!(**answer, Answer::Fetched(_)))
+}
+
+impl ConsumerLoss {
+    /// Returns whether the record is older than this election, and the new leader did not have it.
+    pub(crate) fn is_caused_by(&self, election: &UncleanElection) -> bool {
+        match self.loss {
+            RecordLoss::Acknowledged { at, epoch } | RecordLoss::Read { at, epoch } => {
+                self.partition == election.partition
+                    && epoch < election.leaderless_epoch
+                    && at.0 >= election.kept_by(election.leader)
+            }
+            RecordLoss::HighWatermarkWentBack { .. } => false,
+        }
+    }
 }
 
 impl fmt::Display for ConsumerLoss {

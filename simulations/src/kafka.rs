@@ -90,6 +90,7 @@ pub struct Kafka {
     topics_created: u64,
     stored_settings: BTreeMap<SettingOwner, BTreeMap<String, String>>,
     lost_ranges: Vec<state::LostRange>,
+    unclean_elections: Vec<state::UncleanElection>,
     /// All replicas that partitions have lost, except for those that were still being added.
     removed_replicas: Vec<state::RemovedReplica>,
     /// The removals that fast failovers have begun, until they end or are cancelled.

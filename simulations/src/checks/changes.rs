@@ -7,6 +7,7 @@ use crate::kafka::fast_failover::cancelled_partitions;
 use crate::kafka::truth::RemovedReplica;
 use tanist_core::control::event::CommittedRecord;
 use tanist_core::control::state::State;
+use tanist_model::change::recovery::PartitionRecovery;
 use tanist_model::change::{
     ChangeId, ChangeRecord, ChangeRequest, ChangeStatus, ChangeStep, ReplicaChange, SettingOwner,
 };
@@ -16,6 +17,7 @@ use tanist_model::time::Timestamp;
 use tanist_model::topology::has_same_brokers;
 
 use super::kafka_requests::SentRequest;
+use super::recovery::{is_planned_order, may_remove};
 use super::{Checks, Scene, Violation};
 
 /// What the records say about a change.
@@ -30,6 +32,7 @@ pub(super) struct RequestedChange {
     /// The partitions that get other brokers. The same holds for them once the change is done,
     /// unless these are the brokers from before the failover.
     moved: Vec<ReplicaChange>,
+    pub(super) recoveries: Vec<PartitionRecovery>,
     pub(super) ended_at: Option<Timestamp>,
 }
 
@@ -74,6 +77,7 @@ impl Checks {
                     approvals: BTreeSet::new(),
                     reduced,
                     moved,
+                    recoveries: plan.recoveries().cloned().collect(),
                     ended_at: None,
                 };
                 self.changes
@@ -159,6 +163,9 @@ impl Checks {
                 ChangeStep::Reassign { partitions } => partitions
                     .iter()
                     .any(|change| change.partition == *id && !change.to.contains(broker)),
+                ChangeStep::Recover { partitions } => partitions
+                    .iter()
+                    .any(|recovery| recovery.partition == *id && may_remove(recovery, *broker)),
                 _ => false,
             };
             let steps = || plans().flat_map(|plan| &plan.steps);
@@ -202,6 +209,7 @@ impl Checks {
         let plans = self.plans.values().map(|(_, plan)| plan);
         let mut wanted = vec![initial];
         let mut was_cancelled = false;
+        let mut was_recovered = false;
         for step in plans
             .filter(|plan| matches!(plan.origin, Origin::Change { .. }))
             .flat_map(|plan| &plan.steps)
@@ -214,6 +222,11 @@ impl Checks {
                 Action::Change(ChangeStep::CancelReassignments { partitions }) => {
                     was_cancelled |= partitions.contains(&id);
                 }
+                Action::Change(ChangeStep::Recover { partitions }) => {
+                    was_recovered |= partitions.iter().any(|recovery| {
+                        recovery.partition == id && is_planned_order(recovery, replicas)
+                    });
+                }
                 action => {
                     let moves = action
                         .moves()
@@ -224,9 +237,10 @@ impl Checks {
             }
         }
 
-        wanted.iter().any(|wanted| {
-            *wanted == replicas || was_cancelled && has_same_brokers(wanted, replicas)
-        })
+        was_recovered
+            || wanted.iter().any(|wanted| {
+                *wanted == replicas || was_cancelled && has_same_brokers(wanted, replicas)
+            })
     }
 
     /// Returns a change that still runs, or a throttle that is left although no change runs.

@@ -8,11 +8,13 @@ use crate::kafka::protocol::{CallId, ElectionKind, ReplicationFactorChange, Requ
 use tanist_core::control::event::{CommittedRecord, OperationId};
 use tanist_core::decide::policy::Mode;
 use tanist_model::change::SettingOwner;
+use tanist_model::change::recovery::PartitionRecovery;
 use tanist_model::ids::{BrokerId, NodeId, Term};
 use tanist_model::plan::{Action, Plan, Step, StepCondition};
 use tanist_model::record::{Body, DecidedAction, NotSentReason, Record, StepOutcome, StepStatus};
 
 use super::kafka_requests::SentRequest;
+use super::recovery::is_shortened_order;
 use super::{Checks, Machine, Scene, SendPermit, Violation};
 
 /// Allowance for timers and rounding.
@@ -256,11 +258,14 @@ impl Checks {
             }),
             _ => None,
         };
+        let recoveries = self
+            .approved_recoveries(node, operation_id)
+            .unwrap_or_default();
         let written = SentWrite {
             node,
             operation: operation_id,
             call,
-            kind: request_kind(request),
+            kind: request_kind(request, &recoveries),
             settings_of,
         };
 
@@ -268,10 +273,10 @@ impl Checks {
         self.count_check("7");
         if let Request::ElectLeaders {
             kind: ElectionKind::Unclean,
-            ..
+            partitions,
         } = request
         {
-            scene.fail("7", Some(node), "asks for an unclean election".to_owned())?;
+            self.check_unclean_election(scene, node, partitions, &recoveries)?;
         }
 
         let known = self.operations.get(&(node, operation_id)).copied();
@@ -450,9 +455,10 @@ fn step_order_violation(permit: &SendPermit, step: &Step) -> Option<(&'static st
     None
 }
 
-fn request_kind(request: &Request) -> &'static str {
+fn request_kind(request: &Request, recoveries: &[PartitionRecovery]) -> &'static str {
     match request {
         _ if failover_partitions(request).next().is_some() => "removal",
+        _ if is_shortened_order(recoveries, request) => "reorder without unregistered brokers",
         Request::Reassign {
             factor_change: ReplicationFactorChange::Allowed,
             ..

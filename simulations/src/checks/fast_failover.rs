@@ -6,9 +6,10 @@ use std::time::Duration;
 use crate::kafka::fast_failover::{Cancel, failover_partitions};
 use crate::kafka::protocol::{CallId, Request};
 use crate::kafka::truth::RemovedReplica;
+use tanist_model::change::ChangeStep;
 use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover};
 use tanist_model::ids::{Actor, NodeId, PartitionId};
-use tanist_model::plan::Origin;
+use tanist_model::plan::{Action, Origin};
 
 use super::kafka_requests::SentRequest;
 use super::{Checks, Scene, Violation};
@@ -171,7 +172,13 @@ fn partitions_that_must_wait(scene: Scene<'_>, sent: SentRequest<'_>) -> Vec<Par
         Origin::Finding { .. } => false,
         Origin::Undo { by, .. } => *by != Actor::Tanist,
         Origin::Isolation { .. } => false,
-        Origin::Failback { .. } | Origin::Change { .. } => true,
+        Origin::Failback { .. } => true,
+        Origin::Change { .. } => !sent
+            .permit
+            .plan
+            .steps
+            .iter()
+            .any(|step| matches!(step.action, Action::Change(ChangeStep::Recover { .. }))),
     };
     match sent.request {
         Request::UnregisterBroker(broker) => {

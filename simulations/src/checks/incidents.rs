@@ -343,17 +343,24 @@ impl Checks {
     }
 
     pub(super) fn check_lost_records(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
+        // This finds the elections that may explain a loss, so it comes first.
+        self.check_stated_losses(scene)?;
+
         let truth = scene.kafka.truth();
-        let lost = truth.lost_ranges();
+        for loss in truth.lost_ranges().iter().skip(self.lost_ranges_checked) {
+            self.lost_ranges_checked += 1;
+            if !self.recoveries.explain_range(loss) {
+                let what = format!("acknowledged acks=all records are lost: {loss:?}");
+                scene.fail("S3", None, what)?;
+            }
+        }
+
         let unread = scene.consumers.losses();
-        let found = lost.len().saturating_add(unread.len());
-        if self.losses_reported < found {
-            self.losses_reported = found;
-            let newest = lost
-                .last()
-                .map(|loss| format!("acknowledged acks=all records are lost: {loss:?}"));
-            let newest = newest.or_else(|| unread.last().map(ToString::to_string));
-            return scene.fail("S3", None, newest.unwrap_or_default());
+        for loss in unread.iter().skip(self.consumer_losses_checked) {
+            self.consumer_losses_checked += 1;
+            if !self.recoveries.explain_consumer_loss(loss) {
+                scene.fail("S3", None, loss.to_string())?;
+            }
         }
 
         Ok(())

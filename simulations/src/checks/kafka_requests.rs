@@ -15,6 +15,7 @@ use tanist_model::plan::{Action, Move, Origin, Step};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::has_same_brokers;
 
+use super::recovery::{is_planned_order, recovery_and_order};
 use super::{AFTEREFFECTS_MAX, Checks, Scene, SendPermit, Violation};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -368,6 +369,20 @@ fn is_named(request: &Request, change: &ChangeStep) -> bool {
         ) => reassignments
             .iter()
             .all(|sent| sent.replicas.is_none() && partitions.contains(&sent.partition)),
+        (ChangeStep::Recover { partitions }, Request::Reassign { reassignments, .. }) => {
+            reassignments.iter().all(|sent| {
+                recovery_and_order(partitions, sent)
+                    .is_some_and(|(recovery, order)| is_planned_order(recovery, order))
+            })
+        }
+        (
+            ChangeStep::Recover { partitions },
+            Request::ElectLeaders {
+                partitions: sent, ..
+            },
+        ) => sent
+            .iter()
+            .all(|id| partitions.iter().any(|recovery| recovery.partition == *id)),
         (ChangeStep::ChangeSettings { settings }, Request::AlterSettings(sent)) => {
             let mut sent = sent
                 .iter()

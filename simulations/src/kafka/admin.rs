@@ -14,7 +14,7 @@ use super::protocol::{
 };
 use super::registry::IsrRemoval;
 use super::spec::{Version, WriteRate};
-use super::state::{FenceState, PartitionIndex, ProcessState, Topic};
+use super::state::{FenceState, PartitionIndex, ProcessState, Topic, UncleanElection};
 use super::{Kafka, scale, timing};
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
@@ -212,12 +212,43 @@ impl Kafka {
             return Err(ResponseError::PolicyViolation);
         }
 
+        if kind == ElectionKind::Unclean {
+            for (index, state) in &changes {
+                self.note_unclean_election(*index, state);
+            }
+        }
+
         let records = changes.len();
         if !changes.is_empty() {
             self.append_changes(changes, 0);
         }
 
         Ok((Reply::PartitionResults(outcomes).into(), records))
+    }
+
+    /// Keeps what each replica has, because the followers will cut their logs.
+    fn note_unclean_election(&mut self, index: PartitionIndex, next: &PartitionState) {
+        let (Some(partition), Some(leader)) = (self.partition(index), next.leader) else {
+            return;
+        };
+
+        let mut high_watermark = 0;
+        let mut kept_records = BTreeMap::new();
+        for replica in &partition.replicas {
+            high_watermark = replica.high_watermark.max(high_watermark);
+            let kept = partition.acknowledged_log.common_records(&replica.log);
+            kept_records.insert(replica.broker, kept);
+        }
+
+        let election = UncleanElection {
+            partition: partition.id,
+            leaderless_epoch: partition.state.leader_epoch,
+            leader,
+            acknowledged_end: partition.acknowledged_log.end(),
+            high_watermark,
+            kept_records,
+        };
+        self.unclean_elections.push(election);
     }
 
     fn elect_leader(

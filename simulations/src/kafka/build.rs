@@ -72,6 +72,7 @@ impl Kafka {
             topics_created: 0,
             stored_settings: BTreeMap::new(),
             lost_ranges: Vec::new(),
+            unclean_elections: Vec::new(),
             removed_replicas: Vec::new(),
             late_failovers: BTreeMap::new(),
             recent_states: super::recent_state::RecentStates::default(),

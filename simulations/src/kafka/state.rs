@@ -320,6 +320,28 @@ pub struct LostRange {
     pub at: Timestamp,
 }
 
+/// An unclean election that a request has caused, with the logs as they were just before.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UncleanElection {
+    pub partition: PartitionId,
+    /// The epoch in which the partition had no leader.
+    pub leaderless_epoch: LeaderEpoch,
+    pub leader: BrokerId,
+    /// The offset after the last record that was acknowledged with `acks=all`.
+    pub acknowledged_end: u64,
+    /// The highest one of all replicas. Records with `acks=1` move it beyond `acknowledged_end`.
+    pub high_watermark: u64,
+    /// How many of the records before `acknowledged_end` each replica has.
+    pub kept_records: BTreeMap<BrokerId, u64>,
+}
+
+impl UncleanElection {
+    /// Returns how many acknowledged records a broker has, or 0 if it has no log.
+    pub fn kept_by(&self, broker: BrokerId) -> u64 {
+        self.kept_records.get(&broker).copied().unwrap_or(0)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Catalogue {
     pub(super) topics: BTreeMap<TopicId, Topic>,

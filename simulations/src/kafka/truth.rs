@@ -11,7 +11,7 @@ use super::protocol::{Acks, CallId, Client, RecordId};
 use super::recent_state::KEPT_FOR;
 use super::spec::Version;
 use super::state::{BrokerRegistration, DiskState, FetchState, Partition, ProcessState};
-pub use super::state::{LostRange, RemovedReplica};
+pub use super::state::{LostRange, RemovedReplica, UncleanElection};
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{
     BrokerEpoch, BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
@@ -374,6 +374,11 @@ impl Truth<'_> {
     /// Returns all replicas that partitions have lost, in this order.
     pub fn removed_replicas(&self) -> &[RemovedReplica] {
         &self.kafka.removed_replicas
+    }
+
+    /// Returns the unclean elections that requests have caused, oldest first.
+    pub fn unclean_elections(&self) -> &[UncleanElection] {
+        &self.kafka.unclean_elections
     }
 
     /// Returns a broker that can still forward a fast failover of this partition, or repeat one.
