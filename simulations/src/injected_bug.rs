@@ -159,6 +159,10 @@ pub enum InjectedBug {
     DropsReplicas,
     /// The throttle of a change is never removed.
     KeepsThrottles,
+    /// All surviving copies seem to have the same leader epoch, so a recovery elects the longest.
+    ElectsLongestLog,
+    /// The high watermarks of surviving copies seem ten times as high as they are.
+    OverstatesLoss,
     /// Kafka commits records with a single in-sync replica and allows unclean elections.
     UncleanKafka,
 }

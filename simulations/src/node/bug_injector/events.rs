@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crate::injected_bug::InjectedBug;
 use tanist_core::control::event::{Event, NodeRole};
 use tanist_model::finding::{FindingKind, GrayFailure};
-use tanist_model::ids::NodeId;
-use tanist_model::observation::{ConnectionEvent, Fact, Observation, PingOutcome};
+use tanist_model::ids::{LeaderEpoch, NodeId, Offset};
+use tanist_model::observation::{ConnectionEvent, CopyAnswer, Fact, Observation, PingOutcome};
 use tanist_model::record::StepStatus;
 use tanist_model::review::{ModelReply, Review, ReviewAnswer, ReviewVerdict};
 use tanist_model::topology::PartitionSet;
@@ -112,7 +112,8 @@ impl BugInjector {
                 self.answer_early_step();
                 self.take_injected_events()
             }
-            (_, event) => {
+            (bug, mut event) => {
+                alter_copies(bug, &mut event);
                 self.events_seen = self.events_seen.wrapping_add(1);
                 self.track_event(&event);
                 vec![event]
@@ -185,6 +186,30 @@ impl BugInjector {
                     .values()
                     .map(|topic| topic.name.as_str());
                 self.topic_names = names.collect::<Vec<_>>().join(" ");
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Changes what a broker has told about its replicas of partitions without a leader.
+fn alter_copies(bug: InjectedBug, event: &mut Event) {
+    let Event::Observed(Observation {
+        fact: Fact::Copies(reading),
+        ..
+    }) = event
+    else {
+        return;
+    };
+
+    for (_, answer) in Arc::make_mut(&mut reading.copies).values_mut() {
+        match (bug, answer) {
+            (InjectedBug::ElectsLongestLog, CopyAnswer::Described(copy)) => {
+                copy.last_epoch = Some(LeaderEpoch(0));
+                copy.last_epoch_start = Offset(0);
+            }
+            (InjectedBug::OverstatesLoss, CopyAnswer::Described(copy)) => {
+                copy.high_watermark = Offset(copy.high_watermark.0.saturating_mul(10));
             }
             _ => {}
         }
