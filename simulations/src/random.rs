@@ -6,6 +6,7 @@
 
 mod changes;
 mod episodes;
+mod lost_disk;
 mod rare_settings;
 mod second_faults;
 mod shrink;
@@ -147,6 +148,7 @@ impl RandomWorld {
         let commands = self.commands(episodes);
         let mut player = Player::with_measurement();
         let mut run = RandomRun::default();
+        let mut failed_after_comparison = false;
         for command in commands {
             if let Command::Inflict(_) | Command::Node(..) | Command::Link(..) = &command {
                 let kind = command
@@ -158,11 +160,13 @@ impl RandomWorld {
                 count(&mut run.faults, kind);
             }
 
+            let was_compared = player.judgement().is_some();
             let timeline = player.run(&command);
             timeline
                 .iter()
                 .for_each(|(_, event)| count_record(&mut run.records, event));
             if player.violation().is_some() {
+                failed_after_comparison = was_compared;
                 break;
             }
             if let Some(world) = player.world() {
@@ -180,10 +184,11 @@ impl RandomWorld {
 
         run.violation = player.violation().cloned();
         run.comparison = player.judgement().cloned();
-        if run
-            .comparison
-            .as_ref()
-            .is_some_and(|comparison| comparison.verdict == Verdict::WorseAfterPerson)
+        if !failed_after_comparison
+            && run
+                .comparison
+                .as_ref()
+                .is_some_and(|comparison| comparison.verdict == Verdict::WorseAfterPerson)
         {
             run.violation = self.violation_without_changes(episodes);
         }
@@ -212,7 +217,8 @@ impl RandomWorld {
         self.play(&others).violation
     }
 
-    /// Returns all commands of a run, from `world` to the comparison with Kafka alone.
+    /// Returns all commands of a run, from `world` to the comparison with Kafka alone. In some
+    /// worlds, a lost disk and a recovery follow.
     pub fn commands(&self, episodes: &[Episode]) -> Vec<Command> {
         let mut timed_commands: Vec<(Duration, u8, Command)> = Vec::new();
         for episode in episodes {
@@ -274,6 +280,7 @@ impl RandomWorld {
         );
         commands.push(Command::Converge(CONVERGE_TIMEOUT));
         commands.push(Command::Expect(Expectation::NeverWorse));
+        commands.extend(lost_disk::draw(self));
         commands
     }
 

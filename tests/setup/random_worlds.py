@@ -22,6 +22,9 @@ FALSE_ALARMS_MAX = 0
 # to cause one.
 WORLDS_PER_LOSS_MIN = 100
 
+# About one world in ten ends with a recovery. If check S18 never runs in this many worlds, they no longer reach the election.
+WORLDS_PER_RECOVERY_MAX = 100
+
 tanist, seeds, minutes = sys.argv[1], int(sys.argv[2]), (sys.argv[3:] or ["10"])[0]
 cores = len(os.sched_getaffinity(0))
 begun = time.time()
@@ -54,6 +57,10 @@ for what, counts, limit in [
 ]:
     print(f"{what}: {sum(counts.values())}, at most {limit} may occur; seeds: {[seed for seed in counts if counts[seed]]}")
     failed |= limit < sum(counts.values())
+
+recovered = [run["seed"] for run in runs if "S18" in run["probes"]]
+print(f"recovered partitions: {total('probes')['S18']}; seeds: {recovered}")
+failed |= len(recovered) < seeds // WORLDS_PER_RECOVERY_MAX
 
 # A world also fails if it is worse when it is played again without people's changes.
 compared = [run["comparison"] | ({"verdict": "worse"} if run["violation"] else {}) for run in runs if run["comparison"]]

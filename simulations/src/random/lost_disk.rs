@@ -1,0 +1,150 @@
+//! The end of some random simulations: two brokers die, the disk of a third one fails, and a person
+//! recovers the partitions without a leader.
+//!
+//! It follows the comparison with Kafka alone. No person recovers anything in that run, so Tanist
+//! would look better than it is.
+
+use std::time::Duration;
+
+use super::rare_settings::RareSettings;
+use super::{CONVERGE_TIMEOUT, RandomWorld};
+use crate::kafka::fault::{Direction, Fault, FaultKind, TANIST_NODES};
+use crate::scenario::{ChangeAction, Command, NodeAction, OperatorAction};
+use crate::sim_rng::SimRng;
+use tanist_core::decide::policy::Mode;
+use tanist_model::ids::{BrokerId, NodeId};
+use tanist_model::time::truncate_to_ms;
+
+/// Of the worlds that allow a recovery. That is about a tenth of all worlds.
+const LOST_DISK_PERMILLE: u64 = 120;
+
+/// How often the first broker dies with records that no follower has copied.
+const DIVERGED_PERMILLE: u64 = 400;
+
+/// How often the first broker returns only after the recovery is planned.
+const LATE_RETURN_PERMILLE: u64 = 250;
+
+/// Kafka fences a broker after 9 s, so the next fault can come before or after that.
+const FAULT_GAP: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(15));
+
+/// After this time, Kafka has fenced a dead broker.
+const FENCED_AFTER: Duration = Duration::from_secs(12);
+
+/// A broker registers when its old session has expired, and Tanist reads its copies within 5 s.
+const COPIES_READ_AFTER: Duration = Duration::from_secs(20);
+
+const APPROVAL_TIME: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(6));
+
+/// Returns the commands, or none for most seeds. All brokers must be healthy before.
+pub(super) fn draw(world: &RandomWorld) -> Vec<Command> {
+    let mut rng = SimRng::for_purpose(world.seed, "lost disk");
+    let rare = RareSettings::draw(world);
+
+    // In combined mode, the controllers would lose their majority.
+    let allows_recovery = world.brokers >= 3 && !rare.combined && rare.mode != Mode::Observe;
+    if !allows_recovery || !rng.true_with_permille(LOST_DISK_PERMILLE) {
+        return Vec::new();
+    }
+
+    let [first, second, last] = draw_neighbours(&mut rng, world);
+    let disk_failure = Fault::at(FaultKind::DiskFail, last);
+    let mut commands = draw_first_death(&mut rng, first);
+    commands.extend([
+        wait(&mut rng, FAULT_GAP),
+        Command::Inflict(Fault::kill(second)),
+        Command::Run(FENCED_AFTER),
+        Command::Inflict(disk_failure.clone()),
+        wait(&mut rng, FAULT_GAP),
+        Command::Heal(Fault::kill(second)),
+    ]);
+
+    let mut nodes = TANIST_NODES.to_vec();
+    if let Some((missing, _)) = rare.final_node_fault {
+        nodes.retain(|node| *node != missing);
+    }
+    let via = rng.choose(&nodes).copied().unwrap_or(NodeId(1));
+
+    let first_returns = Command::Heal(Fault::kill(first));
+    let read = Command::Run(COPIES_READ_AFTER);
+    let recover = request(via, ChangeAction::Recover(None));
+    commands.extend(if rng.true_with_permille(LATE_RETURN_PERMILLE) {
+        [read, recover, first_returns]
+    } else {
+        [first_returns, read, recover]
+    });
+
+    let (begin, end) = draw_interruption(&mut rng, second, &nodes).unzip();
+    commands.push(wait(&mut rng, APPROVAL_TIME));
+    commands.extend(begin);
+    commands.push(request(via, ChangeAction::Approve));
+    commands.push(wait(&mut rng, APPROVAL_TIME));
+    commands.extend(end);
+
+    // If the copies have changed, the first approval has only replaced the plan.
+    commands.extend([
+        wait(&mut rng, APPROVAL_TIME),
+        request(via, ChangeAction::Approve),
+        wait(&mut rng, FAULT_GAP),
+        Command::Heal(disk_failure),
+        Command::Converge(CONVERGE_TIMEOUT),
+    ]);
+    commands
+}
+
+/// Returns three brokers that share partitions, in a random order.
+fn draw_neighbours(rng: &mut SimRng, world: &RandomWorld) -> [BrokerId; 3] {
+    let count = u64::from(world.brokers);
+    let start = rng.below(count);
+    let mut brokers =
+        [0_u64, 1, 2].map(|next| BrokerId(i32::try_from((start + next) % count + 1).unwrap_or(1)));
+    brokers.sort_by_cached_key(|_| rng.next_u64());
+    brokers
+}
+
+fn draw_first_death(rng: &mut SimRng, broker: BrokerId) -> Vec<Command> {
+    let kill = Command::Inflict(Fault::kill(broker));
+    if !rng.true_with_permille(DIVERGED_PERMILLE) {
+        return vec![kill];
+    }
+
+    let freeze = Fault::at(FaultKind::ReplicationFreeze(Direction::Both), broker);
+    vec![
+        Command::Inflict(freeze.clone()),
+        wait(rng, FAULT_GAP),
+        kill,
+        Command::Heal(freeze),
+    ]
+}
+
+/// Returns the beginning and the end of a fault during the approval, in half of the cases.
+fn draw_interruption(
+    rng: &mut SimRng,
+    survivor: BrokerId,
+    nodes: &[NodeId],
+) -> Option<(Command, Command)> {
+    let fault = match rng.below(6) {
+        0 => Fault::kill(survivor),
+        1 => Fault::hang(survivor),
+        2 => {
+            let node = *rng.choose(nodes)?;
+            return Some((
+                Command::Node(node, NodeAction::Crash),
+                Command::Node(node, NodeAction::Restart),
+            ));
+        }
+        _ => return None,
+    };
+    Some((Command::Inflict(fault.clone()), Command::Heal(fault)))
+}
+
+fn wait(rng: &mut SimRng, range: (Duration, Duration)) -> Command {
+    Command::Run(truncate_to_ms(rng.duration_in(range)))
+}
+
+fn request(via: NodeId, action: ChangeAction) -> Command {
+    Command::Operator {
+        by: "alice".to_owned(),
+        via,
+        action: OperatorAction::Change(action),
+    }
+}
