@@ -8,7 +8,6 @@ use crate::kafka::protocol::{CallId, ElectionKind, ReplicationFactorChange, Requ
 use tanist_core::control::event::{CommittedRecord, OperationId};
 use tanist_core::decide::policy::Mode;
 use tanist_model::change::SettingOwner;
-use tanist_model::change::recovery::PartitionRecovery;
 use tanist_model::ids::{BrokerId, NodeId, Term};
 use tanist_model::plan::{Action, Plan, Step, StepCondition};
 use tanist_model::record::{Body, DecidedAction, NotSentReason, Record, StepOutcome, StepStatus};
@@ -23,7 +22,7 @@ const TIMER_SLACK: Duration = Duration::from_millis(2);
 /// How soon all nodes must know of a pause file: a poll every 250 ms, a report and a commit.
 const PAUSE_FILE_DELAY_MAX: Duration = Duration::from_secs(2);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct SentWrite {
     pub(super) node: NodeId,
     pub(super) operation: OperationId,
@@ -31,6 +30,9 @@ pub(super) struct SentWrite {
     pub(super) kind: &'static str,
     /// The broker whose settings it changes. Each broker gets a request of its own.
     pub(super) settings_of: Option<BrokerId>,
+    /// The request, if it is one of the shorter lists that a recovery tries on Kafka 3.9. Each of
+    /// them may be sent once.
+    pub(super) shortened_order: Option<Request>,
 }
 
 /// Enough for a few operations that try every broker.
@@ -265,8 +267,9 @@ impl Checks {
             node,
             operation: operation_id,
             call,
-            kind: request_kind(request, &recoveries),
+            kind: request_kind(request),
             settings_of,
+            shortened_order: is_shortened_order(&recoveries, request).then(|| request.clone()),
         };
 
         self.check_not_resent(scene, written)?;
@@ -332,11 +335,11 @@ impl Checks {
             write.call != written.call
                 && SentWrite {
                     call: written.call,
-                    ..**write
+                    ..(*write).clone()
                 } == written
         };
         let again = self.sent_writes.iter().any(|write| same(&write));
-        self.sent_writes.push_back(written);
+        self.sent_writes.push_back(written.clone());
         while self.sent_writes.len() > SENT_WRITES_MAX {
             self.sent_writes.pop_front();
         }
@@ -455,10 +458,9 @@ fn step_order_violation(permit: &SendPermit, step: &Step) -> Option<(&'static st
     None
 }
 
-fn request_kind(request: &Request, recoveries: &[PartitionRecovery]) -> &'static str {
+fn request_kind(request: &Request) -> &'static str {
     match request {
         _ if failover_partitions(request).next().is_some() => "removal",
-        _ if is_shortened_order(recoveries, request) => "reorder without unregistered brokers",
         Request::Reassign {
             factor_change: ReplicationFactorChange::Allowed,
             ..
