@@ -8,6 +8,8 @@
 //! Time limits are long, because the machine may be busy. The output shows the measured times.
 #![cfg(test)]
 
+#[path = "../common/acls.rs"]
+mod acls;
 #[path = "../common/alone.rs"]
 mod alone;
 mod attacks;
@@ -16,6 +18,7 @@ mod dry_runs;
 mod faults;
 mod gray;
 mod harmless;
+mod last_copy;
 mod late_requests;
 mod limits;
 mod lost_host;
@@ -32,6 +35,7 @@ mod runner;
 
 use std::process::ExitCode;
 
+use tanist_lab::options::KAFKA_DEFAULT;
 use tanist_lab::{ClusterOptions, DiskKind, KraftMode};
 
 use runner::{Case, Group, Runner};
@@ -186,6 +190,27 @@ const REPEATS: Group = Group {
     cases: &[case!(repeated_requests::repeated_failover_costs_no_replica)],
 };
 
+/// Each of these cases needs a cluster without topics.
+const LAST_COPY: Group = Group {
+    name: "last-copy",
+    cluster: || last_copy::cluster(KAFKA_DEFAULT),
+    trio: |_| mode_auto(),
+    cases: &[case!(last_copy::best_copies_lead_on_kafka_4)],
+};
+
+const LAST_COPY_KAFKA_3: Group = Group {
+    name: "last-copy-kafka-3",
+    cluster: || last_copy::cluster("3.9.1"),
+    cases: &[case!(last_copy::best_copies_lead_on_kafka_3)],
+    ..LAST_COPY
+};
+
+const MANY_LAST_COPIES: Group = Group {
+    name: "many-last-copies",
+    cases: &[case!(last_copy::thousand_partitions_are_planned_in_time)],
+    ..LAST_COPY
+};
+
 /// Such a cluster needs root.
 fn freezable_disks(brokers: i32) -> ClusterOptions {
     ClusterOptions {
@@ -209,6 +234,9 @@ fn main() -> ExitCode {
         ZONES,
         RESET_CLIENTS,
         REPEATS,
+        LAST_COPY,
+        LAST_COPY_KAFKA_3,
+        MANY_LAST_COPIES,
     ] {
         runner.add_group(group);
     }
