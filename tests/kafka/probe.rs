@@ -5,16 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
     Configured, Connection, ElectionKind, Endpoint, Options, Order, ReplicationFactorChange,
-    Rights, TopicPartition,
+    ResponseError, Rights, TopicPartition,
 };
 use tanist::adapters::kafka::{KafkaOptions, KafkaProbe};
 use tanist::ports::Probe;
-use tanist_lab::{self, Cluster, ClusterOptions, Fault, Listener, NodeId};
+use tanist_core::kafka::{Network, Peer, Purpose, Reply, Request};
+use tanist_lab::{self, Acks, Cluster, ClusterOptions, Fault, LabRequests, Listener, NodeId};
 use tanist_model::change::TopicToCreate;
-use tanist_model::ids::{self, BrokerId, ClusterId};
+use tanist_model::ids::{BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, TopicId};
 use tanist_model::observation::{
     ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeRequest,
 };
@@ -134,7 +136,7 @@ fn leader(topology: &Topology, number: i32) -> Option<i32> {
         .iter()
         .find(|(_, topic)| topic.name == TOPIC)?
         .0;
-    let partition = ids::PartitionId {
+    let partition = PartitionId {
         topic: *topic,
         number,
     };
@@ -170,6 +172,7 @@ async fn probe_reports_healthy_cluster_and_faults() {
 
     healthy_cluster_is_reported_completely(&mut watch).await;
     leader_move_passes_catch_up_check(&mut watch).await;
+    follower_describes_its_copy(&watch).await;
     refused_new_connections_are_reported(&mut watch).await;
     killed_broker_is_reported_as_refused(&mut watch).await;
     restarted_broker_is_reported_as_back(&mut watch).await;
@@ -252,6 +255,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 | Fact::BrokerSettings { .. }
                 | Fact::LocalHealth(_)
                 | Fact::Sample(_)
+                | Fact::Copies(_)
                 | Fact::Forwarded { .. }
                 | Fact::LateAnswer(_)
                 | Fact::Unavailable { .. }
@@ -349,6 +353,55 @@ async fn leader_move_passes_catch_up_check(watch: &mut Watch) {
     );
     assert!(seen_at.since(sent) < Duration::from_secs(3));
     assert_eq!(elected.await.unwrap().unwrap().body[0].error, None);
+}
+
+/// Broker 1 has just taken over partition 0, so its first record begins a new epoch.
+async fn follower_describes_its_copy(watch: &Watch) {
+    let leader = watch.admin().await;
+    let record = [(TopicPartition::new(TOPIC, 0), Bytes::from_static(b"first"))];
+    let deadline = clock::now() + PATIENCE;
+    loop {
+        let answer = leader.produce(&record, Acks::All, WITHIN).await.unwrap();
+        if answer.body[0].offset.is_ok() {
+            break;
+        }
+        assert!(clock::now() < deadline, "{answer:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+
+    let topic = watch.cluster.await_in_sync(TOPIC, PATIENCE).await.unwrap();
+    let partition = topic.partitions.iter().find(|view| view.index == 0);
+    let epoch = partition.unwrap().leader_epoch.unwrap();
+    let id = PartitionId {
+        topic: TopicId(*topic.id.as_bytes()),
+        number: 0,
+    };
+    let network = &watch.probe.client.network;
+    let (follower, _) = network
+        .connect(Peer::Broker(BrokerId(2)), Purpose::Offsets, WITHIN)
+        .await
+        .unwrap();
+
+    for (asked, expected) in [
+        (epoch - 1, Ok(Offset(0))),
+        (epoch, Ok(Offset(1))),
+        (epoch + 1, Err(ResponseError::OffsetOutOfRange)),
+    ] {
+        let request = Request::FetchEpochEnds([(id, LeaderEpoch(asked))].into());
+        let reply = network.call(&follower, request, WITHIN).await.unwrap();
+        let Reply::FetchedEpochEnds(ends) = reply else {
+            panic!("{reply:?}")
+        };
+        let end = ends[&id].map(|fetched| fetched.end);
+        assert_eq!(end, expected, "end of epoch {asked}, in epoch {epoch}");
+    }
+
+    let request = Request::OpenTransactions(vec![id]);
+    let reply = network.call(&follower, request, WITHIN).await.unwrap();
+    let Reply::OpenTransactions(open) = reply else {
+        panic!("{reply:?}")
+    };
+    assert_eq!(open, BTreeMap::from([(id, BTreeSet::new())]));
 }
 
 async fn refused_new_connections_are_reported(watch: &mut Watch) {
