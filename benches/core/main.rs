@@ -8,6 +8,7 @@
 //! The benchmark measures the CPU time of its thread, so that a busy machine does not change the
 //! result.
 
+mod recovery;
 mod table;
 mod trends;
 mod what_if;
@@ -254,10 +255,16 @@ fn cpu_time() -> anyhow::Result<Duration> {
 const PARTITION_COUNTS: [i32; 4] = [10_000, 50_000, 100_000, 200_000];
 
 fn main() -> anyhow::Result<()> {
+    // `cargo bench --bench core -- recover` writes only that table.
+    if std::env::args().any(|argument| argument == "recover") {
+        return recovery::write();
+    }
+
     trends::write()?;
     // `cargo bench --bench core -- whatif` leaves out the decisions, which take longest.
     if !std::env::args().any(|argument| argument == "whatif") {
         table::write()?;
     }
-    what_if::write()
+    what_if::write()?;
+    recovery::write()
 }

@@ -14,7 +14,7 @@ use tanist_core::decide::policy::{Mode, Policy};
 
 use super::{LAYOUTS, PARTITION_COUNTS, ReplicaLayout, cpu_time, decide, topology, tracker};
 
-const RUNS: usize = 21;
+pub(super) const RUNS: usize = 21;
 
 /// One cell of the table and one line of the results file.
 #[derive(Debug, Serialize)]

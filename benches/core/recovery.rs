@@ -1,0 +1,123 @@
+//! Writes the table about `tanist recover` in BENCHMARKS.md: the plan for 1,000 partitions whose
+//! last in-sync replica is gone.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use tanist_core::decide::change::{PlannedWork, plan_change};
+use tanist_core::decide::policy::Policy;
+use tanist_core::decide::readings::Readings;
+use tanist_model::change::ChangeRequest;
+use tanist_model::change::recovery::{RecoveryScope, SurvivingCopy};
+use tanist_model::ids::{BrokerId, LeaderEpoch, Offset};
+use tanist_model::observation::{CopiesReading, CopyAnswer, Fact, Observation, TopologyReading};
+use tanist_model::topology::{BrokerState, Topology};
+
+use super::table::{RUNS, replace_table};
+use super::{NOW, ReplicaLayout, cpu_time, topology};
+
+const LEADERLESS: usize = 1_000;
+const GOAL: Duration = Duration::from_secs(5);
+
+const DEAD: BrokerId = BrokerId(1);
+const SHORTER: BrokerId = BrokerId(2);
+const BEST: BrokerId = BrokerId(3);
+
+pub(super) fn write() -> anyhow::Result<()> {
+    let mut rows = "| partitions in the cluster | CPU time |\n| ---: | ---: |\n".to_owned();
+    for thousands in [1, 200] {
+        let took = median_time(&readings(thousands * 1_000))?;
+        ensure!(took <= GOAL, "the plan took {took:?}; the goal is {GOAL:?}");
+
+        let tenths = took.as_micros() / 100;
+        writeln!(
+            rows,
+            "| {thousands},000 | {}.{} ms |",
+            tenths / 10,
+            tenths % 10
+        )?;
+    }
+
+    replace_table("recover", &rows)
+}
+
+fn median_time(readings: &Readings) -> anyhow::Result<Duration> {
+    let request = ChangeRequest::Recover {
+        scope: RecoveryScope::All,
+    };
+    let work = PlannedWork::default();
+    let policy = Policy::default();
+
+    let mut runs = Vec::new();
+    for _ in 0..RUNS {
+        let start = cpu_time()?;
+        let plan = plan_change(&request, readings, &BTreeMap::new(), &work, &policy)
+            .map_err(|why| anyhow!("the recovery was refused: {why:?}"))?;
+        runs.push(cpu_time()?.saturating_sub(start));
+
+        let right = plan
+            .recoveries()
+            .filter(|recovery| recovery.new_leader() == BEST);
+        assert_eq!(right.count(), LEADERLESS, "the best copies must lead");
+    }
+
+    runs.sort_unstable();
+    runs.get(RUNS / 2).copied().context("nothing was measured")
+}
+
+/// Returns what a node knows once it has read the surviving copies.
+fn readings(partitions: i32) -> Readings {
+    let mut topology = topology(partitions, ReplicaLayout::LeadsAllSameOrder);
+    if let Some(dead) = topology.brokers.get_mut(&DEAD) {
+        dead.state = BrokerState::Fenced;
+    }
+    for (index, partition) in topology.partitions.values_mut().enumerate() {
+        partition.leader_epoch.0 += 1;
+        if index < LEADERLESS {
+            partition.leader = None;
+            partition.isr.clear();
+            partition.elr.insert(DEAD);
+        } else {
+            partition.leader = Some(BEST);
+            partition.isr.remove(&DEAD);
+        }
+    }
+
+    let shorter = copies(&topology, SHORTER, Offset(1_000));
+    let best = copies(&topology, BEST, Offset(5_000));
+    let metadata = Fact::Topology(TopologyReading {
+        topology: Arc::new(topology),
+        sources: [SHORTER, BEST].into(),
+        sent_at: NOW,
+    });
+
+    let mut readings = Readings::default();
+    for fact in [metadata, shorter, best] {
+        readings.note(&Observation { at: NOW, fact });
+    }
+    readings
+}
+
+fn copies(topology: &Topology, broker: BrokerId, log_end: Offset) -> Fact {
+    let mut copies = BTreeMap::new();
+    for (id, partition) in topology.partitions.iter().take(LEADERLESS) {
+        let copy = SurvivingCopy {
+            broker,
+            last_epoch: Some(LeaderEpoch(partition.leader_epoch.0 - 1)),
+            last_epoch_start: Offset(0),
+            log_end,
+            high_watermark: log_end,
+            open_transactions: Some(Vec::new()),
+        };
+        copies.insert(*id, (partition.leader_epoch, CopyAnswer::Described(copy)));
+    }
+
+    Fact::Copies(CopiesReading {
+        broker,
+        sent_at: NOW,
+        copies: Arc::new(copies),
+    })
+}
