@@ -15,7 +15,7 @@ OPTIMISE := $(foreach crate,model core sim,--config profile.dev.package.tanist-$
 # Random worlds need the speed of a release build, and `debug_assert!`.
 ASSERT := $(foreach crate,model text core,--config profile.release.package.tanist-$(crate).debug-assertions=true)
 
-.PHONY: help setup test test-programs test-simulations check soak demo bless simulator scenarios simulate injected-bugs differential deny \
+.PHONY: help setup test test-programs test-simulations check soak demo bless simulator checked scenarios simulate injected-bugs differential deny \
 	bench bench-failover bench-node bench-sim release dist dist-test clean
 
 help: ## lists the targets
@@ -56,11 +56,8 @@ check: ## checks format, lints, unit tests and scenarios; needs no cluster
 	cargo test --locked --workspace --test logic layers
 	$(MAKE) --no-print-directory scenarios
 
-soak: setup deny ## runs every case on real clusters, 1,000 random worlds and all injected bugs; takes hours
-	$(MAKE) --no-print-directory simulate
-	@: >$(SKIPPED)
-	cargo test --locked --workspace --features soak --no-fail-fast
-	@sort $(SKIPPED) | uniq -c | sed 's/^/skipped on this machine: /'
+soak: setup ## runs every case on real clusters, 1,000 random worlds and all injected bugs; takes hours, and continues where it stopped (BUDGET=minutes ONLY=regex)
+	@exec tests/setup/soak.py $(if $(BUDGET),--budget=$(BUDGET)) --only='$(value ONLY)'
 
 demo: ## starts a real Kafka cluster and Tanist, and kills a leader (KEEP=1 keeps them running, SECURE=1 uses TLS and SCRAM, LLM=off asks no model)
 	@LLM=$(LLM) tests/setup/setup.sh demo
@@ -81,8 +78,10 @@ scenarios: simulator ## plays all scenarios and compares the output with the fil
 	find simulations -name '*.scn' -print0 | \
 		xargs -0 -P "$$(nproc)" -n 1 $(SIMULATOR) simulate --no-summary -o json >$(TARGET)/tmp/scenarios.ndjson
 
-simulate: scenarios ## plays all scenarios and random worlds (SEEDS=1000 MINUTES=10), and compares them with Kafka alone
+checked:
 	CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --release --target-dir $(TARGET)/checked $(ASSERT)
+
+simulate: scenarios checked ## plays all scenarios and random worlds (SEEDS=1000 MINUTES=10), and compares them with Kafka alone
 	tests/setup/random_worlds.py $(TARGET)/checked/release/tanist $(or $(SEEDS),1000) $(or $(MINUTES),10) BENCHMARKS.md
 
 injected-bugs: release ## finds out which check reports which injected bug, and writes docs/injected-bugs.md
