@@ -8,6 +8,7 @@ use comfy_table::presets::ASCII_MARKDOWN;
 
 use super::results::{Measurement, RunConditions};
 use crate::LabError;
+use tanist_text::render::count_text;
 
 pub(super) fn write(page: &Path, name: &str, section: &str) -> Result<(), LabError> {
     let old = fs::read_to_string(page).map_err(LabError::file("read", page))?;
@@ -66,9 +67,9 @@ pub(super) fn describe_conditions<F: Measurement>(measurements: &[&F]) -> String
     );
     let load = load_range(measurements);
     format!(
-        "{} runs. Kafka {kafka}; cores: {cores}; load average in the minute before a run: \
+        "{}. Kafka {kafka}; cores: {cores}; load average in the minute before a run: \
          {load}; build of Tanist: {builds}.",
-        runs.len()
+        count_text(runs.len(), "run")
     )
 }
 

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::page;
 use crate::LabError;
 use crate::options::KAFKA_DEFAULT;
+use tanist_text::render::count_text;
 
 pub(super) trait Measurement: Serialize + DeserializeOwned {
     /// Returns the name that identifies the run.
@@ -67,8 +68,8 @@ impl BenchArgs {
         let page = self.page.display();
         let file = self.results_file(name);
         println!(
-            "{page}: updated the table from {} runs in {}",
-            results.all().len(),
+            "{page}: updated the table from {} in {}",
+            count_text(results.all().len(), "run"),
             file.display()
         );
         Ok(())

@@ -11,6 +11,7 @@ use super::measurement::FailoverMeasurement;
 use super::testbed::DataStorage;
 use super::{Arm, LeaderFault, PARTITION_COUNTS};
 use crate::bench::page::{self, seconds};
+use tanist_text::render::count_text;
 
 const RELEASE: &str = "release";
 
@@ -99,13 +100,13 @@ fn describe_conditions(table_key: &TableKey, measurements: &[&FailoverMeasuremen
         DataStorage::Disk => "on a disk",
     };
 
-    let runs = measurements.len();
+    let runs = count_text(measurements.len(), "run");
     let set: String = settings
         .iter()
         .map(|line| format!(" with `{line}`"))
         .collect();
     format!(
-        "{runs} runs. Kafka {kafka}{set}, its data {data}; cores: {cores}; load average in the \
+        "{runs}. Kafka {kafka}{set}, its data {data}; cores: {cores}; load average in the \
          minute before a run: {load}."
     )
 }
