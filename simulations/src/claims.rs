@@ -14,8 +14,9 @@ use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::record::{Body, Record};
 use tanist_model::time::Timestamp;
 
-/// Smaller errors are not clear. Tanist reads log ends once a second, and a follower can wait a
-/// second before it fetches from a new leader. Kafka's sessions begin with a heartbeat, every 2 s.
+/// Smaller errors are not clear. A follower can wait a second before it fetches from a new leader,
+/// and Kafka's sessions begin with a heartbeat, every 2 s. Tanist reads log ends only every 5 s,
+/// unless they look suspicious. This limit makes no allowance for that.
 const CLEAR_ERROR: Duration = Duration::from_secs(2);
 
 /// How long after the end of a plain outage Tanist must know its length.
