@@ -27,7 +27,7 @@ x-broker-settings: &broker-settings
   KAFKA_REPLICA_FETCH_BACKOFF_MS: 100
 
 # Keeps the name and address of a killed broker, as a real machine does. Docker removes both when a container ends.
-# Tanist cannot tell that from a fault of its own network, and would leave the failover to Kafka.
+# Tanist would treat that as a silent broker, and wait 3 s before it acts.
 x-host: &host
   <<: *kafka
   command: sleep infinity
