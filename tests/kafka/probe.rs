@@ -258,6 +258,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 | Fact::Copies(_)
                 | Fact::Forwarded { .. }
                 | Fact::LateAnswer(_)
+                | Fact::LeaderEpochEnds(_)
                 | Fact::Unavailable { .. }
                 | Fact::LogDirs(_)
                 | Fact::Offsets(_)

@@ -1,6 +1,8 @@
-//! Records that a partition has lost.
+//! Records that a partition has lost, and the leader epochs that show it.
 
-use crate::ids::BrokerId;
+use std::collections::BTreeMap;
+
+use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use crate::time::Timestamp;
 
 /// Acknowledged records that the present leader of a partition does not have.
@@ -12,4 +14,29 @@ pub struct LostRecords {
     pub old_leader: BrokerId,
     pub new_leader: BrokerId,
     pub noticed_at: Timestamp,
+}
+
+/// Asks a leader where an earlier epoch ends in its log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EpochQuery {
+    pub earlier: LeaderEpoch,
+    /// The broker answers only if it leads in this epoch.
+    pub current: LeaderEpoch,
+}
+
+/// A leader's answer to an [`EpochQuery`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LeaderEpochEnd {
+    /// The newest epoch in the log up to the requested one, or the requested one if there is none.
+    pub epoch: LeaderEpoch,
+    /// Where the next epoch of the log begins.
+    pub end: Offset,
+}
+
+/// The queries that one leader has received, and its answers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EpochEndsReading {
+    pub queries: BTreeMap<PartitionId, EpochQuery>,
+    /// Partitions with an error are missing.
+    pub ends: BTreeMap<PartitionId, LeaderEpochEnd>,
 }

@@ -14,6 +14,7 @@ use super::ids::{
     BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, Offset, PartitionId, TopicId,
 };
 use super::login::LoginFailure;
+use super::lost_records::{EpochEndsReading, EpochQuery};
 use super::time::{Millis, OptionalMillis, Timestamp};
 use super::topology::{OngoingReassignment, Topology};
 use crate::json::{is_default, schema_as};
@@ -84,6 +85,8 @@ pub enum Fact {
         broker: BrokerId,
         settings: Arc<BrokerSettings>,
     },
+    /// The answer to [`ProbeRequest::LeaderEpochEnds`].
+    LeaderEpochEnds(EpochEndsReading),
     /// What a broker has said about itself on a new connection.
     Release {
         broker: BrokerId,
@@ -120,6 +123,7 @@ impl Fact {
             | Self::Reassignments { .. }
             | Self::TopicSettings { .. }
             | Self::BrokerSettings { .. }
+            | Self::LeaderEpochEnds(_)
             | Self::Release { .. }
             | Self::LateAnswer(_)
             | Self::LocalHealth(_) => None,
@@ -177,6 +181,11 @@ pub enum ProbeRequest {
     /// The log ends of a few partitions on each of these brokers, with the high watermarks of those
     /// that it leads.
     Sample(BTreeMap<BrokerId, BTreeSet<PartitionId>>),
+    /// Where earlier epochs end in a leader's logs. Without an answer, there is no observation.
+    LeaderEpochEnds {
+        leader: BrokerId,
+        queries: BTreeMap<PartitionId, EpochQuery>,
+    },
     /// Whether this broker reaches the active controller. If it does not, there is no observation.
     Forwarding(BrokerId),
     Ping(BrokerId),

@@ -3,7 +3,8 @@
 //! Only one leader writes in an epoch, so epoch and offset identify a record. Two logs are equal up
 //! to the point where their epochs differ.
 
-use tanist_model::ids::LeaderEpoch;
+use tanist_model::ids::{LeaderEpoch, Offset};
+use tanist_model::lost_records::LeaderEpochEnd;
 
 /// The start offset of each leader epoch, and the log end offset.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -93,6 +94,16 @@ impl Log {
         within
             .filter(move |_| from < to)
             .map(move |((epoch, start), _)| ((*start).max(from), *epoch))
+    }
+
+    /// Answers `OffsetForLeaderEpoch` for an earlier epoch. `None` if the log has no later one.
+    pub(super) fn end_of_earlier_epoch(&self, wanted: LeaderEpoch) -> Option<LeaderEpochEnd> {
+        let (_, next_start) = self.epochs.iter().find(|(epoch, _)| *epoch > wanted)?;
+        let found = self.epochs.iter().rfind(|(epoch, _)| *epoch <= wanted);
+        Some(LeaderEpochEnd {
+            epoch: found.map_or(wanted, |(epoch, _)| *epoch),
+            end: Offset(*next_start),
+        })
     }
 
     /// Returns the number of records that both logs have in common from their start.

@@ -14,6 +14,7 @@ use super::{Kafka, timing};
 use tanist_core::kafka::FetchedEpochEnd;
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId};
+use tanist_model::lost_records::{EpochQuery, LeaderEpochEnd};
 use tanist_model::observation::LogEnd;
 use tanist_model::topology::BrokerState;
 
@@ -94,6 +95,10 @@ impl Kafka {
             ClusterRequest::Shared(Request::Metadata(_)) => {
                 let view = self.topology_seen_by(id);
                 self.answer(socket, Reply::Metadata(view), timing::LOCAL_WORK);
+            }
+            ClusterRequest::Shared(Request::LeaderEpochEnds(queries)) => {
+                let ends = self.leader_epoch_ends(id, queries);
+                self.answer(socket, Reply::LeaderEpochEnds(ends), timing::LOCAL_WORK);
             }
             ClusterRequest::Shared(Request::DescribeCluster) => {
                 let view = self.topology_seen_by(id);
@@ -205,7 +210,10 @@ impl Kafka {
                 timing::PING_WORK,
             ),
             ClusterRequest::Shared(
-                Request::Metadata(_) | Request::FetchEpochEnds(_) | Request::OpenTransactions(_),
+                Request::Metadata(_)
+                | Request::LeaderEpochEnds(_)
+                | Request::FetchEpochEnds(_)
+                | Request::OpenTransactions(_),
             )
             | ClusterRequest::ListOffsets(_)
             | ClusterRequest::DescribeLogDirs
@@ -307,6 +315,25 @@ impl Kafka {
             known.unwrap_or((*partition, Err(ResponseError::UnknownTopicOrPartition)))
         };
         wanted.iter().map(end).collect()
+    }
+
+    /// Answers `OffsetForLeaderEpoch` for the partitions that the broker leads in the named epoch.
+    fn leader_epoch_ends(
+        &self,
+        id: BrokerId,
+        queries: BTreeMap<PartitionId, EpochQuery>,
+    ) -> BTreeMap<PartitionId, LeaderEpochEnd> {
+        queries
+            .into_iter()
+            .filter_map(|(partition, query)| {
+                let index = self.index_at_broker(id, partition)?;
+                let replica = self.partition(index)?.replica(id)?;
+                if replica.leader_state.as_ref()?.epoch != query.current {
+                    return None;
+                }
+                Some((partition, replica.log.end_of_earlier_epoch(query.earlier)?))
+            })
+            .collect()
     }
 
     /// Returns `None` if the broker does not lead the partition.

@@ -20,6 +20,7 @@ use tanist_model::change::advice::KafkaTimeout;
 use tanist_model::ids::{
     BrokerId, ClusterId, ControllerEpoch, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
 };
+use tanist_model::lost_records::EpochQuery;
 use tanist_model::observation::{
     BrokerSettings, LogDirState, LogDirsReading, LogEnd, OffsetsReading, ProbeError, QuorumReading,
 };
@@ -218,6 +219,7 @@ impl Exchange {
             }
             Request::Topology => self.read_metadata(&BTreeSet::new(), &names).await?,
             Request::Metadata(topics) => self.read_metadata(&topics, &names).await?,
+            Request::LeaderEpochEnds(queries) => self.read_leader_epochs(queries, &names).await?,
             Request::DescribeCluster => {
                 let view = self.describe_cluster().await?;
                 let registered = registrations(&view)
@@ -293,6 +295,27 @@ impl Exchange {
                 Reply::TopicCreated(id)
             }
         })
+    }
+
+    async fn read_leader_epochs(
+        &self,
+        queries: BTreeMap<PartitionId, EpochQuery>,
+        names: &TopicNames,
+    ) -> Result<Reply, CallError> {
+        let queries: Vec<(TopicPartition, EpochQuery)> = queries
+            .into_iter()
+            .filter_map(|(id, query)| Some((names.partition_name(id).ok()?, query)))
+            .collect();
+
+        let mut ends = BTreeMap::new();
+        for chunk in queries.chunks(PARTITIONS_PER_REQUEST) {
+            let answer = self.open.leader_epoch_ends(chunk, self.within).await?;
+            for (partition, end) in answer.body {
+                ends.extend(names.partition(&partition).map(|id| (id, end)));
+            }
+        }
+
+        Ok(Reply::LeaderEpochEnds(ends))
     }
 
     async fn read_quorum(&self) -> Result<QuorumReading, CallError> {

@@ -17,6 +17,7 @@ mod connection;
 mod copies;
 mod error;
 mod groups;
+mod leader_epochs;
 mod link;
 mod log_dirs;
 mod login;

@@ -33,7 +33,7 @@ use tanist_model::ids::{BrokerId, ControllerId, PartitionId, TopicId};
 use tanist_model::lost_records::LostRecords;
 use tanist_model::observation::{
     BrokerSettings, CopiesReading, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading,
-    ProbeError, ProbeKind, QuorumReading, TopicSettings, TopologyReading,
+    ProbeError, ProbeKind, ProbeRequest, QuorumReading, TopicSettings, TopologyReading,
 };
 use tanist_model::operator::risk::NoOffsetsTopic;
 use tanist_model::operator::view::UnavailableProbe;
@@ -201,6 +201,10 @@ impl Readings {
                     self.broker_settings
                         .retain(|broker, _| current.topology.brokers.contains_key(broker));
                 }
+            }
+            Fact::LeaderEpochEnds(reading) => {
+                let lost = self.acknowledged.note_epoch_ends(reading, observation.at);
+                self.lost_records.extend(lost);
             }
             Fact::Release { broker, release } => {
                 self.releases.insert(*broker, *release);
@@ -396,7 +400,6 @@ impl Readings {
         self.broker_probe_errors
             .remove(&(ProbeKind::Offsets, reading.broker));
 
-        // Lost records show in the previous log ends, so look for them first.
         self.note_lost_records(reading);
         self.note_log_ends(reading);
         self.note_high_watermarks(reading, true);
@@ -411,14 +414,23 @@ impl Readings {
             return;
         }
 
-        let log_ends = self.log_ends.entry(reading.broker).or_default();
-        let lost = self.acknowledged.note(reading, log_ends, &current.topology);
+        let lost = self.acknowledged.note(reading, &current.topology);
         self.lost_records.extend(lost);
 
         self.lost_records.retain(|id, loss| {
             let is_recent = reading.sent_at.since(loss.noticed_at) < LOST_RECORDS_KEPT_FOR;
             is_recent && current.topology.partitions.contains_key(id)
         });
+    }
+
+    /// Returns the probe that shows what the broker of a reading has kept through its elections.
+    /// `None` if all of them are checked.
+    pub(super) fn epoch_probe_after(&self, reading: &OffsetsReading) -> Option<ProbeRequest> {
+        let queries = self.acknowledged.open_queries(reading);
+        (!queries.is_empty()).then_some(ProbeRequest::LeaderEpochEnds {
+            leader: reading.broker,
+            queries,
+        })
     }
 
     /// Stores the log ends of a broker, and forgets those of replicas that it no longer has.

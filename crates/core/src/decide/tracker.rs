@@ -115,6 +115,7 @@ impl BrokerTracker {
         self.gray_failures.note(observation, &self.readings);
 
         let mut report_now = false;
+        let mut probes = Vec::new();
         match &observation.fact {
             Fact::Ping {
                 broker,
@@ -145,6 +146,7 @@ impl BrokerTracker {
                 report_now |= !reached_controller && !self.traffic_checks.is_empty();
             }
             Fact::Offsets(reading) => {
+                probes.extend(self.readings.epoch_probe_after(reading));
                 for check in self.traffic_checks.values_mut() {
                     check.note(reading);
                 }
@@ -160,12 +162,13 @@ impl BrokerTracker {
             | Fact::Reassignments { .. }
             | Fact::TopicSettings { .. }
             | Fact::BrokerSettings { .. }
+            | Fact::LeaderEpochEnds(_)
             | Fact::Release { .. }
             | Fact::LateAnswer(_)
             | Fact::Unavailable { .. } => {}
         }
 
-        let update = self.apply_reachability(at, affected, &before, Vec::new());
+        let update = self.apply_reachability(at, affected, &before, probes);
         TrackerUpdate {
             changed: update.changed || report_now,
             ..update

@@ -67,6 +67,8 @@ impl<N: Network> Client<N> {
                     self.spawn(async move |client| client.probe_sample(broker, partitions).await);
                 }
             }
+            ProbeRequest::LeaderEpochEnds { leader, queries } => self
+                .spawn(async move |client| client.probe_leader_epoch_ends(leader, queries).await),
             ProbeRequest::Forwarding(broker) => {
                 self.spawn(async move |client| client.probe_forwarding(broker).await)
             }

@@ -11,6 +11,7 @@ use kafka_protocol::ResponseError;
 use super::network::Pong;
 use tanist_model::change::{SettingOwner, TopicToCreate};
 use tanist_model::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
+use tanist_model::lost_records::{EpochQuery, LeaderEpochEnd};
 use tanist_model::observation::{BrokerSettings, LogDirsReading, OffsetsReading, QuorumReading};
 pub use tanist_model::topology::OngoingReassignment;
 use tanist_model::topology::{BrokerState, Topology};
@@ -33,7 +34,7 @@ pub enum Request {
     },
     /// Reads where these leader epochs end in the broker's own logs, also if it does not lead.
     ///
-    /// It is a `Fetch` (version 12) beyond the end of each log, with the epoch as
+    /// It is a `Fetch` beyond the end of each log, with the epoch as
     /// `LastFetchedEpoch` (KIP-595), so it returns no records. It needs the right `Read`.
     FetchEpochEnds(BTreeMap<PartitionId, LeaderEpoch>),
     /// Reads the transactions that are open in the broker's own logs (`DescribeProducers`,
@@ -46,6 +47,9 @@ pub enum Request {
     /// Reads these topics, or all if the set is empty. The broker answers from its own copy of the
     /// metadata, which may be outdated.
     Metadata(BTreeSet<TopicId>),
+    /// Reads where earlier epochs end in logs that the broker leads (`OffsetForLeaderEpoch`). It
+    /// needs only the right `Describe`.
+    LeaderEpochEnds(BTreeMap<PartitionId, EpochQuery>),
     DescribeCluster,
     ListReassignments,
     /// Changes replica lists. If a partition occurs several times, Kafka computes all changes from
@@ -138,6 +142,8 @@ pub enum Reply {
     TopicSettings(TopicSettings),
     /// The cluster as the broker sees it. It lacks `min.insync.replicas` and reassignments.
     Metadata(Arc<Topology>),
+    /// Partitions with an error are missing.
+    LeaderEpochEnds(BTreeMap<PartitionId, LeaderEpochEnd>),
     Cluster {
         /// The registered brokers: `Active` or `Fenced`.
         registered: BTreeMap<BrokerId, BrokerState>,

@@ -1,6 +1,7 @@
 //! The texts of alerts. The reader was perhaps just woken: the title says what happened and to
 //! which brokers or partitions. The details say what Tanist does and what the reader should do.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -1315,7 +1316,7 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
         count_text(records, "record")
     );
 
-    let mut details: Vec<Text> = Vec::new();
+    let mut details = losses_by_partition(lost, &names_of(&partitions, topology));
     let returned_empty: BTreeSet<BrokerId> = lost
         .values()
         .filter(|loss| loss.old_leader == loss.new_leader)
@@ -1323,7 +1324,7 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
         .collect();
     if !returned_empty.is_empty() {
         details.push(text!(
-            "The log on {} is shorter than before: check its disks.",
+            "{} no longer has records that it had before: check its disks.",
             join_and(&returned_empty)
         ));
     }
@@ -1351,6 +1352,40 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
         "Ask the owners of the topics whether their producers can send the records again.".into(),
     );
     AlertText::new(title, details).about_partitions()
+}
+
+/// Names the partitions that have lost records, the largest losses first.
+fn losses_by_partition(lost: &BTreeMap<PartitionId, LostRecords>, names: &TopicNames) -> Vec<Text> {
+    // The title says all about a single partition.
+    if lost.len() == 1 {
+        return Vec::new();
+    }
+
+    let mut losses: Vec<(PartitionId, u64)> =
+        lost.iter().map(|(id, loss)| (*id, loss.records)).collect();
+    losses.sort_by_key(|(id, records)| (Reverse(*records), *id));
+
+    let mut lines = Vec::new();
+    for (id, records) in losses.iter().take(NAMED_PARTITIONS_MAX) {
+        lines.push(text!(
+            "{} has lost at least {}.",
+            names.partition(id),
+            count_text(*records, "record")
+        ));
+    }
+
+    let others: PartitionSet = losses
+        .iter()
+        .skip(NAMED_PARTITIONS_MAX)
+        .map(|(id, _)| *id)
+        .collect();
+    if !others.is_empty() {
+        lines.push(text!(
+            "Records are also lost in {}.",
+            names.partitions(&others)
+        ));
+    }
+    lines
 }
 
 /// Warns that forwarded requests get no answer. Tanist talks only to brokers, so it cannot tell

@@ -29,6 +29,8 @@ pub enum Api {
     DescribeProducers,
     DescribeLogDirs,
     ListPartitionReassignments,
+    /// Where an epoch ends in a leader's log.
+    OffsetForLeaderEpoch,
     DescribeConfigs,
     DescribeAcls,
     /// The consumer groups that a broker coordinates.
@@ -106,6 +108,7 @@ impl Api {
             Self::ListGroups => (16, 4, 5, Touch::Looks),
             Self::CreateTopics => (19, 7, 7, Touch::Changes),
             Self::DeleteTopics => (20, 6, 6, Touch::Changes),
+            Self::OffsetForLeaderEpoch => (23, 4, 4, Touch::Looks),
             Self::DescribeAcls => (29, 3, 3, Touch::Looks),
             Self::DescribeConfigs => (32, 4, 4, Touch::Looks),
             // 5 (Kafka 4.3) shows cordoned directories.

@@ -12,8 +12,8 @@ use super::connection::{Decoded, Decoder, read_answer};
 use super::reader::Malformed;
 use super::samples::{Sample, nodes_allowing, samples};
 use super::{
-    Api, Operation, acls, admin, cluster, copies, groups, log_dirs, login, moves, offsets, quorum,
-    topics, topology, versions,
+    Api, Operation, acls, admin, cluster, copies, groups, leader_epochs, log_dirs, login, moves,
+    offsets, quorum, topics, topology, versions,
 };
 
 const LAB_REQUESTS: [Api; 4] = [
@@ -57,6 +57,7 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
             decode_to_text(api, version, bytes, moves::decode_reassignments)
         }
         Api::DescribeConfigs => decode_to_text(api, version, bytes, admin::decode_settings),
+        Api::OffsetForLeaderEpoch => decode_to_text(api, version, bytes, leader_epochs::decode),
         Api::DescribeAcls => decode_to_text(api, version, bytes, acls::decode),
         Api::ListGroups => decode_to_text(api, version, bytes, groups::decode_groups),
         Api::OffsetFetch => decode_to_text(api, version, bytes, groups::decode_commits),

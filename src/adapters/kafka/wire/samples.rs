@@ -9,7 +9,8 @@ use kafka_protocol::messages::{
     DescribeTopicPartitionsResponse, ElectLeadersResponse, FetchResponse, GroupId,
     IncrementalAlterConfigsResponse, ListGroupsResponse, ListOffsetsResponse,
     ListPartitionReassignmentsResponse, MetadataResponse, OffsetFetchResponse,
-    SaslAuthenticateResponse, SaslHandshakeResponse, TopicName, UnregisterBrokerResponse,
+    OffsetForLeaderEpochResponse, SaslAuthenticateResponse, SaslHandshakeResponse, TopicName,
+    UnregisterBrokerResponse,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use uuid::Uuid;
@@ -177,6 +178,24 @@ fn quorum_of(version: i16) -> DescribeQuorumResponse {
     } else {
         answer.with_nodes(vec![node])
     }
+}
+
+fn leader_epoch_ends() -> OffsetForLeaderEpochResponse {
+    use kafka_protocol::messages::offset_for_leader_epoch_response::{
+        EpochEndOffset, OffsetForLeaderTopicResult,
+    };
+    let end = EpochEndOffset::default()
+        .with_partition(2)
+        .with_leader_epoch(5)
+        .with_end_offset(77);
+    let not_led = end.clone().with_partition(1).with_error_code(6);
+    let unknown_epoch = EpochEndOffset::default();
+
+    OffsetForLeaderEpochResponse::default().with_topics(vec![
+        OffsetForLeaderTopicResult::default()
+            .with_topic(topic("t"))
+            .with_partitions(vec![end, not_led, unknown_epoch]),
+    ])
 }
 
 fn ends() -> ListOffsetsResponse {
@@ -525,6 +544,7 @@ pub(super) fn samples() -> Vec<Sample> {
         sample(Api::DescribeCluster, 2, &nodes(2)),
         sample(Api::DescribeQuorum, 1, &quorum_of(1)),
         sample(Api::DescribeQuorum, 2, &quorum_of(2)),
+        sample(Api::OffsetForLeaderEpoch, 4, &leader_epoch_ends()),
         sample(Api::ListOffsets, 7, &ends()),
         sample(Api::Fetch, 13, &epoch_ends()),
         sample(Api::DescribeProducers, 0, &producers()),

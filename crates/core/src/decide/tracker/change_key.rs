@@ -80,6 +80,7 @@ impl AffectedBrokers {
             | Fact::Reassignments { .. }
             | Fact::TopicSettings { .. }
             | Fact::BrokerSettings { .. }
+            | Fact::LeaderEpochEnds(_)
             | Fact::Release { .. }
             | Fact::LateAnswer(_) => Self::NoBroker,
             Fact::Ping { .. }

@@ -1,6 +1,6 @@
 //! Reads the log ends and the log directories of each broker.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use super::error_of;
 use crate::kafka::rate_limiter::DEFERRED_RETRY_AFTER;
 use crate::kafka::{Client, Network, Purpose, Reply, Request};
 use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::lost_records::{EpochEndsReading, EpochQuery};
 use tanist_model::observation::{Fact, ProbeError, ProbeKind};
 use tanist_model::topology::Partition;
 
@@ -95,6 +96,24 @@ impl<N: Network> Client<N> {
                 self.report_error(Some(broker), ProbeKind::Offsets, error_of(other))
                     .await
             }
+        }
+    }
+
+    /// Asks a leader where earlier epochs end in its logs.
+    pub(super) async fn probe_leader_epoch_ends(
+        &self,
+        leader: BrokerId,
+        queries: BTreeMap<PartitionId, EpochQuery>,
+    ) {
+        self.known.count_request(leader, self.network.now());
+        let request = Request::LeaderEpochEnds(queries.clone());
+
+        // After an error, the next reading of the leader's offsets repeats the queries.
+        if let Ok(Reply::LeaderEpochEnds(ends)) =
+            self.probe(leader, Purpose::Offsets, request).await
+        {
+            let reading = EpochEndsReading { queries, ends };
+            self.network.report(Fact::LeaderEpochEnds(reading)).await;
         }
     }
 
