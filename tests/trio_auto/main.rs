@@ -21,6 +21,7 @@ mod harmless;
 mod last_copy;
 mod late_requests;
 mod limits;
+mod log_dirs;
 mod lost_host;
 mod racks;
 mod repeated_requests;
@@ -108,6 +109,15 @@ const TWO_DISKS: Group = Group {
     },
     trio: |_| mode_auto(),
     cases: &[case!(limits::failure_right_after_a_topic_was_created)],
+};
+
+/// A group of its own, because the case leaves a broken directory behind if it fails.
+const FAILED_DIRECTORY: Group = Group {
+    name: "log-dirs",
+    cases: &[case!(
+        log_dirs::failed_directory_is_named_until_it_is_repaired
+    )],
+    ..TWO_DISKS
 };
 
 /// The trio has an `isolate.command`.
@@ -224,6 +234,7 @@ fn main() -> ExitCode {
     let mut runner = Runner::new();
     for group in [
         TWO_DISKS,
+        FAILED_DIRECTORY,
         STALLED_DISK,
         LONG_HANG,
         HARMLESS,

@@ -1,6 +1,8 @@
 //! The texts of alerts. The reader was perhaps just woken: the title says what happened and to
 //! which brokers or partitions. The details say what Tanist does and what the reader should do.
 
+pub mod log_dirs;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -1067,7 +1069,10 @@ pub fn cluster(
     topology: &Topology,
 ) -> AlertText {
     let effect = effect(partitions, topology);
-    let mut details = partition_details(partitions, &BTreeSet::new());
+    // A broker can run without its copy, for example if a log directory has failed.
+    let mut running = partitions.last_copies.clone();
+    running.retain(|broker| error.is_none() && topology.is_active(*broker));
+    let mut details = partition_details(partitions, &running);
     let is_about_partitions = effect.is_some();
     let cause = if partitions.offline.is_empty() {
         stuck_title(stuck)

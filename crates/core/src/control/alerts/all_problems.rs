@@ -10,6 +10,7 @@ use super::brokers::{
     slow_answer_problem,
 };
 use super::changes::{broken_rules, harmful_changes, stopped_changes, throttle_problem};
+use super::log_dirs::FailedLogDirs;
 use super::partitions::{
     broker_lost_replicas_problem, cluster_problem, lacks_only, lost_records_problem,
     lost_replicas_problem, responsible_alert, spare_copy_problem,
@@ -48,13 +49,14 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
         ..
     } = situation;
 
-    let mut problems = Vec::new();
+    let failed_dirs = FailedLogDirs::new(situation.readings, &snapshot.topology, failures);
+    let mut problems = failed_dirs.problems(unhealthy);
     let mut unexplained = Vec::new();
     let mut affected: BTreeMap<IncidentId, Vec<&UnhealthyPartition>> = BTreeMap::new();
     let maintenance = &snapshot.constraints.maintenance;
     for partition in unhealthy
         .iter()
-        .filter(|partition| !lacks_only(partition, maintenance))
+        .filter(|partition| !lacks_only(partition, maintenance) && !failed_dirs.explain(partition))
     {
         match responsible_alert(partition, situation) {
             Some(alert) => affected.entry(alert).or_default().push(partition),

@@ -24,6 +24,7 @@ impl<N: Network> Client<N> {
     /// Reads the log ends of all replicas of a broker regularly.
     pub(super) async fn watch_log_ends(self: Arc<Self>, broker: BrokerId) {
         self.wait_for_topology().await;
+        let mut unreadable_before = 0;
         loop {
             self.wait_for_takeover().await;
             while !self.known.may_ask(broker, self.network.now()) {
@@ -34,7 +35,17 @@ impl<N: Network> Client<N> {
             let began = self.network.now();
             let hosted = self.partitions_where(|partition| partition.replicas.contains(&broker));
             let led = self.partitions_where(|partition| partition.leader == Some(broker));
-            self.read_offsets(broker, hosted, led).await;
+            if let Some(unreadable) = self.read_offsets(broker, hosted, led).await {
+                // Replicas in a failed log directory have no log end. The regular reading of the
+                // directories would show the failure or the repair up to 30 s later.
+                let is_repaired = unreadable == 0 && unreadable_before > 0;
+                if unreadable > unreadable_before || is_repaired {
+                    self.known.count_request(broker, self.network.now());
+                    self.spawn(async move |client| client.read_log_dirs(broker).await);
+                }
+                unreadable_before = unreadable;
+            }
+
             self.wait_for_next(began, self.intervals.offsets).await;
         }
     }
@@ -117,18 +128,25 @@ impl<N: Network> Client<N> {
         }
     }
 
+    /// Returns how many of the `hosted` replicas have no log end, or `None` without an answer.
     async fn read_offsets(
         &self,
         broker: BrokerId,
         hosted: Vec<PartitionId>,
         led: Vec<PartitionId>,
-    ) {
+    ) -> Option<usize> {
+        let replicas = hosted.len();
         let request = Request::Offsets { hosted, led };
         match self.probe(broker, Purpose::Offsets, request).await {
-            Ok(Reply::Offsets(reading)) => self.network.report(Fact::Offsets(reading)).await,
+            Ok(Reply::Offsets(reading)) => {
+                let unreadable = replicas.saturating_sub(reading.log_ends.len());
+                self.network.report(Fact::Offsets(reading)).await;
+                Some(unreadable)
+            }
             other => {
                 self.report_error(Some(broker), ProbeKind::Offsets, error_of(other))
-                    .await
+                    .await;
+                None
             }
         }
     }

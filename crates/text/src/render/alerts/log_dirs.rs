@@ -1,0 +1,92 @@
+//! The text of the alert about failed log directories.
+
+use tanist_model::change::ChangeRequest;
+use tanist_model::ids::BrokerId;
+use tanist_model::observation::LogDirState;
+use tanist_model::topology::{PartitionSet, Topology};
+
+use super::{AffectedPartitions, AlertText, effect, names_of};
+use crate::render::formatting::{count_text, escape, join_and};
+use crate::{Text, actions, text};
+
+/// Names the failed ones among a broker's directories, and says how to get their replicas back.
+pub fn log_dirs_failed(
+    broker: BrokerId,
+    dirs: &[LogDirState],
+    offline_replicas: &PartitionSet,
+    affected: &AffectedPartitions,
+    topology: &Topology,
+) -> AlertText {
+    let mut paths: Vec<_> = dirs
+        .iter()
+        .filter(|dir| dir.offline)
+        .map(|dir| escape(&dir.path))
+        .collect();
+    paths.sort();
+    let cause = match paths.as_slice() {
+        [path] => format!("the log directory {path} of {broker} has failed"),
+        several => format!(
+            "the log directories {} of {broker} have failed",
+            join_and(several)
+        ),
+    };
+    let title = match effect(affected, topology) {
+        Some(effect) => format!("{effect}: {cause}"),
+        None => cause,
+    };
+
+    let mut details = Vec::new();
+    if !offline_replicas.is_empty() {
+        details.push(text!(
+            "Kafka has taken {} of {broker} offline: {}.",
+            count_text(offline_replicas.len(), "replica"),
+            names_of(offline_replicas, topology).partitions(offline_replicas)
+        ));
+    }
+    details.push(text!(
+        "Repair the disk and keep its files, then restart {broker}: Kafka uses a failed directory \
+         again only after a restart. See first what a restart would stop: {}",
+        actions::restart_check(broker)
+    ));
+    details.extend(lost_disk_advice(broker, offline_replicas, topology));
+
+    AlertText::new(title, details)
+}
+
+/// Says what to do if the disk cannot be repaired.
+fn lost_disk_advice(
+    broker: BrokerId,
+    offline_replicas: &PartitionSet,
+    topology: &Topology,
+) -> Vec<Text> {
+    let (only_copies, recoverable): (Vec<_>, Vec<_>) = offline_replicas
+        .iter()
+        .filter_map(|id| Some((id, topology.partitions.get(&id)?)))
+        .filter(|(_, partition)| partition.leader.is_none())
+        .partition(|(_, partition)| partition.replicas.len() == 1);
+
+    let mut advice = Vec::new();
+    if !recoverable.is_empty() {
+        advice.push(text!(
+            "If the files are lost, recover first (`{}`), and replace the disk only afterwards. \
+             If {broker} returns with an empty disk before that, all copies can be erased.",
+            actions::recover_broker(broker)
+        ));
+    }
+    if !only_copies.is_empty() {
+        let partitions: PartitionSet = only_copies.iter().map(|(id, _)| *id).collect();
+        advice.push(text!(
+            "No other broker has a copy of {}. If you replace the disk, these records are lost.",
+            names_of(&partitions, topology).partitions(&partitions)
+        ));
+    }
+    if advice.is_empty() {
+        advice.push(text!(
+            "While all partitions have a leader, you can also replace the disk: {broker} copies \
+             the records back after its restart. Or move all its replicas to other brokers: {}",
+            actions::change(&ChangeRequest::Drain { broker })
+        ));
+    }
+
+    advice
+}
