@@ -1624,6 +1624,8 @@ mod tests {
             "partitions orders --by 2",
             "config orders retention.ms=5m",
             "drain 2",
+            "recover --all",
+            "recover --broker b2",
         ];
 
         let changes =

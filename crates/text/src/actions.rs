@@ -190,12 +190,16 @@ pub fn isolate(broker: BrokerId) -> Text {
 
 /// Offers `tanist recover` for all partitions without a leader.
 pub fn recover_all() -> Text {
-    tanist("recover --all", None)
+    change(&ChangeRequest::Recover {
+        scope: RecoveryScope::All,
+    })
 }
 
 /// Offers `tanist recover` for a broker's partitions without a leader.
 pub fn recover_broker(broker: BrokerId) -> Text {
-    tanist(&format!("recover --broker {broker}"), None)
+    change(&ChangeRequest::Recover {
+        scope: RecoveryScope::Broker(broker),
+    })
 }
 
 /// Offers `tanist undo`, which restores the replica order from before the incident.
@@ -517,6 +521,15 @@ mod tests {
             },
             ChangeRequest::Undo {
                 change: ChangeId(incident),
+            },
+            ChangeRequest::Drain {
+                broker: BrokerId(2),
+            },
+            ChangeRequest::Recover {
+                scope: RecoveryScope::All,
+            },
+            ChangeRequest::Recover {
+                scope: RecoveryScope::Broker(BrokerId(2)),
             },
         ];
 

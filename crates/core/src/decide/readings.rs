@@ -29,7 +29,7 @@ use self::waiting_writes::WaitingWrites;
 use tanist_model::change::advice::KafkaTimeout;
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::fast_failover::KafkaRelease;
-use tanist_model::ids::{BrokerId, ControllerId, PartitionId, TopicId};
+use tanist_model::ids::{BrokerId, ControllerId, Offset, PartitionId, TopicId};
 use tanist_model::lost_records::LostRecords;
 use tanist_model::observation::{
     BrokerSettings, CopiesReading, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading,
@@ -120,6 +120,12 @@ impl Readings {
     /// Returns the log ends of all brokers that were requested at `oldest` or later.
     pub fn log_ends_since(&self, oldest: Timestamp) -> PerReplica<LogEnd> {
         per_replica(&self.log_ends, |own| own.since(oldest))
+    }
+
+    /// Returns the last high watermark that this node has read of a partition, also if it has no
+    /// leader now. More records may have been acknowledged in the seconds after that reading.
+    pub fn last_high_watermark(&self, partition: &PartitionId) -> Option<Offset> {
+        self.acknowledged.high_watermark(partition)
     }
 
     /// Returns Kafka's `broker.session.timeout.ms`, or its default if Tanist may not read it.

@@ -21,7 +21,7 @@ use super::timing::RECHECK_TIMEOUT;
 use tanist_model::change::recovery::{MissingCopy, PartitionRecovery, RecoveryProgress};
 use tanist_model::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::record::{StepRefusal, StepStatus};
-use tanist_model::topology::Topology;
+use tanist_model::topology::{Registration, Topology};
 
 /// Between two readings of the new order. Brokers usually show it after some milliseconds.
 const ORDER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -59,18 +59,32 @@ impl<N: Network> StepSender<N> {
         Ok(step_status(&elected, &refused))
     }
 
-    /// Reads the partitions again, and fails unless all still wait for the planned election.
+    /// Reads the partitions and the brokers again, and fails unless all partitions still wait for
+    /// the planned election.
     async fn reread_unchanged(
         &self,
         recoveries: &[PartitionRecovery],
         preference: &mut PeerPreference,
         lease: SendLease,
-    ) -> Result<Arc<Topology>, ApplyError> {
+    ) -> Result<Topology, ApplyError> {
         let topics = recoveries
             .iter()
             .map(|recovery| recovery.partition.topic)
             .collect();
         let topology = self.reread_partitions(&topics, preference, lease).await?;
+
+        let read = |reply| match reply {
+            Reply::Cluster { registered, .. } => Some(registered),
+            _ => None,
+        };
+        let (_, registered) = self
+            .first_answer(preference, &Request::DescribeCluster, read, lease)
+            .await?;
+        let mut topology = Arc::unwrap_or_clone(topology);
+        topology.brokers = registered
+            .into_iter()
+            .map(|(broker, state)| (broker, Registration { rack: None, state }))
+            .collect();
 
         let is_unchanged = recoveries
             .iter()

@@ -596,7 +596,7 @@ impl<N: Network> StepSender<N> {
 
     /// Returns the first answer that `read` accepts. Asks the brokers that have just answered at
     /// once, and soon all others.
-    async fn first_answer<T: Send>(
+    pub(super) async fn first_answer<T: Send>(
         &self,
         preference: &PeerPreference,
         request: &Request,

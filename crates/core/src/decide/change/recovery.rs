@@ -16,7 +16,7 @@ use tanist_model::operator::restart_check::NamedPartitions;
 use tanist_model::plan::Risk;
 use tanist_model::topology::{BrokerState, Partition, Topology};
 
-/// A step makes five requests in a row, which must all fit into the time limit of its intent.
+/// A step makes eight requests in a row, which must all fit into the time limit of its intent.
 const PARTITIONS_PER_STEP: usize = 100;
 
 /// A plan for this many partitions has about a megabyte.

@@ -83,6 +83,11 @@ impl Acknowledged {
         lost
     }
 
+    /// Returns the highest watermark that the newest known leader of a partition has returned.
+    pub(super) fn high_watermark(&self, id: &PartitionId) -> Option<Offset> {
+        self.newest.get(id).map(|log| log.high_watermark)
+    }
+
     /// Returns what the broker of a reading has yet to tell about the partitions that it leads.
     pub(super) fn open_queries(
         &self,

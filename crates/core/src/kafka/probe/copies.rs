@@ -11,13 +11,31 @@ use kafka_protocol::ResponseError;
 use crate::kafka::{Client, FetchedEpochEnd, Network, Purpose, Reply, Request, is_denial};
 use tanist_model::change::recovery::SurvivingCopy;
 use tanist_model::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
-use tanist_model::observation::{CopiesReading, CopyAnswer, Fact, LogEnd};
+use tanist_model::observation::{CopiesReading, CopyAnswer, Fact, LogEnd, OffsetsReading};
 use tanist_model::time::Timestamp;
 
 /// What a broker has told about its copies, with the leader epoch for which each answer holds.
 pub(super) type KnownCopies = BTreeMap<PartitionId, (LeaderEpoch, CopyAnswer)>;
 
 impl<N: Network> Client<N> {
+    /// Returns a broker's partitions without a leader, each with its present epoch, and with its
+    /// log end if the broker has told it.
+    pub(super) fn leaderless_log_ends(
+        &self,
+        broker: BrokerId,
+        reading: Option<&OffsetsReading>,
+    ) -> BTreeMap<PartitionId, (LeaderEpoch, Option<LogEnd>)> {
+        let topology = self.known.topology().unwrap_or_default();
+        let mut log_ends = BTreeMap::new();
+        for (id, partition) in &topology.partitions {
+            if partition.leader.is_none() && partition.replicas.contains(&broker) {
+                let log_end = reading.and_then(|reading| reading.log_ends.get(id));
+                log_ends.insert(*id, (partition.leader_epoch, log_end.copied()));
+            }
+        }
+        log_ends
+    }
+
     /// Reports and returns a broker's copies of the partitions without a leader. `log_ends` are
     /// those that it has returned for a request at `sent_at`.
     ///

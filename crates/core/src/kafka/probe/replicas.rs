@@ -9,7 +9,7 @@ use crate::kafka::rate_limiter::DEFERRED_RETRY_AFTER;
 use crate::kafka::{Client, Network, Purpose, Reply, Request};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::lost_records::{EpochEndsReading, EpochQuery};
-use tanist_model::observation::{Fact, ProbeError, ProbeKind};
+use tanist_model::observation::{Fact, OffsetsReading, ProbeError, ProbeKind};
 use tanist_model::topology::Partition;
 
 const TOPOLOGY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -25,6 +25,7 @@ impl<N: Network> Client<N> {
     pub(super) async fn watch_log_ends(self: Arc<Self>, broker: BrokerId) {
         self.wait_for_topology().await;
         let mut unreadable_before = 0;
+        let mut copies = Arc::default();
         loop {
             self.wait_for_takeover().await;
             while !self.known.may_ask(broker, self.network.now()) {
@@ -35,7 +36,14 @@ impl<N: Network> Client<N> {
             let began = self.network.now();
             let hosted = self.partitions_where(|partition| partition.replicas.contains(&broker));
             let led = self.partitions_where(|partition| partition.leader == Some(broker));
-            if let Some(unreadable) = self.read_offsets(broker, hosted, led).await {
+            let replicas = hosted.len();
+            let reading = self.request_offsets(broker, hosted, led).await;
+            let leaderless = self.leaderless_log_ends(broker, reading.as_ref());
+
+            if let Some(reading) = reading {
+                let unreadable = replicas.saturating_sub(reading.log_ends.len());
+                self.network.report(Fact::Offsets(reading)).await;
+
                 // Replicas in a failed log directory have no log end. The regular reading of the
                 // directories would show the failure or the repair up to 30 s later.
                 let is_repaired = unreadable == 0 && unreadable_before > 0;
@@ -44,6 +52,10 @@ impl<N: Network> Client<N> {
                     self.spawn(async move |client| client.read_log_dirs(broker).await);
                 }
                 unreadable_before = unreadable;
+            }
+
+            if !leaderless.is_empty() {
+                copies = self.read_copies(broker, began, leaderless, &copies).await;
             }
 
             self.wait_for_next(began, self.intervals.offsets).await;
@@ -79,7 +91,10 @@ impl<N: Network> Client<N> {
             };
             self.known.count_request(broker, self.network.now());
             self.spawn(async move |client| {
-                client.read_offsets(broker, partitions, Vec::new()).await
+                if let Some(reading) = client.request_offsets(broker, partitions, Vec::new()).await
+                {
+                    client.network.report(Fact::Offsets(reading)).await;
+                }
             });
         }
     }
@@ -100,13 +115,8 @@ impl<N: Network> Client<N> {
 
         // The regular probes give way to it, so the broker gets no more requests than otherwise.
         self.known.count_request(broker, self.network.now());
-        let request = Request::Offsets { hosted, led };
-        match self.probe(broker, Purpose::Offsets, request).await {
-            Ok(Reply::Offsets(reading)) => self.network.report(Fact::Sample(reading)).await,
-            other => {
-                self.report_error(Some(broker), ProbeKind::Offsets, error_of(other))
-                    .await
-            }
+        if let Some(reading) = self.request_offsets(broker, hosted, led).await {
+            self.network.report(Fact::Sample(reading)).await;
         }
     }
 
@@ -128,21 +138,16 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Returns how many of the `hosted` replicas have no log end, or `None` without an answer.
-    async fn read_offsets(
+    /// Returns the broker's answer, or reports why there is none.
+    async fn request_offsets(
         &self,
         broker: BrokerId,
         hosted: Vec<PartitionId>,
         led: Vec<PartitionId>,
-    ) -> Option<usize> {
-        let replicas = hosted.len();
+    ) -> Option<OffsetsReading> {
         let request = Request::Offsets { hosted, led };
         match self.probe(broker, Purpose::Offsets, request).await {
-            Ok(Reply::Offsets(reading)) => {
-                let unreadable = replicas.saturating_sub(reading.log_ends.len());
-                self.network.report(Fact::Offsets(reading)).await;
-                Some(unreadable)
-            }
+            Ok(Reply::Offsets(reading)) => Some(reading),
             other => {
                 self.report_error(Some(broker), ProbeKind::Offsets, error_of(other))
                     .await;

@@ -291,6 +291,7 @@ impl Cluster {
             }
             ChangeStep::CancelReassignments { .. }
             | ChangeStep::ChangeSettings { .. }
+            | ChangeStep::Recover { .. }
             | ChangeStep::ChangeTanist { .. } => {}
         }
 
@@ -434,5 +435,6 @@ fn show_step(step: &ChangeStep) -> String {
             format!("create {}: {} {settings:?}", name.text(), lists(replicas))
         }
         ChangeStep::ChangeTanist { name, .. } => format!("change {name}"),
+        ChangeStep::Recover { partitions } => format!("recover {}", partitions.len()),
     }
 }
