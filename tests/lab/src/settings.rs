@@ -107,6 +107,10 @@ pub(crate) fn properties(
     lines.push(format!("transaction.state.log.min.isr={in_sync}"));
     if options.authorization == Authorization::Acls {
         lines.extend(ACL_SETTINGS.map(str::to_owned));
+        // Controllers must elect a leader before they can read any ACL.
+        if !role.is_broker() {
+            lines.push("super.users=User:ANONYMOUS".to_owned());
+        }
     }
 
     if role.is_broker() {
