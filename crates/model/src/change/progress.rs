@@ -117,6 +117,16 @@ pub enum ChangeStatus {
 }
 
 impl ChangeStatus {
+    /// Returns whether a recovery has stopped because another replica than the best copy leads.
+    pub fn has_elected_other_replica(&self) -> bool {
+        matches!(
+            self,
+            Self::OutOfDate {
+                why: ChangeRefusal::OtherReplicaElected { .. }
+            }
+        )
+    }
+
     /// Returns whether a change with this status has ended. A paused one has not.
     pub fn is_final(&self) -> bool {
         match self {

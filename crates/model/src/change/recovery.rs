@@ -161,11 +161,20 @@ impl PartitionRecovery {
             return RecoveryProgress::Changed;
         }
 
-        match partition.leader {
-            Some(leader) if leader == self.new_leader() => return RecoveryProgress::Done,
-            Some(leader) if self.awaited.contains(&leader) => return RecoveryProgress::Changed,
-            Some(leader) => return RecoveryProgress::OtherLeader(leader),
-            None => {}
+        if let Some(leader) = partition.leader {
+            // The election raises the epoch by one, and the removal of a replica once more. After
+            // further elections, the metadata no longer shows who has won the first.
+            let has_lost_replica = partition.replicas.len() < self.replicas.len();
+            let new_epochs = partition.leader_epoch.0.abs_diff(self.leader_epoch.0);
+            let is_first_leader = new_epochs <= 1 + u32::from(has_lost_replica);
+
+            return if leader == self.new_leader() {
+                RecoveryProgress::Done
+            } else if is_first_leader && !self.awaited.contains(&leader) {
+                RecoveryProgress::OtherLeader(leader)
+            } else {
+                RecoveryProgress::Changed
+            };
         }
 
         let has_failed = self

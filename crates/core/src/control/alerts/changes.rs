@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::problem::{AlertProblem, END_AFTER, Situation};
 use crate::decide::throttled_copies::throttled_copies;
 use tanist_model::change::effect::Worsening;
-use tanist_model::change::{Change, ChangeRefusal, ChangeRequest, ChangeStatus};
+use tanist_model::change::{Change, ChangeRequest, ChangeStatus};
 use tanist_model::ids::{Actor, PartitionId};
 use tanist_model::notification::AlertLevel;
 use tanist_text::render::alerts::{broken_rule, harmful_change, slow_copies, stopped_change};
@@ -89,16 +89,17 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
             .iter()
             .any(|(other, again)| other > id && again.plan.request == change.plan.request);
 
-        if !has_stopped || !was_approved || !is_recent || is_repeated {
+        // A new request brings no lost records back.
+        let has_done_harm = change.status.has_elected_other_replica();
+        if !has_stopped || !was_approved || !is_recent || (is_repeated && !has_done_harm) {
             return None;
         }
 
         let text = stopped_change(*id, &change.status, &change.plan.request);
-        let level = match change.status {
-            ChangeStatus::OutOfDate {
-                why: ChangeRefusal::OtherReplicaElected { .. },
-            } => AlertLevel::Page,
-            _ => AlertLevel::Ticket,
+        let level = if has_done_harm {
+            AlertLevel::Page
+        } else {
+            AlertLevel::Ticket
         };
         Some(AlertProblem::new(
             id.to_string(),

@@ -86,19 +86,38 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
 }
 
 /// Ends a recovery whose approval no longer holds, or whose election another replica has won.
-/// Returns whether it did. People must hear of that even if they have paused Tanist meanwhile.
+/// Returns whether it did.
+///
+/// An election can take effect after its recovery was paused or has ended, for example because the
+/// best copy has failed. So the recovery that has begun last is watched until it is done.
 fn stop_outdated_recovery(round: &mut DecisionContext<'_, '_>) -> bool {
     let state = round.step.state;
-    for (id, change) in &state.changes {
-        if change.status != ChangeStatus::Running || state.has_intent(id.0) {
+    let recoveries = state
+        .changes
+        .iter()
+        .filter(|(_, change)| change.plan.request.is_recovery());
+    let begun_last = recoveries
+        .clone()
+        .filter_map(|(id, change)| Some((change.began.as_ref()?.0, *id)))
+        .max()
+        .map(|(_, id)| id);
+
+    for (id, change) in recoveries {
+        let is_running = change.status == ChangeStatus::Running;
+        let is_settled =
+            change.status == ChangeStatus::Done || change.status.has_elected_other_replica();
+        let is_watched = is_running || (begun_last == Some(*id) && !is_settled);
+        if !is_watched || state.has_intent(id.0) {
             continue;
         }
 
-        let steps_done = usize::from(change.steps_done);
-        if let Some(why) = recovery_stop(&change.plan, steps_done, &round.snapshot.topology) {
-            round
-                .records
-                .write_status(*id, ChangeStatus::OutOfDate { why });
+        let readings = round.step.observations.tracker.readings();
+        let Some(why) = recovery_stop(&change.plan, steps_finished(change), readings) else {
+            continue;
+        };
+        let status = ChangeStatus::OutOfDate { why };
+        if is_running || status.has_elected_other_replica() {
+            round.records.write_status(*id, status);
             return true;
         }
     }

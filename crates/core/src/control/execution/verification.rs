@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kafka::preflight::second_order;
+use tanist_model::change::recovery::{PartitionRecovery, RecoveryProgress};
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Action, ExpectedState, Move, Plan, PlanDigest, Step, StepCondition};
@@ -105,6 +106,17 @@ pub(super) fn missing_effects(
             continue;
         }
 
+        if let Action::Change(change) = &step.action {
+            for recovery in change.recoveries() {
+                let is_sent = refusal_of(&recovery.partition, status).is_none();
+                if is_sent && recovery.progress(topology) != RecoveryProgress::Done {
+                    missing.add(step.number, [recovery.partition].into_iter(), |_| {
+                        lost_election(recovery, topology)
+                    });
+                }
+            }
+        }
+
         let (_, unchanged) = split_by_effect(step, topology);
         let lacking = unchanged.iter().filter(|id| match refusal_of(id, status) {
             None => !checked.contains(id),
@@ -156,6 +168,12 @@ fn lasting_difference(step: &Step, id: PartitionId, topology: &Topology) -> Opti
         }
         _ => Some(StepRefusal::NotConfirmed),
     }
+}
+
+/// Returns a refusal if an election has taken place, although the best copy does not lead.
+fn lost_election(recovery: &PartitionRecovery, topology: &Topology) -> Option<StepRefusal> {
+    let partition = topology.partitions.get(&recovery.partition)?;
+    (partition.leader_epoch > recovery.leader_epoch).then_some(StepRefusal::NotConfirmed)
 }
 
 fn refusal_of(id: &PartitionId, status: &StepStatus) -> Option<StepRefusal> {

@@ -228,6 +228,7 @@ impl State {
                 self.update_change(record, |change| {
                     if matches!(change.status, ChangeStatus::Paused { .. })
                         && *status == ChangeStatus::Running
+                        && !change.plan.request.is_recovery()
                     {
                         // The pause has removed the throttle, so the change begins again. It skips
                         // what is done.

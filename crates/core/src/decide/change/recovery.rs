@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Planner;
+use crate::decide::readings::Readings;
 use tanist_model::change::recovery::{
     ElectableCopy, Loss, MissingCopy, PartitionRecovery, RecoveryObstacle, RecoveryProgress,
     RecoveryScope, SurvivingCopy, Unrecovered,
@@ -14,7 +15,7 @@ use tanist_model::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::observation::CopyAnswer;
 use tanist_model::operator::restart_check::NamedPartitions;
 use tanist_model::plan::Risk;
-use tanist_model::topology::{BrokerState, Partition, Topology};
+use tanist_model::topology::{BrokerState, Partition};
 
 /// A step makes eight requests in a row, which must all fit into the time limit of its intent.
 const PARTITIONS_PER_STEP: usize = 100;
@@ -261,8 +262,9 @@ fn known_gap(copy: &SurvivingCopy, copies: &[&SurvivingCopy], watermark: Option<
 pub fn recovery_stop(
     plan: &ChangePlan,
     steps_done: usize,
-    topology: &Topology,
+    readings: &Readings,
 ) -> Option<ChangeRefusal> {
+    let topology = readings.topology()?;
     let mut has_changed = false;
     let mut partitions = NamedPartitions::new();
     let mut leaders = BTreeSet::new();
@@ -270,7 +272,8 @@ pub fn recovery_stop(
     let unconfirmed = plan.steps.iter().skip(steps_done.saturating_sub(1));
     for recovery in unconfirmed.flat_map(ChangeStep::recoveries) {
         match recovery.progress(topology) {
-            RecoveryProgress::AwaitsElection | RecoveryProgress::Done => {}
+            RecoveryProgress::Done => {}
+            RecoveryProgress::AwaitsElection => has_changed |= has_new_answer(recovery, readings),
             RecoveryProgress::Changed => has_changed = true,
             RecoveryProgress::OtherLeader(leader) => {
                 let PartitionId { topic, number } = recovery.partition;
@@ -290,4 +293,18 @@ pub fn recovery_stop(
             leaders,
         })
     }
+}
+
+/// Returns whether a replica that was silent when the plan was made has described its copy since.
+fn has_new_answer(recovery: &PartitionRecovery, readings: &Readings) -> bool {
+    recovery
+        .missing_because(MissingCopy::NoAnswer)
+        .filter_map(|broker| {
+            readings
+                .copies
+                .get(&broker)?
+                .copies
+                .get(&recovery.partition)
+        })
+        .any(|(epoch, answer)| *epoch == recovery.leader_epoch && *answer != CopyAnswer::NoAnswer)
 }

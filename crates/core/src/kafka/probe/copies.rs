@@ -17,40 +17,62 @@ use tanist_model::time::Timestamp;
 /// What a broker has told about its copies, with the leader epoch for which each answer holds.
 pub(super) type KnownCopies = BTreeMap<PartitionId, (LeaderEpoch, CopyAnswer)>;
 
+/// One broker's partitions without a leader.
+pub(super) struct LeaderlessLogs {
+    epochs: BTreeMap<PartitionId, LeaderEpoch>,
+    /// `None` if the broker has not answered.
+    log_ends: Option<BTreeMap<PartitionId, LogEnd>>,
+}
+
 impl<N: Network> Client<N> {
-    /// Returns a broker's partitions without a leader, each with its present epoch, and with its
-    /// log end if the broker has told it.
-    pub(super) fn leaderless_log_ends(
+    /// Picks a broker's partitions without a leader from its answer. `None` if it has none.
+    pub(super) fn leaderless_logs(
         &self,
         broker: BrokerId,
         reading: Option<&OffsetsReading>,
-    ) -> BTreeMap<PartitionId, (LeaderEpoch, Option<LogEnd>)> {
-        let topology = self.known.topology().unwrap_or_default();
-        let mut log_ends = BTreeMap::new();
-        for (id, partition) in &topology.partitions {
-            if partition.leader.is_none() && partition.replicas.contains(&broker) {
-                let log_end = reading.and_then(|reading| reading.log_ends.get(id));
-                log_ends.insert(*id, (partition.leader_epoch, log_end.copied()));
-            }
+    ) -> Option<LeaderlessLogs> {
+        let topology = self.known.topology()?;
+        let epochs: BTreeMap<PartitionId, LeaderEpoch> = topology
+            .partitions
+            .iter()
+            .filter(|(_, partition)| {
+                partition.leader.is_none() && partition.replicas.contains(&broker)
+            })
+            .map(|(id, partition)| (*id, partition.leader_epoch))
+            .collect();
+        if epochs.is_empty() {
+            return None;
         }
-        log_ends
+
+        let log_ends = reading.map(|reading| reading.log_ends.clone());
+        Some(LeaderlessLogs { epochs, log_ends })
     }
 
-    /// Reports and returns a broker's copies of the partitions without a leader. `log_ends` are
-    /// those that it has returned for a request at `sent_at`.
+    /// Reports and returns a broker's copies of the partitions without a leader. Their log ends
+    /// were requested at `sent_at`.
     ///
     /// No log grows without a leader, so the copies in `known` are not read again.
     pub(super) async fn read_copies(
         &self,
         broker: BrokerId,
         sent_at: Timestamp,
-        log_ends: BTreeMap<PartitionId, (LeaderEpoch, Option<LogEnd>)>,
+        logs: LeaderlessLogs,
         known: &KnownCopies,
     ) -> Arc<KnownCopies> {
         let mut copies = KnownCopies::new();
         let mut searches = BTreeMap::new();
-        for (id, (epoch, log_end)) in log_ends {
-            let Some(log_end) = log_end else {
+        for (id, epoch) in logs.epochs {
+            let earlier = known.get(&id).filter(|(read_in, _)| *read_in == epoch);
+            let Some(log_ends) = &logs.log_ends else {
+                // A broker that is slow for a moment still has its copy. If that were forgotten, a
+                // plan would elect a worse one, and Kafka would erase the better one.
+                copies.insert(
+                    id,
+                    earlier.cloned().unwrap_or((epoch, CopyAnswer::NoAnswer)),
+                );
+                continue;
+            };
+            let Some(log_end) = log_ends.get(&id) else {
                 copies.insert(id, (epoch, CopyAnswer::NoAnswer));
                 continue;
             };
@@ -59,10 +81,8 @@ impl<N: Network> Client<N> {
                 continue;
             }
 
-            match known.get(&id) {
-                Some(same @ (read_in, CopyAnswer::Described(copy)))
-                    if *read_in == epoch && copy.log_end == log_end.offset =>
-                {
+            match earlier {
+                Some(same @ (_, CopyAnswer::Described(copy))) if copy.log_end == log_end.offset => {
                     copies.insert(id, same.clone());
                 }
                 _ => {
@@ -71,9 +91,10 @@ impl<N: Network> Client<N> {
             }
         }
 
-        let mut fresh = self.search_epochs(broker, searches).await;
-        self.add_open_transactions(broker, &mut fresh).await;
-        copies.append(&mut fresh);
+        copies.extend(self.search_epochs(broker, searches).await);
+        if logs.log_ends.is_some() {
+            self.add_open_transactions(broker, &mut copies).await;
+        }
 
         let copies = Arc::new(copies);
         let reading = CopiesReading {
@@ -129,11 +150,11 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Without an answer, the transactions stay unknown, and the plan says so.
+    /// Without an answer, the transactions stay unknown until the next round, and plans say so.
     async fn add_open_transactions(&self, broker: BrokerId, copies: &mut KnownCopies) {
         let described: Vec<PartitionId> = copies
             .iter()
-            .filter(|(_, (_, answer))| matches!(answer, CopyAnswer::Described(_)))
+            .filter(|(_, (_, answer))| matches!(answer, CopyAnswer::Described(copy) if copy.open_transactions.is_none()))
             .map(|(id, _)| *id)
             .collect();
         if described.is_empty() {

@@ -38,7 +38,7 @@ impl<N: Network> Client<N> {
             let led = self.partitions_where(|partition| partition.leader == Some(broker));
             let replicas = hosted.len();
             let reading = self.request_offsets(broker, hosted, led).await;
-            let leaderless = self.leaderless_log_ends(broker, reading.as_ref());
+            let leaderless = self.leaderless_logs(broker, reading.as_ref());
 
             if let Some(reading) = reading {
                 let unreadable = replicas.saturating_sub(reading.log_ends.len());
@@ -54,7 +54,7 @@ impl<N: Network> Client<N> {
                 unreadable_before = unreadable;
             }
 
-            if !leaderless.is_empty() {
+            if let Some(leaderless) = leaderless {
                 copies = self.read_copies(broker, began, leaderless, &copies).await;
             }
 

@@ -257,16 +257,39 @@ fn replica_that_is_being_added_is_never_first() {
 fn recovery_stops_if_a_broker_returns_or_another_one_wins() {
     let mut trial = Trial::with_copies(2, 5_000);
     let plan = trial.plan().unwrap();
-    assert_eq!(recovery_stop(&plan, 0, &trial.topology), None);
+    assert_eq!(recovery_stop(&plan, 0, &trial.readings), None);
 
     trial.set_state(1, BrokerState::Active);
-    let stop = recovery_stop(&plan, 0, &trial.topology);
+    let stop = recovery_stop(&plan, 0, &trial.readings);
     assert_eq!(stop, Some(ChangeRefusal::CopiesChanged));
 
     trial.elect(Some(2));
-    let stop = recovery_stop(&plan, 1, &trial.topology);
+    let stop = recovery_stop(&plan, 1, &trial.readings);
     assert!(matches!(
         stop,
         Some(ChangeRefusal::OtherReplicaElected { .. })
     ));
+}
+
+#[test]
+fn recovery_stops_if_a_silent_replica_answers() {
+    let mut trial = Trial::with_copies(2, 5_000);
+    trial.answer(3, CopyAnswer::NoAnswer);
+    let plan = trial.plan().unwrap();
+    assert_eq!(recovery_stop(&plan, 0, &trial.readings), None);
+
+    trial.copy(3, 2, 0..5_000, 5_000);
+    let stop = recovery_stop(&plan, 0, &trial.readings);
+    assert_eq!(stop, Some(ChangeRefusal::CopiesChanged));
+}
+
+#[test]
+fn successor_of_the_best_copy_is_no_wrong_winner() {
+    let mut trial = Trial::with_copies(2, 5_000);
+    let plan = trial.plan().unwrap();
+    trial.elect(Some(3));
+    trial.elect(Some(2));
+
+    let stop = recovery_stop(&plan, 1, &trial.readings);
+    assert_eq!(stop, Some(ChangeRefusal::CopiesChanged));
 }
