@@ -27,10 +27,11 @@ pub(super) use self::waiting_writes::UncopiedRecords;
 pub use self::waiting_writes::WaitingPartition;
 use self::waiting_writes::WaitingWrites;
 use tanist_model::change::advice::KafkaTimeout;
+use tanist_model::change::recovery::SurvivingCopy;
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::fast_failover::KafkaRelease;
-use tanist_model::ids::{BrokerId, ControllerId, Offset, PartitionId, TopicId};
-use tanist_model::lost_records::LostRecords;
+use tanist_model::ids::{BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId};
+use tanist_model::lost_records::{LeaderEpochEnd, LostRecords};
 use tanist_model::observation::{
     BrokerSettings, CopiesReading, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading,
     ProbeError, ProbeKind, ProbeRequest, QuorumReading, TopicSettings, TopologyReading,
@@ -126,6 +127,19 @@ impl Readings {
     /// leader now. More records may have been acknowledged in the seconds after that reading.
     pub fn last_high_watermark(&self, partition: &PartitionId) -> Option<Offset> {
         self.acknowledged.high_watermark(partition)
+    }
+
+    /// Returns how many records below [`Self::last_high_watermark`] a copy certainly lacks.
+    pub fn acknowledged_but_missing(&self, partition: &PartitionId, copy: &SurvivingCopy) -> u64 {
+        // A log without epochs is compared only by its end.
+        let epoch = copy.last_epoch.unwrap_or(LeaderEpoch(i32::MAX));
+        self.acknowledged.lacking(
+            partition,
+            LeaderEpochEnd {
+                epoch,
+                end: copy.log_end,
+            },
+        )
     }
 
     /// Returns Kafka's `broker.session.timeout.ms`, or its default if Tanist may not read it.

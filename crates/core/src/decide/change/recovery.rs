@@ -11,7 +11,7 @@ use tanist_model::change::recovery::{
     RecoveryScope, SurvivingCopy, Unrecovered,
 };
 use tanist_model::change::{ChangePlan, ChangeRefusal, ChangeStep, ChangeWarning};
-use tanist_model::ids::{BrokerId, Offset, PartitionId};
+use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::CopyAnswer;
 use tanist_model::operator::restart_check::NamedPartitions;
 use tanist_model::plan::Risk;
@@ -203,9 +203,9 @@ impl Planner<'_> {
     ///
     /// The last high watermark that Tanist has read can be seconds old, so a log that reaches it
     /// may still lack records. Only `min.insync.replicas` can rule that out. Each acknowledged
-    /// record is on that many replicas, so if fewer are missing, the best copy has it. This fails
-    /// if a survivor has lost its log too. A member of the last ISR whose log still reaches the
-    /// watermark shows that it has not.
+    /// record is on that many replicas, so if fewer are missing, the best copy has it. But a survivor
+    /// can have lost its log too. So the last ISR must be known, and its members count as missing
+    /// if their logs no longer reach the watermark.
     fn loss(
         &self,
         id: &PartitionId,
@@ -214,24 +214,27 @@ impl Planner<'_> {
         copies: &[&SurvivingCopy],
     ) -> Loss {
         let readings = self.cluster.readings;
-        let watermark = readings.last_high_watermark(id);
-        let lacking = known_gap(elected, copies, watermark);
+        let lacking = readings
+            .acknowledged_but_missing(id, elected)
+            .max(gap_to_others(elected, copies));
         if lacking > 0 {
             return Loss::AtLeast(lacking);
         }
 
         let min_isr = partition.min_isr(self.cluster.topology.topics.get(&id.topic));
-        let (Some(watermark), Some(min_isr)) = (watermark, min_isr) else {
+        let (Some(watermark), Some(min_isr)) = (readings.last_high_watermark(id), min_isr) else {
             return Loss::Unknown;
         };
 
-        let missing = partition.replicas.len() - copies.len();
-        let is_best = copies.iter().all(|other| other.rank() <= elected.rank());
-        let has_intact_member = copies
+        let members = copies
             .iter()
-            .any(|copy| readings.last_isrs.contains(id, copy.broker) && copy.log_end >= watermark);
+            .filter(|copy| readings.last_isrs.contains(id, copy.broker));
+        let (intact, damaged): (Vec<&SurvivingCopy>, Vec<_>) =
+            members.partition(|copy| copy.log_end >= watermark);
+        let missing = partition.replicas.len() - copies.len() + damaged.len();
+        let is_best = copies.iter().all(|other| other.rank() <= elected.rank());
 
-        if missing < min_isr && is_best && has_intact_member {
+        if missing < min_isr && is_best && !intact.is_empty() {
             Loss::Nothing
         } else {
             Loss::Unknown
@@ -240,9 +243,9 @@ impl Planner<'_> {
 }
 
 /// Returns how many acknowledged records a copy certainly lacks, according to the high watermarks
-/// of the last leader and of the other copies.
-fn known_gap(copy: &SurvivingCopy, copies: &[&SurvivingCopy], watermark: Option<Offset>) -> u64 {
-    let mut gap = watermark.map_or(0, |watermark| watermark.0.saturating_sub(copy.log_end.0));
+/// of the other copies.
+fn gap_to_others(copy: &SurvivingCopy, copies: &[&SurvivingCopy]) -> u64 {
+    let mut gap = 0;
     for other in copies {
         let shared_until = if other.last_epoch > copy.last_epoch {
             copy.log_end.min(other.last_epoch_start)

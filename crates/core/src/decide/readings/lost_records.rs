@@ -88,6 +88,13 @@ impl Acknowledged {
         self.newest.get(id).map(|log| log.high_watermark)
     }
 
+    /// Returns how many records below that watermark a log lacks whose last epoch ends like this.
+    pub(super) fn lacking(&self, id: &PartitionId, last: LeaderEpochEnd) -> u64 {
+        self.newest.get(id).map_or(0, |log| {
+            log.high_watermark.0.saturating_sub(log.common_end(last).0)
+        })
+    }
+
     /// Returns what the broker of a reading has yet to tell about the partitions that it leads.
     pub(super) fn open_queries(
         &self,
