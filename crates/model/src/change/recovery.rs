@@ -209,6 +209,8 @@ pub enum RecoveryObstacle {
     NotReadYet,
     /// A reassignment is still adding the best copy, and Kafka deletes it if that is cancelled.
     BestCopyIsBeingAdded,
+    /// Kafka accepts no new order of replicas that names a cordoned broker (KIP-1066).
+    Cordoned,
     /// One plan has no room for more partitions. The next one takes these.
     PlanIsFull,
 }

@@ -55,6 +55,7 @@ pub(super) fn difference(
     names: &Topology,
     style: Style,
 ) -> Text {
+    let is_recovery = new.request.is_recovery();
     let [old, new] = [old, new]
         .map(|plan| plan_lines(plan, undo_text(plan, Some(undo_action(plan, None))), names));
     let only = |lines: &[(&str, Text)],
@@ -64,6 +65,8 @@ pub(super) fn difference(
         lines
             .iter()
             .filter(|line| !others.contains(line))
+            // The other lines of a recovery follow from its copies.
+            .filter(|(kind, _)| !is_recovery || *kind == "copies")
             .map(|(_, line)| (label, line.clone()))
             .collect()
     };

@@ -113,23 +113,27 @@ fn partitions_where(
 
 fn loss_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
     let mut lines = Vec::new();
-    if let Some(lossy) =
-        partitions_where(all, names, |one| matches!(one.best.loss, Loss::AtLeast(_)))
-    {
-        let records = known_records(total(all.iter().map(|one| one.best.loss)));
+    if let Some(lossy) = partitions_where(all, names, |recovery| {
+        matches!(recovery.best.loss, Loss::AtLeast(_))
+    }) {
+        let records = known_records(total(all.iter().map(|recovery| recovery.best.loss)));
         lines.push(text!(
             "At least {} of {lossy}.",
             count_text(records, "acknowledged record")
         ));
     }
 
-    if let Some(unknown) = partitions_where(all, names, |one| one.best.loss == Loss::Unknown) {
+    if let Some(unknown) =
+        partitions_where(all, names, |recovery| recovery.best.loss == Loss::Unknown)
+    {
         lines.push(text!(
             "Not known for {unknown}: the best copy may lack acknowledged records."
         ));
     }
 
-    if let Some(complete) = partitions_where(all, names, |one| one.best.loss == Loss::Nothing) {
+    if let Some(complete) =
+        partitions_where(all, names, |recovery| recovery.best.loss == Loss::Nothing)
+    {
         lines.push(text!(
             "Nothing of {complete} that was acknowledged with acks=all, unless the new leader's \
              machine has lost power."
@@ -141,12 +145,15 @@ fn loss_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
 
 /// Names the way that needs no recovery, and the mistake that loses everything.
 fn start_first(all: &[&PartitionRecovery]) -> Text {
+    let mut awaited: BTreeSet<BrokerId> = BTreeSet::new();
     let mut stopped: BTreeSet<BrokerId> = BTreeSet::new();
     let mut silent: BTreeSet<BrokerId> = BTreeSet::new();
     for recovery in all {
         for (broker, why) in &recovery.missing {
             if *why == MissingCopy::NoAnswer {
                 silent.insert(*broker);
+            } else if recovery.awaited.contains(broker) || recovery.awaited.is_empty() {
+                awaited.insert(*broker);
             } else {
                 stopped.insert(*broker);
             }
@@ -154,11 +161,18 @@ fn start_first(all: &[&PartitionRecovery]) -> Text {
     }
 
     let mut sentences = Vec::new();
-    if !stopped.is_empty() {
-        let stopped = join_and(stopped);
+    stopped.retain(|broker| !awaited.contains(broker));
+    if !awaited.is_empty() {
+        let awaited = join_and(awaited);
         sentences.push(format!(
-            "If you can, start {stopped} with the old disks instead. Otherwise, keep {stopped} \
+            "If you can, start {awaited} with the old disks instead. Otherwise, keep {awaited} \
              stopped until the recovery is done."
+        ));
+    }
+    if !stopped.is_empty() {
+        sentences.push(format!(
+            "Start {} first if you can, so that Tanist can compare more copies.",
+            join_and(stopped)
         ));
     }
     if !silent.is_empty() {
@@ -218,8 +232,9 @@ fn missing_replicas(
 
     let mut replicas = Vec::new();
     for broker in brokers {
-        let partitions =
-            partitions_where(all, names, |one| one.missing.get(&broker) == Some(&reason));
+        let partitions = partitions_where(all, names, |recovery| {
+            recovery.missing.get(&broker) == Some(&reason)
+        });
         replicas.extend(partitions.map(|partitions| (broker, partitions)));
     }
     replicas
@@ -325,7 +340,9 @@ fn transaction_lines(
     names: &TopicNames,
 ) -> Vec<Text> {
     let mut lines = Vec::new();
-    if let Some(open) = partitions_where(all, names, |one| first_open_transaction(one).is_some()) {
+    if let Some(open) = partitions_where(all, names, |recovery| {
+        first_open_transaction(recovery).is_some()
+    }) {
         lines.push(text!(
             "Transactions are open in {open}. If the end of one is lost, consumers with \
              read_committed stop there until you abort it. An abort drops its records, even if the \
@@ -333,13 +350,13 @@ fn transaction_lines(
         ));
         lines.extend(
             all.iter()
-                .find_map(|one| abort_advice(one, topology, names)),
+                .find_map(|recovery| abort_advice(recovery, topology, names)),
         );
     }
 
-    if let Some(unknown) =
-        partitions_where(all, names, |one| one.best.copy.open_transactions.is_none())
-    {
+    if let Some(unknown) = partitions_where(all, names, |recovery| {
+        recovery.best.copy.open_transactions.is_none()
+    }) {
         lines.push(text!(
             "It is not known whether transactions are open in {unknown}. They can block consumers \
              with read_committed."
@@ -395,8 +412,8 @@ fn internal_topic_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<T
         let ids = names.topic_ids(topic);
         let losses: Vec<Loss> = all
             .iter()
-            .filter(|one| ids.contains(&one.partition.topic))
-            .map(|one| one.best.loss)
+            .filter(|recovery| ids.contains(&recovery.partition.topic))
+            .map(|recovery| recovery.best.loss)
             .collect();
         if losses.is_empty() {
             continue;
@@ -428,15 +445,18 @@ pub(super) fn unrecovered_lines(unrecovered: &Unrecovered) -> Vec<Text> {
                 recovery_right_hint()
             ),
             RecoveryObstacle::NotReadYet => text!(
-                "Tanist has not read all copies of {partitions} yet. Try again in a few seconds."
-            ),
+                "Tanist has not read all copies of {partitions} yet. Try again in a few seconds. If \
+                 this lasts, restart the broker that `{}` shows as lagging or slow.", actions::status()),
             RecoveryObstacle::BestCopyIsBeingAdded => text!(
                 "A reassignment is still adding the best copy of {partitions}, so Tanist does not \
                  elect it. Do not cancel the reassignment, because Kafka then deletes this copy. \
                  Start the other replicas with their old disks: see `{}`.",
                 actions::partitions(Some(PartitionProblem::Offline))
             ),
-            RecoveryObstacle::PlanIsFull => text!(
+            RecoveryObstacle::Cordoned => text!(
+"A broker of {partitions} is cordoned, so Kafka refuses to put the best copy first. \
+                 Remove its setting cordoned.log.dirs, or unregister it if it is gone for good."),
+RecoveryObstacle::PlanIsFull => text!(
                 "This plan has no room for {partitions}. Request the recovery again when it is done."
             ),
         });

@@ -140,7 +140,7 @@ impl Planner<'_> {
             return Err(RecoveryObstacle::BestCopyIsBeingAdded);
         }
 
-        Ok(PartitionRecovery {
+        let recovery = PartitionRecovery {
             partition: id,
             leader_epoch: partition.leader_epoch,
             replicas: partition.replicas.clone(),
@@ -148,7 +148,17 @@ impl Planner<'_> {
             best,
             others: ranked.collect(),
             missing,
-        })
+        };
+
+        let order = recovery.new_order();
+        let mut log_dirs = order
+            .iter()
+            .filter_map(|broker| self.cluster.readings.log_dirs.get(broker));
+        if order != partition.replicas && log_dirs.any(|dirs| dirs.all_cordoned()) {
+            return Err(RecoveryObstacle::Cordoned);
+        }
+
+        Ok(recovery)
     }
 
     /// Fails for a running broker whose copy cannot be ranked, because it may be the best one.
