@@ -210,6 +210,21 @@ async fn stated_loss_is_a_lower_limit(testbed: &Testbed) {
 
     recover(testbed, id, MIN_ISR_1, B2).await;
     assert_lost(&testbed.cluster, MIN_ISR_1, 0..5_500, 4_500).await;
+
+    // These records take the offsets of the lost ones, which must not hide the loss.
+    write(
+        &producer(&testbed.cluster, "all"),
+        MIN_ISR_1,
+        10_000..16_000,
+    )
+    .await;
+    until("the alert about lost records", async || {
+        let status = ask(testbed, 1, &["status"]).await.to_string();
+        let (_, rest) = status.split_once("min-isr-1-0 has lost at least ")?;
+        let records: u64 = rest.split(' ').next()?.parse().ok()?;
+        (4_000..=4_500).contains(&records).then_some(())
+    })
+    .await;
 }
 
 async fn open_transaction_is_named(testbed: &Testbed) {
@@ -635,7 +650,8 @@ async fn await_refusal(
     show(testbed, command).await;
 }
 
-/// Repeats a command until the part of its answer at a JSON pointer meets a condition.
+/// Repeats a command until the part of its answer at a JSON pointer meets a condition, on all
+/// nodes. Each of them reads the copies at its own time.
 async fn await_answer<T: DeserializeOwned>(
     testbed: &Testbed,
     command: &[&str],
@@ -643,12 +659,14 @@ async fn await_answer<T: DeserializeOwned>(
     holds: impl Fn(&T) -> bool,
 ) {
     let deadline = clock::now() + PATIENCE;
-    loop {
-        let answer = ask(testbed, command).await;
+    let mut waiting_nodes = vec![1, 2, 3];
+    while let Some(&node) = waiting_nodes.last() {
+        let answer = ask(testbed, node, command).await;
         if let Some(part) = answer.pointer(pointer)
             && holds(&T::deserialize(part).unwrap())
         {
-            return;
+            waiting_nodes.pop();
+            continue;
         }
 
         if clock::now() >= deadline {
@@ -661,14 +679,14 @@ async fn await_answer<T: DeserializeOwned>(
 
 /// Runs a command once, and returns the change that it shows.
 async fn change(testbed: &Testbed, command: &[&str]) -> ChangeView {
-    let mut answer = ask(testbed, command).await;
+    let mut answer = ask(testbed, 1, command).await;
     serde_json::from_value(answer["change"].take())
         .unwrap_or_else(|error| panic!("{command:?}: {error}: {answer}"))
 }
 
-async fn ask(testbed: &Testbed, command: &[&str]) -> serde_json::Value {
+async fn ask(testbed: &Testbed, node: u8, command: &[&str]) -> serde_json::Value {
     let arguments = [command, &["-o", "json"]].concat();
-    let output = testbed.trio.run_command(1, &arguments).await.unwrap();
+    let output = testbed.trio.run_command(node, &arguments).await.unwrap();
     output.json().unwrap()
 }
 
