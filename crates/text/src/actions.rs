@@ -561,7 +561,10 @@ mod tests {
             {"change":{"show":{"change":17}}}
             {"change":{"propose":{"request":{"replicas":{"count":3,"internal":false,"topic":"orders"}}}}}
             {"change":{"propose":{"request":{"return":{"broker":2}}}}}
-            {"change":{"propose":{"request":{"undo":{"change":17}}}}}"#]]
+            {"change":{"propose":{"request":{"undo":{"change":17}}}}}
+            {"change":{"propose":{"request":{"drain":{"broker":2}}}}}
+            {"change":{"propose":{"request":{"recover":{"scope":"all"}}}}}
+            {"change":{"propose":{"request":{"recover":{"scope":{"broker":2}}}}}}"#]]
         .assert_eq(&bytes.collect::<Vec<_>>().join("\n"));
     }
 }

@@ -311,6 +311,12 @@ mod tests {
               --add --allow-principal User:tanist --topic 'it'\''s' --operation Alter --operation AlterConfigs
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic audit- --resource-pattern-type prefixed --operation Alter --operation AlterConfigs
+            # Optional: only `tanist recover` needs this, to compare the copies of a partition.
+            # It also allows this user to read all records of these topics. Tanist reads none.
+            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
+              --add --allow-principal User:tanist --topic 'it'\''s' --operation Read
+            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
+              --add --allow-principal User:tanist --topic audit- --resource-pattern-type prefixed --operation Read
 
             # The same for Strimzi. Add the type of login to spec.authentication.
             apiVersion: kafka.strimzi.io/v1
@@ -341,6 +347,12 @@ mod tests {
                     operations: [Alter, AlterConfigs]
                   - resource: { type: topic, name: "audit-", patternType: prefix }
                     operations: [Alter, AlterConfigs]
+            # Optional: only `tanist recover` needs this, to compare the copies of a partition.
+            # It also allows this user to read all records of these topics. Tanist reads none.
+                  - resource: { type: topic, name: "it's", patternType: literal }
+                    operations: [Read]
+                  - resource: { type: topic, name: "audit-", patternType: prefix }
+                    operations: [Read]
         "##]].assert_eq(&open(&[AclResource::all(ResourceType::Cluster), topic("it's", false), topic("audit-", true)]));
     }
 
@@ -359,6 +371,10 @@ mod tests {
             # Recommended: Tanist then also shows consumer lag.
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --group '*' --operation Describe
+            # Optional: only `tanist recover` needs this, to compare the copies of a partition.
+            # It also allows this user to read all records of these topics. Tanist reads none.
+            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
+              --add --allow-principal User:tanist --topic '*' --operation Read
 
             # The same for Strimzi. Add the type of login to spec.authentication.
             apiVersion: kafka.strimzi.io/v1
@@ -381,6 +397,10 @@ mod tests {
             # Recommended: Tanist then also shows consumer lag.
                   - resource: { type: group, name: "*", patternType: literal }
                     operations: [Describe]
+            # Optional: only `tanist recover` needs this, to compare the copies of a partition.
+            # It also allows this user to read all records of these topics. Tanist reads none.
+                  - resource: { type: topic, name: "*", patternType: literal }
+                    operations: [Read]
         "##]]
         .assert_eq(&closed_cluster(Mode::Observe));
 
@@ -395,6 +415,10 @@ mod tests {
               --add --allow-principal User:tanist --cluster --operation Create --operation AlterConfigs
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic '*' --operation Alter --operation AlterConfigs
+            # Optional: only `tanist recover` needs this, to compare the copies of a partition.
+            # It also allows this user to read all records of these topics. Tanist reads none.
+            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
+              --add --allow-principal User:tanist --topic '*' --operation Read
 
             # The same for Strimzi. Add the type of login to spec.authentication.
             apiVersion: kafka.strimzi.io/v1
@@ -422,6 +446,10 @@ mod tests {
                     operations: [Create, AlterConfigs]
                   - resource: { type: topic, name: "*", patternType: literal }
                     operations: [Alter, AlterConfigs]
+            # Optional: only `tanist recover` needs this, to compare the copies of a partition.
+            # It also allows this user to read all records of these topics. Tanist reads none.
+                  - resource: { type: topic, name: "*", patternType: literal }
+                    operations: [Read]
         "##]]
         .assert_eq(&format!("{}\n", optional.join("\n")));
     }

@@ -459,9 +459,10 @@ mod tests {
             change topic settings (tanist change)                       yes
             create topics (tanist change)                               no: the user lacks Create on the cluster
             limit the traffic of copies (tanist change)                 yes
+            compare surviving copies (tanist recover)                   yes
 
-            This user has rights that Tanist does not need (IdempotentWrite on the cluster; Read and Write on topics). If
-              Kafka has an authorizer, create a user that has only the rights in `tanist doctor --acls`.
+            This user has rights that Tanist does not need (IdempotentWrite on the cluster; Write and Delete on topics).
+              If Kafka has an authorizer, create a user that has only the rights in `tanist doctor --acls`.
         "#]].assert_eq(&doctor_text(Mode::Auto, &missing));
     }
 

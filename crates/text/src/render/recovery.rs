@@ -593,18 +593,79 @@ mod tests {
             vec![recovery(0, Loss::Nothing, MissingCopy::Down)],
         );
         assert!(!text.contains("change undo"), "{text}");
-        expect![[""]].assert_eq(&text);
+        expect![[r#"
+            Recover all partitions without a leader.
+
+              loses   Nothing of orders-0 that was acknowledged with acks=all, unless the new leader's machine
+                        has lost power.
+              first   If you can, start b1 with the old disks instead. Otherwise, keep b1 stopped until the
+                        recovery is done. Replace disks only afterwards: Kafka can elect an empty replica, which
+                        erases all copies.
+              does    elects the best copy (an unclean election): b3 for 1 partition
+              copies  orders-0: b3 (epoch 1, log end 5000) is the best and loses nothing; b2 (epoch 1, log end
+                        1000) would lose at least 4000 records
+              missing b1 is down, so Tanist cannot compare its copy of orders-0.
+              warning If the best copy fails just before the election, Kafka elects the next replica. That loses
+                        at least 4000 records. Tanist then stops and pages you.
+              undo    Not possible: all other replicas delete the records that the new leader lacks, also those
+                        that return later.
+        "#]].assert_eq(&text);
     }
 
     #[test]
     fn plan_names_removals_transactions_and_group_offsets() {
         let mut open = recovery(0, Loss::AtLeast(1), MissingCopy::Unregistered);
         open.best.copy.open_transactions = Some(vec![Offset(4900)]);
-        expect![[""]].assert_eq(&shown("orders", vec![open]));
+        expect![[r#"
+            Recover all partitions without a leader.
+
+              loses   At least 1 acknowledged record of orders-0.
+              first   If you can, start b1 with the old disks instead. Otherwise, keep b1 stopped until the
+                        recovery is done. Replace disks only afterwards: Kafka can elect an empty replica, which
+                        erases all copies.
+              does    elects the best copy (an unclean election): b3 for 1 partition
+                      removes the replica on b1 from orders-0, because b1 is not registered
+              copies  orders-0: b3 (epoch 1, log end 5000) is the best and loses at least 1 record; b2 (epoch 1,
+                        log end 1000) would lose at least 4001 records
+              missing b1 is not registered, so Tanist cannot compare its copy of orders-0.
+              warning If the best copy fails just before the election, Kafka elects the next replica. That loses
+                        at least 4001 records. Tanist then stops and pages you.
+                      Transactions are open in orders-0. If the end of one is lost, consumers with
+                        read_committed stop there until you abort it. An abort drops its records, even if the
+                        producer had committed them.
+                      If consumers of orders-0 stay at offset 4900 after the recovery, run
+                        `kafka-transactions.sh --bootstrap-server KAFKA:9092 find-hanging --topic orders --partition 0`.
+                        Only if that lists the transaction, run
+                        `kafka-transactions.sh --bootstrap-server KAFKA:9092 abort --topic orders --partition 0 --start-offset 4900`.
+              undo    Not possible: all other replicas delete the records that the new leader lacks, also those
+                        that return later.
+        "#]].assert_eq(&shown("orders", vec![open]));
 
         let mut unknown = recovery(0, Loss::Unknown, MissingCopy::DownOrUnregistered);
         unknown.best.copy.open_transactions = None;
-        expect![[""]].assert_eq(&shown(OFFSETS_TOPIC, vec![unknown]));
+        expect![[r#"
+            Recover all partitions without a leader.
+
+              loses   Not known for __consumer_offsets-0: the best copy may lack acknowledged records.
+              first   If you can, start b1 with the old disks instead. Otherwise, keep b1 stopped until the
+                        recovery is done. Replace disks only afterwards: Kafka can elect an empty replica, which
+                        erases all copies.
+              does    elects the best copy (an unclean election): b3 for 1 partition
+                      removes the replica on b1 from __consumer_offsets-0, only if it turns out that b1 is not
+                        registered
+              copies  __consumer_offsets-0: b3 (epoch 1, log end 5000) is the best and loses an unknown number
+                        of records; b2 (epoch 1, log end 1000) would lose at least 4000 records
+              missing b1 is down or not registered, so Tanist cannot compare its copy of __consumer_offsets-0.
+              warning If the best copy fails just before the election, Kafka elects the next replica. That loses
+                        at least 4000 records. Tanist then stops and pages you.
+                      It is not known whether transactions are open in __consumer_offsets-0. They can block
+                        consumers with read_committed.
+                      __consumer_offsets holds the offsets of consumer groups. Groups whose commits are lost
+                        read records again. A group that loses all its commits starts at auto.offset.reset, and
+                        can skip records.
+              undo    Not possible: all other replicas delete the records that the new leader lacks, also those
+                        that return later.
+        "#]].assert_eq(&shown(OFFSETS_TOPIC, vec![unknown]));
     }
 
     #[test]
@@ -622,7 +683,36 @@ mod tests {
         let text = shown("orders", partitions.collect());
         assert!(text.lines().count() <= 40, "{text}");
         assert!(text.contains("copies  orders-900:"), "{text}");
-        expect![[""]].assert_eq(&text);
+        expect![[r#"
+            Recover all partitions without a leader.
+
+              loses   At least 520 acknowledged records of 2 partitions (orders-800, orders-900).
+                      Not known for orders-700: the best copy may lack acknowledged records.
+                      Nothing of 997 partitions (orders-0..699, orders-701..799, orders-801..899,
+                        orders-901..999) that was acknowledged with acks=all, unless the new leader's machine
+                        has lost power.
+              first   If you can, start b1 with the old disks instead. Otherwise, keep b1 stopped until the
+                        recovery is done. Replace disks only afterwards: Kafka can elect an empty replica, which
+                        erases all copies.
+              does    elects the best copy (an unclean election): b3 for 1000 partitions
+              copies  orders-900: b3 (epoch 1, log end 5000) is the best and loses at least 500 records; b2
+                        (epoch 1, log end 1000) would lose at least 4500 records
+                      orders-800: b3 (epoch 1, log end 5000) is the best and loses at least 20 records; b2
+                        (epoch 1, log end 1000) would lose at least 4020 records
+                      orders-700: b3 (epoch 1, log end 5000) is the best and loses an unknown number of records;
+                        b2 (epoch 1, log end 1000) would lose at least 4000 records
+                      orders-0: b3 (epoch 1, log end 5000) is the best and loses nothing; b2 (epoch 1, log end
+                        1000) would lose at least 4000 records
+                      orders-1: b3 (epoch 1, log end 5000) is the best and loses nothing; b2 (epoch 1, log end
+                        1000) would lose at least 4000 records
+                      and 995 more partitions; the largest known losses come first (all of them: -o json)
+              missing b1 is down, so Tanist cannot compare its copy of 1000 partitions (orders-0..999).
+              warning If the best copy fails just before the election, Kafka elects the next replica. That loses
+                        at least 4000520 records if it happens to 1000 partitions. Tanist then stops and pages
+                        you.
+              undo    Not possible: all other replicas delete the records that the new leader lacks, also those
+                        that return later.
+        "#]].assert_eq(&text);
     }
 
     #[test]
@@ -639,7 +729,12 @@ mod tests {
             let unrecovered = [(obstacle, partitions.clone())].into();
             refusal_text(&ChangeRefusal::CannotRecover(unrecovered)).plain()
         });
-        expect![[""]].assert_eq(&texts.join("\n"));
+        expect![[r#"
+            No replica of orders-0 answers. Start a broker that has one, with its old disks: see `tanist partitions --offline`.
+            Tanist may not read the leader epochs of orders-0, so it cannot tell which copy is the best. Give Tanist's Kafka user the right Read on the topics, which also allows reading their records: `tanist doctor --acls --config FILE` prints the command.
+            Tanist has not read all copies of orders-0 yet. Try again in a few seconds. If this lasts, restart the broker that `tanist status` shows as lagging or slow.
+            A reassignment is still adding the best copy of orders-0, so Tanist does not elect it. Do not cancel the reassignment, because Kafka then deletes this copy. Start the other replicas with their old disks: see `tanist partitions --offline`.
+            This plan has no room for orders-0. Request the recovery again when it is done."#]].assert_eq(&texts.join("\n"));
     }
 
     #[test]
@@ -652,6 +747,11 @@ mod tests {
 
         let alert = stopped_change(ChangeId(IncidentId(31)), &status, &RECOVER_ALL);
         let lines = std::iter::once(alert.title).chain(alert.details);
-        expect![[""]].assert_eq(&Text::join(lines, "\n").plain());
+        expect![[r#"
+            chg-31 has stopped: Kafka has elected b2 for orders-0 instead of the best copy, so more records may be lost than planned.
+            If the broker with the best copy is down, keep it stopped until you have copied its log directories. When it starts, it deletes the records that the new leader lacks.
+            The election cannot be undone. Tell the owners of these topics.
+            If other partitions still have no leader: tanist recover --all
+            Details: tanist change show chg-31"#]].assert_eq(&Text::join(lines, "\n").plain());
     }
 }

@@ -337,7 +337,8 @@ fn alert_about_offline_partitions_names_the_last_copy() {
         Response::None,
         expect![[r#"
             orders-0 and orders-4 have no leader: b2 has crashed
-            - Only b2 has a complete copy. Start b2 first, and do not replace its disks.
+            - Kafka waits for b2, because it knows no other complete copy. If b2 starts with empty disks, all copies can be erased.
+            - Start b2 with its disks if you can. Otherwise, recover first (`tanist recover --broker b2`), and replace brokers or disks only afterwards.
             - Details: tanist why inc-4
         "#]],
     );
@@ -355,7 +356,8 @@ fn alert_about_offline_partitions_names_the_last_copy() {
         Response::None,
         expect![[r#"
             8 partitions have no leader: all 4 brokers are down
-            - Kafka knows no broker with a complete copy. Bring back all brokers that are down.
+            - Kafka knows no broker with a complete copy.
+            - Start any broker that is down with its disks if you can. Otherwise, recover first (`tanist recover --all`), and replace brokers or disks only afterwards.
             - Details: tanist why inc-2; tanist why inc-4; tanist why inc-6
         "#]],
     );

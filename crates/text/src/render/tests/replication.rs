@@ -60,16 +60,18 @@ fn partitions_show_problem_and_replicas_that_are_behind() {
     shows(
         &OperatorResponse::Partitions(partitions()),
         expect![[r#"
-        60 partitions: 1 has no leader, 1 refuses acks=all writes, 3 are under-replicated and 2 have a lagging replica
+            60 partitions: 1 has no leader, 1 refuses acks=all writes, 3 are under-replicated and 2 have a lagging replica
+            Start any broker that is down with its disks if you can. Otherwise, recover first (`tanist recover --all`),
+              and replace brokers or disks only afterwards.
 
-        PARTITION  PROBLEM                  LEADER  IN SYNC     BEHIND
-        orders-7   no leader                none    b1          b2 (lag unknown), b3 (lag unknown)
-        orders-2   refuses acks=all writes  b1      b1          b2 (lag unknown), b3 (12340 records, 41 s)
-        orders-3   at min ISR               b1      b1, b2      b3 (12340 records, 41 s)
-        orders-4   lagging                  b1      b1, b2, b3  b3 (12340 records, 41 s)
-        orders-9   being reassigned         b1      b1, b2      b3
-        and 55 more: add --all to see them
-    "#]],
+            PARTITION  PROBLEM                  LEADER  IN SYNC     BEHIND
+            orders-7   no leader                none    b1          b2 (lag unknown), b3 (lag unknown)
+            orders-2   refuses acks=all writes  b1      b1          b2 (lag unknown), b3 (12340 records, 41 s)
+            orders-3   at min ISR               b1      b1, b2      b3 (12340 records, 41 s)
+            orders-4   lagging                  b1      b1, b2, b3  b3 (12340 records, 41 s)
+            orders-9   being reassigned         b1      b1, b2      b3
+            and 55 more: add --all to see them
+        "#]],
     );
 }
 
