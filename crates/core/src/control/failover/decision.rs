@@ -482,6 +482,14 @@ impl DecisionContext<'_, '_> {
             return self.write_inaction(incident, proposal, why);
         };
 
+        // Each node forgets a removed broker when it reads the metadata, perhaps before the leader
+        // does. The votes then end, but the record would say that the broker answers again.
+        if matches!(&why, Inaction::NothingToDo(kind) if kind.is_failure())
+            && is_unlisted_and_silent(open.finding.broker, self.snapshot)
+        {
+            return;
+        }
+
         let inaction = &mut self.incidents.entry(id).or_default().inaction;
         if open.inaction.is_none() {
             // Tanist has acted since, so the same reason is new again.
@@ -643,6 +651,31 @@ fn has_left_cluster(finding: &Finding, snapshot: &Snapshot) -> bool {
         && !is_registered
         && !has_replicas
         && finding.kind != FindingKind::UnregisteredButRunning
+}
+
+/// Returns whether Kafka names a broker only in lists of replicas, and no node gets its answers.
+fn is_unlisted_and_silent(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    let state = snapshot
+        .topology
+        .brokers
+        .get(&broker)
+        .map(|known| known.state);
+    let is_unlisted = matches!(
+        state,
+        Some(BrokerState::Unregistered | BrokerState::Unknown)
+    );
+    let answers = snapshot
+        .reports
+        .values()
+        .filter_map(|received| received.report.brokers.get(&broker))
+        .any(|seen| {
+            matches!(
+                seen.reachability,
+                Reachability::Reachable | Reachability::Recovering
+            )
+        });
+
+    is_unlisted && !answers
 }
 
 /// Returns whether a plan skips a healthy replica only because its log end has not arrived yet.
