@@ -252,6 +252,8 @@ pub struct FailbackView {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FailbackDelay {
+    /// Some of the partitions have no leader, so the broker cannot get in sync.
+    NoLeader,
     /// The broker must first get back the replicas that it has lost.
     LostReplicas,
     /// The time began again, because the broker paused for seconds.

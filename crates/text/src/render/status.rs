@@ -434,6 +434,9 @@ pub(super) fn failback_time(failback: &FailbackView) -> String {
     let stable_time = duration_text(failback.stable_time);
     match failback.delay {
         Some(FailbackDelay::KeepsPausing) => "when it no longer pauses for seconds".to_owned(),
+        Some(FailbackDelay::NoLeader) => {
+            "later: partitions without a leader need one first".to_owned()
+        }
         Some(FailbackDelay::LostReplicas) => "when its lost replicas are back".to_owned(),
         Some(FailbackDelay::NeedsPerson) => {
             "when a person says that it is repaired: see the alert".to_owned()

@@ -462,11 +462,12 @@ fn response<'a>(
     }
 
     // If partitions have lost replicas, the failback waits for those, and they have an alert of
-    // their own. It also waits for open requests, and so would an undo.
+    // their own. It also waits for open requests and for a leader, and so would an undo.
     if !is_down
         && !has_open_requests
         && !is_all_restored(&state.original_orders_of(broker), snapshot)
         && !state.has_lost_replicas_with(broker, &snapshot.topology)
+        && !state.failback_lacks_leader(broker, &snapshot.topology)
     {
         return Response::WillFailBack {
             stable_time: policy.act.failback_after,

@@ -272,6 +272,11 @@ fn failback_view(
         .has_lost_replicas_with(broker, &snapshot.topology)
     {
         Some(FailbackDelay::LostReplicas)
+    } else if context
+        .state
+        .failback_lacks_leader(broker, &snapshot.topology)
+    {
+        Some(FailbackDelay::NoLeader)
     } else if keeps_pausing(broker, snapshot, policy) {
         Some(FailbackDelay::KeepsPausing)
     } else if context.observations.tracker.was_late(broker) {

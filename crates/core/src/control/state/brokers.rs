@@ -116,6 +116,19 @@ impl State {
             .any(|(partition, order)| has_only_some_of(&order.replicas, partition, topology))
     }
 
+    /// Returns whether the failback of a broker includes a partition without a leader.
+    pub(in crate::control) fn failback_lacks_leader(
+        &self,
+        broker: BrokerId,
+        topology: &Topology,
+    ) -> bool {
+        self.original_orders
+            .iter()
+            .filter(|(_, order)| order.is_restored_by(broker))
+            .filter_map(|(id, _)| topology.partitions.get(id))
+            .any(|partition| partition.leader.is_none())
+    }
+
     pub(super) fn begin_outage(&mut self, incident: IncidentId, finding: &Finding, at: LogTime) {
         let record = self.brokers.entry(finding.broker).or_default();
         retire_outage(record);
