@@ -43,7 +43,7 @@ use super::formatting::{
 use super::probe_errors::{probe_error_name, remedy};
 use super::restart::stop_text;
 use super::sentences;
-use crate::{Text, actions, text};
+use crate::{Part, Text, actions, text};
 
 /// The key of the alert about lost records.
 pub const LOST_RECORDS: &str = "lost-records";
@@ -1680,6 +1680,7 @@ pub(super) fn alert_text(alert: &Notification) -> Text {
         ..
     } = AlertText::of(alert);
     for detail in &details {
+        text = quote_final_command(text);
         text += if text.plain().ends_with('.') {
             " "
         } else {
@@ -1689,6 +1690,22 @@ pub(super) fn alert_text(alert: &Notification) -> Text {
     }
 
     text
+}
+
+/// Puts a command at the end of a text into backticks, so that a full stop is not copied with it.
+fn quote_final_command(text: Text) -> Text {
+    let [before @ .., command @ Part::Action(_)] = text.parts() else {
+        return text;
+    };
+
+    let mut quoted = Text::default();
+    for part in before {
+        quoted.push_part(part.clone());
+    }
+    quoted.push("`");
+    quoted.push_part(command.clone());
+    quoted.push("`");
+    quoted
 }
 
 pub(super) fn level_name(level: AlertLevel) -> &'static str {
