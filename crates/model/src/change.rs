@@ -800,11 +800,12 @@ pub enum ChangeRefusal {
         awaited: BTreeSet<BrokerId>,
     },
     /// Kafka could not end the move of these partitions until this broker returns, because it has a
-    /// replica of them. `nearest` replaces its replicas.
+    /// replica of them. `nearest` replaces its replicas. It is `None` if that would wait in turn
+    /// for the broker that the request drains.
     ReplicaDown {
         broker: BrokerId,
         partitions: NamedPartitions,
-        nearest: Box<ChangeRequest>,
+        nearest: Option<Box<ChangeRequest>>,
     },
     /// All partitions that a recovery is about have a leader.
     NothingToRecover,

@@ -21,6 +21,7 @@ use tanist_model::change::{
 };
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::replication::PartitionProblem;
+use tanist_model::operator::restart_check::NamedPartitions;
 use tanist_model::people::PersonSetting;
 use tanist_model::plan::Risk;
 use tanist_model::tanist_setting::tanist_setting;
@@ -720,9 +721,9 @@ pub fn refusal_parts(refusal: &ChangeRefusal) -> RefusalParts {
     let nearest = match refusal {
         ChangeRefusal::TooManyPartitions { nearest, .. }
         | ChangeRefusal::InternalTopic { nearest, .. }
-        | ChangeRefusal::OnlyForAllBrokers { nearest, .. }
-        | ChangeRefusal::ReplicaDown { nearest, .. } => Some(nearest),
-        ChangeRefusal::TooFewBrokers { nearest, .. }
+        | ChangeRefusal::OnlyForAllBrokers { nearest, .. } => Some(nearest),
+        ChangeRefusal::ReplicaDown { nearest, .. }
+        | ChangeRefusal::TooFewBrokers { nearest, .. }
         | ChangeRefusal::FactorTooLow { nearest, .. } => nearest.as_ref(),
         _ => None,
     };
@@ -743,6 +744,22 @@ pub fn refusal_parts(refusal: &ChangeRefusal) -> RefusalParts {
         instead: nearest.map(|request| actions::change(request)),
         patch,
     }
+}
+
+fn replica_down_text(
+    broker: BrokerId,
+    partitions: &NamedPartitions,
+    drain: Option<&ChangeRequest>,
+) -> Text {
+    let next = match drain {
+        Some(_) => format!("Bring {broker} back, or replace its replicas first."),
+        None => "Bring one of the two brokers back, and then drain the other one.".to_owned(),
+    };
+    text!(
+        "{broker} is down and has a replica of {}. Kafka could not finish this change until \
+         {broker} returns. {next}",
+        named_partitions(partitions)
+    )
 }
 
 fn excluded_text(excluded: &ExcludedBrokers) -> Text {
@@ -961,12 +978,10 @@ fn reason(refusal: &ChangeRefusal) -> Text {
             actions::risks()
         ),
         ChangeRefusal::ReplicaDown {
-            broker, partitions, ..
-        } => text!(
-            "{broker} is down and has a replica of {}. Kafka could not finish this change until \
-             {broker} returns. Bring {broker} back, or replace its replicas first.",
-            named_partitions(partitions)
-        ),
+            broker,
+            partitions,
+            nearest,
+        } => replica_down_text(*broker, partitions, nearest.as_deref()),
         ChangeRefusal::ChangedSince(since) => {
             text!(
                 "There is nothing to undo, because somebody has changed this since: {}.",
@@ -1322,9 +1337,9 @@ mod tests {
             ChangeRefusal::ReplicaDown {
                 broker: BrokerId(2),
                 partitions: [("orders".to_owned(), [0].into())].into(),
-                nearest: Box::new(ChangeRequest::Drain {
+                nearest: Some(Box::new(ChangeRequest::Drain {
                     broker: BrokerId(2),
-                }),
+                })),
             },
             ChangeRefusal::Unhealthy {
                 partitions: [(

@@ -194,7 +194,15 @@ impl Planner<'_> {
                     .filter(|(other, _)| *other == broker)
                     .map(|(_, id)| id),
             );
-            let nearest = Box::new(ChangeRequest::Drain { broker });
+
+            // The drains of two dead replicas of a partition would each wait for the other broker.
+            let drains_dead_broker = match &self.request {
+                ChangeRequest::Drain { broker: drained } => {
+                    !self.cluster.topology.is_active(*drained)
+                }
+                _ => false,
+            };
+            let nearest = (!drains_dead_broker).then(|| Box::new(ChangeRequest::Drain { broker }));
             return Err(ChangeRefusal::ReplicaDown {
                 broker,
                 partitions,

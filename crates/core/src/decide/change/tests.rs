@@ -270,7 +270,7 @@ fn change_beside_a_dead_broker_waits_for_its_repair_before_kafka_4_3() {
 
     let texts = plans.map(|(cluster, request)| show(Cluster::parse(cluster).plan(&request)));
     expect![[r#"
-        refused: ReplicaDown { broker: BrokerId(2), partitions: {"t1": {0}}, nearest: Drain { broker: BrokerId(2) } }
+        refused: ReplicaDown { broker: BrokerId(2), partitions: {"t1": {0}}, nearest: Some(Drain { broker: BrokerId(2) }) }
 
         costly
           set b1,b3,b4 leader.replication.throttled.rate -->50000000
