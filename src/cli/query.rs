@@ -797,7 +797,8 @@ mod tests {
         let (status, text) = run(Query::List(all), endpoint(&node)).await;
         let rows: Vec<&str> = text
             .lines()
-            .skip(3)
+            .skip_while(|line| !line.starts_with("PARTITION"))
+            .skip(1)
             .map(|line| line.split(' ').next().unwrap())
             .collect();
 

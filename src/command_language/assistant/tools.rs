@@ -423,7 +423,7 @@ mod tests {
         for (name, field, count) in [
             ("whatif", "failed", 2),
             ("why", "question", 6),
-            ("suggest_change", "change", 14),
+            ("suggest_change", "change", 15),
         ] {
             let tool = list().into_iter().find(|tool| tool.name == name).unwrap();
             let schema = Value::Object(tool.input_schema.as_ref().clone());
