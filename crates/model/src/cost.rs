@@ -451,15 +451,18 @@ impl CostMeter {
     }
 
     fn note_inaction(&mut self, why: &Inaction, at: LogTime) {
+        // If other brokers are missing too, their return can help, and this incident has no record
+        // of it.
+        let only_return_helps = self.waiting().beyond_help > 0
+            && self.exposure.is_some_and(|seen| !seen.has_other_trouble);
+
         match why {
-            Inaction::NoPlan(NoPlan::NothingAffected) => {
-                // If other brokers are missing too, their return can help, and this incident has
-                // no record of it.
-                let only_return_helps = self.waiting().beyond_help > 0
-                    && self.exposure.is_some_and(|seen| !seen.has_other_trouble);
-                if !only_return_helps {
-                    self.end_stop(at);
-                }
+            Inaction::NoPlan(NoPlan::NothingAffected) if !only_return_helps => self.end_stop(at),
+            // A broker that starts can be in its ISRs already. A lower limit must not count on.
+            Inaction::NothingToDo(FindingKind::BrokerRecovering)
+                if self.is_incomplete && !only_return_helps =>
+            {
+                self.end_stop(at);
             }
             Inaction::NoPlan(NoPlan::NotStableYet) => self.note_return(at),
             _ => {}
