@@ -299,7 +299,7 @@ impl<'a> LeaderScorer<'a> {
 ///
 /// The replica may have left the ISR since the metadata was read, and may then lack acknowledged
 /// records. So the actuator reads the ISR again just before it sends the request (invariant 7). If
-/// the replica leaves even later, Kafka does not elect it, because Tanist requests no unclean
+/// the replica leaves even later, Kafka does not elect it, because a failover is no unclean
 /// election.
 fn in_sync(broker: BrokerId, partition: &Partition) -> bool {
     partition.isr.contains(&broker) || (partition.isr.is_empty() && partition.elr.contains(&broker))

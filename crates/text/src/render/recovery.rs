@@ -382,8 +382,8 @@ fn abort_advice(
     );
 
     Some(text!(
-        "If consumers of {} stay at offset {offset} after the recovery, run `{}`. Only if that \
-         lists the transaction, run `{}`.",
+        "If consumers of {} stay at offset {offset} after the recovery, run `{}`, which lists \
+         transactions that hang for 15 min. Only if it lists this one, run `{}`.",
         names.partition(&recovery.partition),
         actions::command(format!("{tool} find-hanging {partition}")),
         actions::command(format!("{tool} abort {partition} --start-offset {offset}"))
