@@ -10,7 +10,7 @@ use crate::control::context::StepContext;
 use crate::control::failover::review::change_brief;
 use crate::control::planning::{NewPlan, PlanningSubject, RequestSender};
 use crate::control::records::IncidentRef;
-use crate::decide::change::{check_undo, expected_replicas};
+use crate::decide::change::{check_undo, expected_replicas, moved_partitions};
 use crate::decide::guard::DATA_LOSS_APPROVERS;
 use crate::decide::policy::Mode;
 use crate::decide::review::skipped_review;
@@ -312,6 +312,21 @@ fn needs_more_approvals(change: &Change, new: &Result<Change, ChangeRefusal>) ->
 fn has_other_copies(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
     new.as_ref()
         .is_ok_and(|new| new.plan.recoveries().ne(change.plan.recoveries()))
+}
+
+/// Returns whether a promotion would now move partitions that its plan leaves out, for example after
+/// a failback. They would never return, because Tanist forgets their orders when the demotion ends.
+fn is_incomplete_promotion(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
+    if !matches!(change.plan.request, ChangeRequest::Promote { .. }) {
+        return false;
+    }
+
+    let planned: BTreeSet<PartitionId> = moved_partitions(&change.plan)
+        .map(|moved| moved.partition)
+        .collect();
+    new.as_ref().is_ok_and(|new| {
+        moved_partitions(&new.plan).any(|moved| !planned.contains(&moved.partition))
+    })
 }
 
 /// Returns why the disks no longer have enough space for a change. They may have filled up since it
@@ -647,6 +662,7 @@ impl RequestContext<'_, '_> {
             || !is_up_to_date(&change.plan, self.step)
             || needs_more_approvals(change, &new)
             || has_other_copies(change, &new)
+            || is_incomplete_promotion(change, &new)
         {
             return self.replace_change(id, new);
         }
