@@ -634,8 +634,8 @@ mod tests {
                         read_committed stop there until you abort it. An abort drops its records, even if the
                         producer had committed them.
                       If consumers of orders-0 stay at offset 4900 after the recovery, run
-                        `kafka-transactions.sh --bootstrap-server KAFKA:9092 find-hanging --topic orders --partition 0`.
-                        Only if that lists the transaction, run
+                        `kafka-transactions.sh --bootstrap-server KAFKA:9092 find-hanging --topic orders --partition 0`,
+                        which lists transactions that hang for 15 min. Only if it lists this one, run
                         `kafka-transactions.sh --bootstrap-server KAFKA:9092 abort --topic orders --partition 0 --start-offset 4900`.
               undo    Not possible: all other replicas delete the records that the new leader lacks, also those
                         that return later.
