@@ -17,7 +17,7 @@ use crate::decide::readings::{Readings, WaitingPartition};
 use crate::decide::timing::{COPIED_WITHIN, ROUND_INTERVAL, SETTLES_WITHIN};
 use rules::{GrayEvidence, LagEpisode, STALLED_AFTER, WRITES_STOPPED_AFTER};
 use tanist_model::finding::{FindingKind, GrayFailure};
-use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::observation::{Fact, MetadataLagState, Observation, ProbeRequest};
 use tanist_model::time::{Timestamp, truncate_to_ms};
 use tanist_model::topology::Topology;
@@ -49,6 +49,8 @@ pub(super) struct GrayFailures {
     lags: BTreeMap<BrokerId, LagEpisode>,
     /// When each broker last had a lasting lag. Until then, that explains why it did not copy.
     lagged_at: BTreeMap<BrokerId, Timestamp>,
+    /// When each topic last may have had a throttle. Until then, that explains why writes waited.
+    throttled_at: BTreeMap<TopicId, Timestamp>,
     /// The brokers to which clients had stopped writing, according to their last regular reading.
     without_writes: BTreeMap<BrokerId, GrayEvidence>,
     current: BTreeMap<BrokerId, GrayEvidence>,
@@ -160,6 +162,7 @@ impl GrayFailures {
         self.check_due_at = now.plus(ROUND_INTERVAL);
         let signs: BTreeMap<BrokerId, BrokerSigns> = signs.collect();
         self.note_lags(now, &signs);
+        self.note_throttles(now, readings);
 
         let evidence = self.judge(now, &signs, readings);
         let changed = !votes(&evidence).eq(votes(&self.current));
@@ -203,6 +206,19 @@ impl GrayFailures {
             if lag.is_suspicious(now) {
                 self.lagged_at.insert(*broker, now);
             }
+        }
+    }
+
+    /// A throttle also slows down followers that are in sync. When it ends, the newest high
+    /// watermarks can be seconds old, and still show its effect.
+    fn note_throttles(&mut self, now: Timestamp, readings: &Readings) {
+        if let Some(topology) = readings.topology() {
+            self.throttled_at
+                .retain(|topic, _| topology.topics.contains_key(topic));
+        }
+
+        for topic in rules::maybe_throttled(readings) {
+            self.throttled_at.insert(topic, now);
         }
     }
 
@@ -308,6 +324,10 @@ impl GrayFailures {
             .get(&waiting.id)
             .copied()
             .unwrap_or_default();
+        if let Some(throttled_at) = self.throttled_at.get(&waiting.id.topic) {
+            latest = latest.max(*throttled_at);
+        }
+
         for broker in waiting.followers.iter().chain(&waiting.partition.leader) {
             latest = latest.max(self.broker_settled_at(*broker, signs, readings)?);
         }

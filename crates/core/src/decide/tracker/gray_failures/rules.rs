@@ -135,8 +135,7 @@ fn stands_still(replica: &ReplicaLogEnd, since: Timestamp) -> bool {
 
 /// Judges the brokers because of which high watermarks have stood still for seconds.
 ///
-/// Only partitions count that have no other reason for it. A throttle also slows down followers
-/// that are in sync, and one for a new reassignment may not have been read yet. A leader also waits
+/// Only partitions count that have no other reason for it. For example, a leader also waits
 /// for a replica that is about to join the ISR. Only the time after `settled_at` counts, which is
 /// `None` while a broker of the partition does not answer. Who is to blame comes from
 /// [`FreshFailures`]. If only one pair of brokers fails, or all of them do, it blames none, and
@@ -150,12 +149,10 @@ pub(super) fn replication_failures(
         return BTreeMap::new();
     };
 
-    let throttled = maybe_throttled(readings);
     let mut waiting = Vec::new();
     for candidate in readings.partitions_that_wait() {
-        let has_other_reason = throttled.contains(&candidate.id.topic)
-            || candidate.partition.reassigning
-            || isr_may_grow(candidate.partition, topology);
+        let has_other_reason =
+            candidate.partition.reassigning || isr_may_grow(candidate.partition, topology);
         if !has_other_reason
             && let Some(at) = settled_at(&candidate)
             && candidate.confirmed_at.since(at) >= STOPPED_AFTER
@@ -393,7 +390,9 @@ fn was_steady(replica: &ReplicaLogEnd) -> bool {
     growth.still_since.since(growth.steady_since) >= STEADY_WRITES_MIN
 }
 
-fn maybe_throttled(readings: &Readings) -> BTreeSet<TopicId> {
+/// Returns the topics with a throttle or a reassignment. The throttle of a new reassignment may not
+/// have been read yet.
+pub(super) fn maybe_throttled(readings: &Readings) -> BTreeSet<TopicId> {
     readings
         .throttled_topics()
         .copied()
