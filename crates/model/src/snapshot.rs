@@ -60,8 +60,8 @@ pub struct Snapshot {
     /// The releases of brokers on which the project has not tested fast failovers.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub untested_releases: BTreeSet<KafkaRelease>,
-    /// Brokers that Kafka has unfenced some seconds ago. They may not have opened their client
-    /// ports yet.
+    /// Brokers that Kafka has unfenced some seconds ago, and that have not answered since. They may
+    /// not have opened their client ports yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub just_unfenced: BTreeSet<BrokerId>,
     /// Topics whose settings name throttled replicas.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::policy::{METADATA_LAG_AGE_MAX, Policy};
 use super::readings::{BrokerLogEnds, Readings, per_replica};
+use super::votes;
 use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, NodeId, PartitionId};
@@ -79,7 +80,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         bytes_in_per_sec: per_replica(&readings.log_dirs, |dirs| dirs.rates()),
         reassigning: readings.moving_partitions(),
         cordoned: cordoned(readings),
-        just_unfenced: just_unfenced(readings, inputs.now),
+        just_unfenced: BTreeSet::new(),
         throttled_topics: readings.throttled_topics().copied().collect(),
         exhausted_throttles: readings.exhausted_throttles(),
         stalled_followers: stalled_followers(readings),
@@ -89,6 +90,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         missing: BTreeSet::new(),
     };
 
+    snapshot.just_unfenced = just_unfenced(&snapshot, readings, inputs.now, policy);
     snapshot.missing = missing(&snapshot, inputs, policy);
     drop_accepted_stops(&mut snapshot);
     snapshot
@@ -190,13 +192,28 @@ fn untested_releases(readings: &Readings) -> BTreeSet<KafkaRelease> {
         .collect()
 }
 
-fn just_unfenced(readings: &Readings, now: Timestamp) -> BTreeSet<BrokerId> {
-    readings
-        .unfenced_at
-        .iter()
-        .filter(|(_, at)| now.since(**at) < PORTS_OPEN_WITHIN)
-        .map(|(broker, _)| *broker)
-        .collect()
+/// Returns the brokers that may not have opened their client ports yet. A broker that has answered
+/// has opened them: if it refuses connections now, it has stopped again.
+fn just_unfenced(
+    snapshot: &Snapshot,
+    readings: &Readings,
+    now: Timestamp,
+    policy: &Policy,
+) -> BTreeSet<BrokerId> {
+    let mut brokers = BTreeSet::new();
+    for (&broker, &at) in &readings.unfenced_at {
+        let unfenced_ago = now.since(at);
+        if unfenced_ago >= PORTS_OPEN_WITHIN {
+            continue;
+        }
+
+        let last_answer = votes::last_success_sent_ago(broker, snapshot, policy);
+        if last_answer.is_none_or(|ago| ago > unfenced_ago) {
+            brokers.insert(broker);
+        }
+    }
+
+    brokers
 }
 
 fn cordoned(readings: &Readings) -> BTreeSet<BrokerId> {

@@ -416,9 +416,7 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
         return false;
     }
 
-    let last_answer = votes::broker_observations(broker, snapshot, policy)
-        .filter_map(|observation| observation.last_success_sent_ago)
-        .min();
+    let last_answer = votes::last_success_sent_ago(broker, snapshot, policy);
     let has_answered =
         last_answer.is_some_and(|ago| ago.saturating_add(WORKED_AGAIN_MIN) < failed_ago);
 
@@ -649,11 +647,12 @@ fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Opt
             found
         }
         // A new process can be back in the ISRs before a node has tried to connect again.
-        (FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive, _)
-            if outage.has_had_plan() && evidence.has_just_restarted() =>
-        {
-            Some(FindingKind::BrokerRecovering)
-        }
+        (
+            FindingKind::BrokerCrashed
+            | FindingKind::BrokerUnresponsive
+            | FindingKind::BrokerRecovering,
+            _,
+        ) if evidence.has_just_restarted() => Some(FindingKind::BrokerRecovering),
         (FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive, _) => Some(outage.cause),
         // A short pause also makes a broker miss a metadata record.
         (

@@ -204,6 +204,18 @@ fn ballot(observation: &BrokerObservation, age: Duration, unreachable_for: Durat
     }
 }
 
+/// Returns how long ago a node sent the last request that the broker has answered. `None` if no
+/// node that counts has had an answer.
+pub(super) fn last_success_sent_ago(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<Duration> {
+    broker_observations(broker, snapshot, policy)
+        .filter_map(|observation| observation.last_success_sent_ago)
+        .min()
+}
+
 /// Returns all observations of a broker that count, the leader's own first.
 pub(super) fn broker_observations<'a>(
     broker: BrokerId,
