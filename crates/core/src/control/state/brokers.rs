@@ -83,11 +83,7 @@ impl State {
     pub fn original_orders_of(&self, broker: BrokerId) -> Vec<OriginalAssignment> {
         let mut groups: BTreeMap<(Vec<BrokerId>, Option<BrokerId>), Vec<PartitionId>> =
             BTreeMap::new();
-        for (partition, order) in self
-            .original_orders
-            .iter()
-            .filter(|(_, order)| order.is_restored_by(broker))
-        {
+        for (partition, order) in self.orders_restored_by(broker) {
             groups
                 .entry((order.replicas.clone(), order.leader))
                 .or_default()
@@ -122,11 +118,18 @@ impl State {
         broker: BrokerId,
         topology: &Topology,
     ) -> bool {
-        self.original_orders
-            .iter()
-            .filter(|(_, order)| order.is_restored_by(broker))
+        self.orders_restored_by(broker)
             .filter_map(|(id, _)| topology.partitions.get(id))
             .any(|partition| partition.leader.is_none())
+    }
+
+    fn orders_restored_by(
+        &self,
+        broker: BrokerId,
+    ) -> impl Iterator<Item = (&PartitionId, &OriginalPartitionOrder)> {
+        self.original_orders
+            .iter()
+            .filter(move |(_, order)| order.is_restored_by(broker))
     }
 
     pub(super) fn begin_outage(&mut self, incident: IncidentId, finding: &Finding, at: LogTime) {
