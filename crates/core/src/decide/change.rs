@@ -69,7 +69,7 @@ pub struct PlannedWork {
     pub demoted: BTreeSet<BrokerId>,
     /// They get none either, because they have failed (`BrokerRecord::may_lead`).
     pub recovering: BTreeSet<BrokerId>,
-    /// They have been down for so long that Tanist advises to drain them.
+    /// They are down and may never return. Tanist advises to drain them.
     pub dead: BTreeSet<BrokerId>,
     /// What a promotion restores.
     pub orders_before_demotion: ReplicaOrders,

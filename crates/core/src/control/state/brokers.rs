@@ -43,8 +43,8 @@ impl State {
             .collect()
     }
 
-    /// Returns the brokers that have been down for so long that they may never return. Leaves out
-    /// those that are in maintenance or are being drained.
+    /// Returns the brokers that have been down for at least [`DOWN_MAX`], or [`SHUT_DOWN_MAX`]
+    /// after a controlled shutdown. Leaves out those that are in maintenance or are being drained.
     pub(in crate::control) fn dead_brokers(
         &self,
         now: LogTime,
