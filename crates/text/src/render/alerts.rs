@@ -555,7 +555,8 @@ fn names_of(partitions: &PartitionSet, topology: &Topology) -> TopicNames {
     TopicNames::from_map(&named.collect::<BTreeMap<_, _>>())
 }
 
-/// Says what happened to the brokers. The worst problem counts.
+/// Says what happened to the brokers. The worst problem counts, but it never hides a gray failure,
+/// which no other tool shows.
 fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
     if let [broker] = failed {
         return match (broker.kind, broker.failures) {
@@ -581,17 +582,26 @@ fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
         )
     };
     let down = failed.iter().filter(|broker| is_down(broker.kind)).count();
+    let (gray, others): (Vec<&FailedBroker>, Vec<&FailedBroker>) = failed
+        .iter()
+        .copied()
+        .partition(|broker| broker.kind.is_gray());
 
     match failed.first() {
         _ if down == brokers_total => format!("all {brokers_total} brokers are down"),
         // "Down" would be wrong for a broker that runs, and "problems" says too little.
-        _ if failed.len() == 2 && failed.iter().any(|broker| broker.kind.is_gray()) => {
+        _ if failed.len() == 2 && !gray.is_empty() => {
             let problems: Vec<String> = failed
                 .iter()
                 .map(|broker| sentences::problem(broker.kind, broker.broker))
                 .collect();
             problems.join(", and ")
         }
+        _ if !gray.is_empty() && !others.is_empty() => format!(
+            "{}, and {}",
+            cause(&others, brokers_total),
+            cause(&gray, brokers_total)
+        ),
         _ if down > 1 => format!("{} are down", names(&is_down)),
         _ if down > 0 => format!("{} is down", names(&is_down)),
         Some(first) if first.kind == FindingKind::Unknown => {
