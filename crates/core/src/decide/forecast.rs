@@ -412,6 +412,11 @@ mod tests {
     }
 
     #[test]
+    fn failure_of_an_awaited_follower_outside_the_isr_is_a_relief() {
+        check_fresh("led b2 of 1,2,3 isr 2,3 min 2", &[], &[1], [0, 0, 0, 1]);
+    }
+
+    #[test]
     fn failure_of_a_leader_without_followers_is_a_relief() {
         check_fresh(
             "led b1 of 1,2,3 isr 1,2,3 min 2",

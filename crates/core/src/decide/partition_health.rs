@@ -266,6 +266,9 @@ impl FreshFailures {
     /// Returns whether writes with `acks=all` wait for a follower in the ISR that hangs or does not
     /// copy, also if the brokers fail for which `fails` is true. If it still sends heartbeats,
     /// Kafka removes it from the ISR only after 30 to 45 s.
+    ///
+    /// A leader also waits for a follower that is about to join the ISR. Under a replication
+    /// throttle, that can last for minutes.
     pub(super) fn writes_wait(
         &self,
         (id, partition, _): PartitionWithTopic<'_>,
@@ -282,12 +285,14 @@ impl FreshFailures {
             return false;
         }
 
-        partition.isr.iter().any(|follower| {
+        partition.replicas.iter().any(|follower| {
+            let is_awaited = partition.isr.contains(follower) || self.is_stuck(id, *follower);
+
             // A crashed follower leaves the ISR within seconds. If the ISR has it later, it is back
             // before the nodes notice it.
             let is_gone =
                 fails(*follower) || self.troubles.get(follower) == Some(&BrokerTrouble::Down);
-            !is_gone && !self.is_in_sync(id, partition, *follower)
+            is_awaited && !is_gone && !self.is_in_sync(id, partition, *follower)
         })
     }
 

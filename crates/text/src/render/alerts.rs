@@ -1110,7 +1110,9 @@ pub fn cluster(
             actions::status()
         )),
         Some(error) => details.push(error_text(error).into()),
-        None if cause.is_some() => details.push(NOT_COPYING_CAUSES.into()),
+        None if cause.is_some() => details.push(text!(
+            "{NOT_COPYING_CAUSES} A replication throttle can also be the reason."
+        )),
         None => details.push(text!(
             "Check the brokers that have these partitions: {}",
             actions::status()

@@ -188,11 +188,11 @@ pub(super) fn cluster_problem(
 
         let after = if is_planned {
             PLANNED_UNDER_MIN_ISR_MAX
-        } else if unexplained
-            .iter()
-            .any(|partition| has_missing_replica_in_isr(partition, &snapshot.topology))
-        {
-            // If the followers are still in the ISR, writes have waited for seconds already.
+        } else if unexplained.iter().any(|partition| {
+            failures.not_copying.contains_key(&partition.id)
+                || has_missing_replica_in_isr(partition, &snapshot.topology)
+        }) {
+            // If the leader still waits for the followers, writes have waited for seconds already.
             REPORTED_AFTER
         } else {
             FENCED_WITHIN

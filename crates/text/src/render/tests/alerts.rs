@@ -193,7 +193,7 @@ fn refused_writes_are_explained_by_followers_that_do_not_copy() {
         &expect![[r#"
         orders-0 and orders-4 refuse acks=all writes: b1 and b3 do not copy from b2
         - More replicas must copy their records before writes with acks=all work again.
-        - Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one.
+        - Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. A replication throttle can also be the reason.
     "#]],
     );
 }
