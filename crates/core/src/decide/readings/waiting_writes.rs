@@ -248,13 +248,15 @@ impl WaitingWrite {
         }
 
         // The leader also waits for a follower that has almost caught up
-        // (`Partition.shouldWaitForReplicaToJoinIsr`).
+        // (`Partition.shouldWaitForReplicaToJoinIsr`). Samples cover only the ISR, so the last
+        // regular reading must show that such a follower runs.
+        let read_since = copied_at.min(self.confirmed_at.minus(LOG_END_INTERVAL));
         let joining: Vec<BrokerId> = partition
             .replicas
             .iter()
             .copied()
             .filter(|broker| !partition.isr.contains(broker))
-            .filter(|broker| log_end(*broker).is_some_and(|(_, at)| at >= copied_at))
+            .filter(|broker| log_end(*broker).is_some_and(|(_, at)| at >= read_since))
             .collect();
 
         // If all followers have the last record, their next requests do not reach the leader.
