@@ -419,6 +419,11 @@ impl CostMeter {
             });
             self.is_incomplete |= !has_seen_it_work || !snapshot.topology.is_active(finding.broker);
 
+            // Kafka can also have replaced a broker that is listed as active. Leaders shrink ISRs
+            // without a fence, and merged metadata can show the elections of a fence before the
+            // fence itself. Writes may have waited until then.
+            self.is_incomplete |= !self.has_hurt && has_left_all_isrs(finding.broker, snapshot);
+
             // The failure of another broker can hide the first signs of a gray one.
             let mut others = snapshot.constraints.brokers.iter();
             self.is_incomplete |= finding.kind.is_gray()
@@ -650,6 +655,15 @@ impl Exposure {
 
         exposure
     }
+}
+
+/// Returns whether a broker has replicas, but neither leads nor is an in-sync follower.
+fn has_left_all_isrs(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    // The topology in a record leaves out the partitions that the broker could not lead.
+    snapshot
+        .loads
+        .get(&broker)
+        .is_some_and(|load| load.replicas > 0 && load.partitions_led == 0 && load.shared_isrs == 0)
 }
 
 /// Returns the brokers that most of the reporting nodes cannot reach.
