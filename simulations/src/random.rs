@@ -148,7 +148,6 @@ impl RandomWorld {
         let commands = self.commands(episodes);
         let mut player = Player::with_measurement();
         let mut run = RandomRun::default();
-        let mut failed_after_comparison = false;
         for command in commands {
             if let Command::Inflict(_) | Command::Node(..) | Command::Link(..) = &command {
                 let kind = command
@@ -160,13 +159,11 @@ impl RandomWorld {
                 count(&mut run.faults, kind);
             }
 
-            let was_compared = player.judgement().is_some();
             let timeline = player.run(&command);
             timeline
                 .iter()
                 .for_each(|(_, event)| count_record(&mut run.records, event));
             if player.violation().is_some() {
-                failed_after_comparison = was_compared;
                 break;
             }
             if let Some(world) = player.world() {
@@ -184,7 +181,7 @@ impl RandomWorld {
 
         run.violation = player.violation().cloned();
         run.comparison = player.judgement().cloned();
-        if !failed_after_comparison
+        if run.violation.is_none()
             && run
                 .comparison
                 .as_ref()
