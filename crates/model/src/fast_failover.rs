@@ -120,6 +120,8 @@ pub enum NoFastFailover {
     OtherReplicaFailed,
     /// The request begins a new leader epoch, in which a throttle would hold another follower back.
     ThrottleExhausted,
+    /// The broker would have more to copy under a throttle, while other partitions need it back.
+    ThrottledReturn,
     /// Fewer than `min.insync.replicas` would be left.
     TooFewReplicas,
     MinIsrUnknown,

@@ -67,6 +67,11 @@ pub(super) fn removals<'a>(
                 && !follows_metadata(*broker, snapshot, policy)
         })
         .collect();
+    let needed_back: BTreeSet<BrokerId> = failed
+        .iter()
+        .copied()
+        .filter(|broker| is_needed_back_under_throttle(*broker, snapshot, policy))
+        .collect();
 
     let mut removals = Vec::new();
     let mut left = BTreeMap::<NoFastFailover, Vec<PartitionId>>::new();
@@ -107,6 +112,10 @@ pub(super) fn removals<'a>(
                 .any(|member| *member != broker && dead.contains(member))
             || leader.is_some_and(|leader| unfit_leaders.contains(&leader));
 
+        let delays_return = needed_back.contains(&broker)
+            && leader == partition.leader
+            && snapshot.throttled_topics.contains(&id.topic);
+
         let objection = if for_all.is_some() {
             for_all
         } else if has_second_failure {
@@ -114,6 +123,7 @@ pub(super) fn removals<'a>(
         } else {
             objection_to(broker, row, snapshot)
                 .or_else(|| throttle_objection(broker, leader, row, snapshot))
+                .or(delays_return.then_some(NoFastFailover::ThrottledReturn))
         };
         if objection.is_none()
             && let Some(leader) = leader
@@ -346,6 +356,27 @@ fn throttle_objection(
         .filter(|member| *member != failed && Some(*member) != leader)
         .any(|follower| snapshot.throttle_would_stall(follower, id));
     would_stall.then_some(NoFastFailover::ThrottleExhausted)
+}
+
+/// Returns whether a throttled partition has no replica to spare until this broker has caught up.
+///
+/// Kafka waits 30 to 45 s for a broker that still answers. Partitions that drop it sooner gain
+/// records in this time, which it must copy later. All its throttled replicas share one quota, so
+/// these records delay its return to the partition that needs it. An unreachable broker does not
+/// count, because Kafka usually fences it within seconds.
+fn is_needed_back_under_throttle(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    if snapshot.throttled_topics.is_empty() || is_unreachable(broker, snapshot, policy) {
+        return false;
+    }
+
+    shared_isrs(broker, snapshot).any(|(id, partition, topic)| {
+        let is_last_spare = partition.isr.len() == 2 && !partition.is_fully_in_sync();
+        let is_needed_for_writes = partition
+            .min_isr(topic)
+            .is_some_and(|min_isr| partition.isr.len() <= min_isr);
+
+        snapshot.throttled_topics.contains(&id.topic) && (is_last_spare || is_needed_for_writes)
+    })
 }
 
 /// Returns whether Kafka certainly accepts every list of these replicas.
