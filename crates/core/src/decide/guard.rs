@@ -231,11 +231,78 @@ fn shows_any_failure(broker: BrokerId, context: &GuardContext<'_>) -> bool {
 fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
     match plan.origin {
         Origin::Finding { .. } => plan.failed_brokers().any(|(broker, kind)| {
-            kind.is_gray() && is_gray_failover_doubtful(kind, broker, context)
+            if kind.is_gray() {
+                is_gray_failover_doubtful(kind, broker, context)
+            } else {
+                is_election_doubtful(plan, kind, broker, context)
+            }
         }),
         Origin::Failback { broker, .. } => is_trial_doubtful(plan, broker, context),
         Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
     }
+}
+
+/// A leader that does not copy from others blocks writes once it is an in-sync follower.
+///
+/// Kafka then waits 30 to 45 s for it, even if its clients reach it again a second later. So the
+/// election helps only if the failure lasts, which Tanist cannot know. A broker that may have
+/// crashed is always replaced.
+fn is_election_doubtful(
+    plan: &Plan,
+    kind: FindingKind,
+    broker: BrokerId,
+    context: &GuardContext<'_>,
+) -> bool {
+    if context.mostly_refused(broker) && kind != FindingKind::ClientListenerUnreachable {
+        return false;
+    }
+
+    let snapshot = context.snapshot;
+    let had_writes = snapshot
+        .loads
+        .get(&broker)
+        .and_then(|load| load.bytes_in_per_sec)
+        .is_some_and(|rate| rate > 0);
+    let becomes_in_sync_follower = plan
+        .steps
+        .iter()
+        .filter(|step| !matches!(step.action, Action::RemoveFromIsr { .. }))
+        .flat_map(|step| step.action.moves())
+        .any(|moved| moved.leader == Some(broker));
+
+    had_writes && becomes_in_sync_follower && has_stopped_copying(broker, snapshot)
+}
+
+/// Returns whether a broker has dropped out of ISRs, and is an in-sync follower only of idle
+/// partitions, from which Kafka never drops it.
+fn has_stopped_copying(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    // If Tanist has taken it out for another reason, the ISRs do not show whether it can copy.
+    let was_taken_out = snapshot.outage(broker).is_some_and(|outage| {
+        outage.cause != FindingKind::SlowFollower && !outage.removed_from_isr.is_empty()
+    });
+    if was_taken_out {
+        return false;
+    }
+
+    let mut in_sync: u32 = 0;
+    for (id, partition) in &snapshot.topology.partitions {
+        if !partition.isr.contains(&broker) {
+            continue;
+        }
+        if let Some(leader) = partition.leader
+            && leader != broker
+            && snapshot.records_in_per_sec.get(id, leader).is_some()
+        {
+            return false;
+        }
+        in_sync = in_sync.saturating_add(1);
+    }
+
+    // The snapshot in a record lacks the partitions whose ISR the broker has left.
+    snapshot
+        .loads
+        .get(&broker)
+        .is_some_and(|load| in_sync < load.replicas)
 }
 
 /// A broker with a gray failure works in part, so a wrong plan takes away something that clients
