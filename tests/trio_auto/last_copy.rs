@@ -268,7 +268,7 @@ async fn plan_needs_the_right_to_read(testbed: &Testbed) {
             let ChangeRefusal::CannotRecover(obstacles) = why else {
                 return false;
             };
-            obstacles.contains_key(&RecoveryObstacle::EpochsDenied)
+            matches!(obstacles.as_slice(), [(RecoveryObstacle::EpochsDenied, _)])
         },
     )
     .await;

@@ -205,8 +205,8 @@ pub enum RecoveryObstacle {
     NoCopy,
     /// Tanist lacks the right `Read` on the topic, without which Kafka does not tell the epochs.
     EpochsDenied,
-    /// A running broker has not described its copy yet. Tanist asks every 5 s.
-    NotReadYet,
+    /// This running broker has not described its copy yet. Tanist asks every 5 s.
+    NotReadYet(BrokerId),
     /// A reassignment is still adding the best copy, and Kafka deletes it if that is cancelled.
     BestCopyIsBeingAdded,
     /// Kafka accepts no new order of replicas that names a cordoned broker (KIP-1066).
@@ -215,5 +215,6 @@ pub enum RecoveryObstacle {
     PlanIsFull,
 }
 
-/// The partitions that stay without a leader, by reason.
-pub type Unrecovered = BTreeMap<RecoveryObstacle, NamedPartitions>;
+/// The partitions that stay without a leader, by reason. A list, because a reason with a broker
+/// cannot be a key in JSON.
+pub type Unrecovered = Vec<(RecoveryObstacle, NamedPartitions)>;

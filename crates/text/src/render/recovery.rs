@@ -444,9 +444,10 @@ pub(super) fn unrecovered_lines(unrecovered: &Unrecovered) -> Vec<Text> {
                  copy is the best. {}",
                 recovery_right_hint()
             ),
-            RecoveryObstacle::NotReadYet => text!(
-                "Tanist has not read all copies of {partitions} yet. Try again in a few seconds. If \
-                 this lasts, restart the broker that `{}` shows as lagging or slow.", actions::status()),
+            RecoveryObstacle::NotReadYet(broker) => text!(
+                "Tanist has not read the copy of {partitions} on {broker} yet. Try again in a few \
+                 seconds. If this lasts, restart {broker}."
+            ),
             RecoveryObstacle::BestCopyIsBeingAdded => text!(
                 "A reassignment is still adding the best copy of {partitions}, so Tanist does not \
                  elect it. Do not cancel the reassignment, because Kafka then deletes this copy. \
@@ -454,10 +455,13 @@ pub(super) fn unrecovered_lines(unrecovered: &Unrecovered) -> Vec<Text> {
                 actions::partitions(Some(PartitionProblem::Offline))
             ),
             RecoveryObstacle::Cordoned => text!(
-"A broker of {partitions} is cordoned, so Kafka refuses to put the best copy first. \
-                 Remove its setting cordoned.log.dirs, or unregister it if it is gone for good."),
-RecoveryObstacle::PlanIsFull => text!(
-                "This plan has no room for {partitions}. Request the recovery again when it is done."
+                "A broker of {partitions} is cordoned, so Kafka refuses to put the best copy \
+                 first. Remove its setting cordoned.log.dirs, or unregister it if it is gone for \
+                 good."
+            ),
+            RecoveryObstacle::PlanIsFull => text!(
+                "This plan has no room for {partitions}. Request the recovery again when it is \
+                 done."
             ),
         });
     }
@@ -721,7 +725,7 @@ mod tests {
         let texts = [
             RecoveryObstacle::NoCopy,
             RecoveryObstacle::EpochsDenied,
-            RecoveryObstacle::NotReadYet,
+            RecoveryObstacle::NotReadYet(BrokerId(3)),
             RecoveryObstacle::BestCopyIsBeingAdded,
             RecoveryObstacle::PlanIsFull,
         ]
@@ -732,7 +736,7 @@ mod tests {
         expect![[r#"
             No replica of orders-0 answers. Start a broker that has one, with its old disks: see `tanist partitions --offline`.
             Tanist may not read the leader epochs of orders-0, so it cannot tell which copy is the best. Give Tanist's Kafka user the right Read on the topics, which also allows reading their records: `tanist doctor --acls --config FILE` prints the command.
-            Tanist has not read all copies of orders-0 yet. Try again in a few seconds. If this lasts, restart the broker that `tanist status` shows as lagging or slow.
+            Tanist has not read the copy of orders-0 on b3 yet. Try again in a few seconds. If this lasts, restart b3.
             A reassignment is still adding the best copy of orders-0, so Tanist does not elect it. Do not cancel the reassignment, because Kafka then deletes this copy. Start the other replicas with their old disks: see `tanist partitions --offline`.
             This plan has no room for orders-0. Request the recovery again when it is done."#]].assert_eq(&texts.join("\n"));
     }

@@ -174,7 +174,7 @@ impl Planner<'_> {
                 Some(CopyAnswer::Described(copy)) => return Ok(Replica::Known(copy)),
                 Some(CopyAnswer::NoAnswer) => MissingCopy::NoAnswer,
                 Some(CopyAnswer::Denied) => return Err(RecoveryObstacle::EpochsDenied),
-                None => return Err(RecoveryObstacle::NotReadYet),
+                None => return Err(RecoveryObstacle::NotReadYet(broker)),
             },
             Some(BrokerState::Fenced | BrokerState::ShuttingDown) => MissingCopy::Down,
             Some(BrokerState::Unregistered) => MissingCopy::Unregistered,

@@ -161,7 +161,9 @@ impl Trial {
 
     fn obstacles(&self) -> Vec<RecoveryObstacle> {
         match self.plan() {
-            Err(ChangeRefusal::CannotRecover(left)) => left.into_keys().collect(),
+            Err(ChangeRefusal::CannotRecover(left)) => {
+                left.into_iter().map(|(obstacle, _)| obstacle).collect()
+            }
             _ => Vec::new(),
         }
     }
@@ -231,12 +233,12 @@ fn copy_from_before_a_restart_or_a_leader_is_read_again() {
     let mut restarted = Trial::with_copies(2, 5_000);
     restarted.set_state(3, BrokerState::Fenced);
     restarted.set_state(3, BrokerState::Active);
-    assert_eq!(restarted.obstacles(), [RecoveryObstacle::NotReadYet]);
+    assert_eq!(restarted.obstacles(), [RecoveryObstacle::NotReadYet(b(3))]);
 
     let mut led = Trial::with_copies(2, 5_000);
     led.elect(Some(1));
     led.elect(None);
-    assert_eq!(led.obstacles(), [RecoveryObstacle::NotReadYet]);
+    assert_eq!(led.obstacles(), [RecoveryObstacle::NotReadYet(b(2))]);
 }
 
 #[test]
