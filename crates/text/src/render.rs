@@ -79,7 +79,7 @@ pub use risks::{largest_topics, listed_risk_text, risk_text, targets_text};
 
 pub use status::node_role;
 pub use timeouts::timeout_advice;
-pub use why::{MINUTE_MS, ReadFrom, moment_ms, why, why_unknown};
+pub use why::{MINUTE_MS, ReadFrom, add_missing_leader, moment_ms, why, why_unknown};
 
 /// How text is laid out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

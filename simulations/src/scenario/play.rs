@@ -20,7 +20,7 @@ use tanist_model::ids::{NodeId, PartitionId, RecordIndex, TopicId};
 use tanist_model::operator::{DigestPrefix, OperatorResponse, Reason, RequestBody, TopicName};
 use tanist_model::record::{Body, DecidedAction, Record};
 use tanist_model::time::Timestamp;
-use tanist_text::render::{ReadFrom, Style, add_leadership, answer, why};
+use tanist_text::render::{ReadFrom, Style, add_leadership, add_missing_leader, answer, why};
 
 use super::command::{
     ChangeAction, Command, Expectation, ExternalChange, Moment, NodeAction, OperatorAction, Span,
@@ -510,6 +510,13 @@ impl Player {
                 DEFAULT_SESSION_TIMEOUT,
             );
             let monitor = world.leader().and_then(|leader| world.monitor(leader));
+            if let Some(monitor) = &monitor
+                && let Some(partition) =
+                    monitor.with(|monitor| monitor.partition_without_leader(question))
+            {
+                add_missing_leader(&mut explanation, &partition);
+            }
+
             if let Some(broker) = question.only_broker()
                 && let Some(view) =
                     monitor.and_then(|monitor| monitor.with(|monitor| monitor.leadership(broker)))

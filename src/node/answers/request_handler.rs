@@ -43,7 +43,7 @@ use tanist_model::operator::{
 use tanist_model::time::Timestamp;
 use tanist_text::chat::{Context, Names, understand};
 use tanist_text::render::alerts::OTHER_CLUSTER_REMEDY;
-use tanist_text::render::{add_leadership, consumer_groups, past_partition};
+use tanist_text::render::{add_leadership, add_missing_leader, consumer_groups, past_partition};
 
 /// Limit for the answer of the leader's monitor, which needs a few milliseconds.
 const LEADERS_MONITOR_TIMEOUT: Duration = Duration::from_secs(2);
@@ -421,7 +421,7 @@ impl RequestHandler {
 
     /// If a question is about a partition at a time, adds who led it then. If it is about a broker,
     /// adds why that leads more partitions than others. If it is about an incident, adds which
-    /// consumer groups read the partitions.
+    /// consumer groups read the partitions. If its partition has no leader now, adds what to do.
     async fn with_leaders(
         &self,
         request: &OperatorRequest,
@@ -432,6 +432,13 @@ impl RequestHandler {
         else {
             return answer;
         };
+
+        if let Some(partition) = self
+            .monitor
+            .with(|monitor| monitor.partition_without_leader(question))
+        {
+            add_missing_leader(explanation, &partition);
+        }
 
         if let Some(broker) = question.only_broker()
             && let Some(view) = self.monitor.with(|monitor| monitor.leadership(broker))

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::Monitor;
 use tanist_model::change::advice::{AdviceView, Problem};
-use tanist_model::ids::BrokerId;
+use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::operator::impact::Availability;
-use tanist_model::operator::question::NamedPartition;
+use tanist_model::operator::question::{NamedPartition, WhyQuestion};
 use tanist_model::operator::risk::{FailureTarget, Risk};
 use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal, TopicName};
@@ -98,6 +98,26 @@ impl Monitor {
             }
             _ => OperatorResponse::OutcomeUnknown,
         }
+    }
+
+    /// Returns the partition of a question about the present, if the metadata shows it without a
+    /// leader.
+    pub fn partition_without_leader(&self, question: &WhyQuestion) -> Option<NamedPartition> {
+        if question.moment.is_some() {
+            return None;
+        }
+
+        let asked = question.partition.as_ref()?;
+        let topology = self.readings.topology()?;
+        let (topic, _) = topology
+            .topics
+            .iter()
+            .find(|(_, topic)| topic.name == asked.topic)?;
+        let partition = topology.partitions.get(&PartitionId {
+            topic: *topic,
+            number: asked.number,
+        })?;
+        partition.leader.is_none().then(|| asked.clone())
     }
 
     /// Returns what does not exist, with the nearest names. The past can contain names that the

@@ -261,7 +261,7 @@ fn missing_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
 }
 
 /// Describes each copy of the first partitions. `all` begins with the worst loss.
-fn copy_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
+pub(super) fn copy_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
     let mut lines = Vec::new();
     for recovery in all.iter().take(DETAILED_MAX) {
         let mut copies = vec![format!(

@@ -3,6 +3,7 @@
 
 mod at_time;
 mod choice;
+mod recovery;
 mod story;
 
 use std::collections::BTreeSet;
@@ -19,6 +20,7 @@ use super::history::unknown_period;
 use super::timeline::incident_timeline;
 use crate::{Text, actions, text};
 pub(super) use choice::{passed_over_text, winner_text};
+pub use recovery::add_missing_leader;
 use story::story;
 
 /// An answer about a broker shows at most this many incidents.

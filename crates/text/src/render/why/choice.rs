@@ -12,6 +12,7 @@ use super::super::history::decision_text;
 use super::super::plans::{choice_lines, ruling_lines};
 use super::super::sentences;
 use super::ExplanationDraft;
+use super::recovery::find_recovery;
 use crate::text;
 
 /// A decision about the leader of a partition.
@@ -53,7 +54,20 @@ pub(super) fn explain(
             }
     };
 
-    let Some(newest) = all.iter().find(matching) else {
+    let newest = all.iter().find(matching);
+    if let Some(recovery) = find_recovery(asked, question.incident, records)
+        && newest.is_none_or(|choice| choice.index < recovery.index)
+    {
+        recovery.explain(asked, records, reply);
+
+        // The question may be about a broker that has led before the recovery.
+        let names_a_leader = question.broker.is_some() && question.negated == Negated::No;
+        if newest.is_none() || !names_a_leader {
+            return;
+        }
+    }
+
+    let Some(newest) = newest else {
         return explain_no_match(asked, question, &all, reply);
     };
 
@@ -211,11 +225,11 @@ fn explain_decision(
         .map(|incident_id| format!(" in {incident_id}"))
         .unwrap_or_default();
 
-    let outcome = outcome_of(one, records);
+    let outcome = outcome_of(one.index, one.record, one.decision, records);
     let chosen = "was chosen as";
     let (verb, but) = match &one.decision.verdict {
         DecidedAction::Act { .. } => {
-            match outcome.map(|(_, outcome)| (outcome.status, is_refused(one, outcome))) {
+            match outcome.map(|(_, outcome)| (outcome.status, is_refused(one.partition, outcome))) {
                 None => (chosen, ""),
                 Some((OutcomeStatus::Done | OutcomeStatus::Partial, false)) => ("became", ""),
                 Some((OutcomeStatus::Unknown, _)) => (chosen, ", but the result is unknown"),
@@ -253,15 +267,17 @@ fn explain_decision(
     }
 }
 
-fn outcome_of<'a>(
-    one: &RecordedChoice<'_>,
+pub(super) fn outcome_of<'a>(
+    decided_at: RecordIndex,
+    decided: &Record,
+    decision: &Decision,
     records: &'a [(RecordIndex, Record)],
 ) -> Option<(RecordIndex, &'a Outcome)> {
     let mut later = records
         .iter()
-        .filter(|(index, record)| one.index < *index && record.incident == one.record.incident);
+        .filter(|(index, record)| *index > decided_at && record.incident == decided.incident);
     later.find_map(|(index, record)| match &record.body {
-        Body::Outcome(outcome) if Some(outcome.plan) == one.decision.plan_digest => {
+        Body::Outcome(outcome) if Some(outcome.plan) == decision.plan_digest => {
             Some((*index, outcome))
         }
         _ => None,
@@ -269,11 +285,9 @@ fn outcome_of<'a>(
 }
 
 /// Returns whether Kafka has refused a step for this partition.
-fn is_refused(one: &RecordedChoice<'_>, outcome: &Outcome) -> bool {
+pub(super) fn is_refused(partition: PartitionId, outcome: &Outcome) -> bool {
     outcome.steps.iter().any(|step| match &step.status {
-        StepStatus::Done { refused, .. } => {
-            refused.iter().any(|(_, set)| set.contains(&one.partition))
-        }
+        StepStatus::Done { refused, .. } => refused.iter().any(|(_, set)| set.contains(&partition)),
         _ => false,
     })
 }

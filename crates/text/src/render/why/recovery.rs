@@ -1,0 +1,116 @@
+//! Explains a partition that has no leader, or that got its leader from `tanist recover`.
+
+use tanist_model::change::ChangeId;
+use tanist_model::change::recovery::PartitionRecovery;
+use tanist_model::ids::{IncidentId, RecordIndex};
+use tanist_model::operator::question::NamedPartition;
+use tanist_model::operator::{AnswerFound, Explanation};
+use tanist_model::plan::Action;
+use tanist_model::record::{Body, Decision, OutcomeStatus, Record};
+
+use super::super::formatting::{TopicNames, escape, utc_seconds};
+use super::super::recovery::copy_lines;
+use super::ExplanationDraft;
+use super::choice::{is_refused, outcome_of};
+use crate::{Text, actions, text};
+
+/// A decision to elect the best copy of a partition.
+pub(super) struct RecordedRecovery<'a> {
+    pub(super) index: RecordIndex,
+    record: &'a Record,
+    decision: &'a Decision,
+    change: ChangeId,
+    recovery: &'a PartitionRecovery,
+}
+
+/// Finds the newest recovery of a partition. With an `incident`, only its records count.
+pub(super) fn find_recovery<'a>(
+    asked: &NamedPartition,
+    incident: Option<IncidentId>,
+    records: &'a [(RecordIndex, Record)],
+) -> Option<RecordedRecovery<'a>> {
+    records.iter().rev().find_map(|(index, record)| {
+        let Body::Decided(decision) = &record.body else {
+            return None;
+        };
+        if incident.is_some() && record.incident != incident {
+            return None;
+        }
+
+        let Action::Change(step) = &decision.plan.as_ref()?.steps.first()?.action else {
+            return None;
+        };
+        let topics = TopicNames::from_topology(&decision.snapshot.topology).topic_ids(&asked.topic);
+        let recovery = step.recoveries().iter().find(|recovery| {
+            recovery.partition.number == asked.number && topics.contains(&recovery.partition.topic)
+        })?;
+
+        Some(RecordedRecovery {
+            index: *index,
+            record,
+            decision,
+            change: ChangeId(record.incident?),
+            recovery,
+        })
+    })
+}
+
+impl RecordedRecovery<'_> {
+    /// Names the new leader, and compares its copy with the others.
+    pub(super) fn explain(
+        &self,
+        asked: &NamedPartition,
+        records: &[(RecordIndex, Record)],
+        reply: &mut ExplanationDraft,
+    ) {
+        let outcome = outcome_of(self.index, self.record, self.decision, records);
+        let is_confirmed = outcome.is_some_and(|(_, outcome)| {
+            matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial)
+                && !is_refused(self.recovery.partition, outcome)
+        });
+        let (verb, but) = if is_confirmed {
+            ("became", "")
+        } else {
+            ("was chosen as", ", but its election is not confirmed")
+        };
+
+        let leader = self.recovery.new_leader();
+        let name = escape(&asked.to_string());
+        let change = self.change;
+        let at = utc_seconds(self.record.wall_ms);
+        reply.add_cited(
+            self.index,
+            format!("{leader} {verb} leader of {name} in {change} at {at} UTC{but}"),
+        );
+        if let Some((index, _)) = outcome {
+            reply.cite(index);
+        }
+
+        reply.add_line(text!(
+            "  the partition had no leader, and a person approved its recovery: {}",
+            actions::records_of(change)
+        ));
+        let names = TopicNames::from_topology(&self.decision.snapshot.topology);
+        for line in copy_lines(&[self.recovery], &names) {
+            reply.add_line(line);
+        }
+    }
+}
+
+/// Begins an answer with what to do about a partition without a leader. The audit log does not show
+/// that Kafka has removed a leader.
+pub fn add_missing_leader(explanation: &mut Explanation, partition: &NamedPartition) {
+    let mut lines = vec![text!(
+        "{} has no leader, according to the last metadata from Kafka. Start its brokers with the \
+         old disks if you can. Otherwise, recover first (`{}`), and replace brokers or disks only \
+         afterwards.",
+        escape(&partition.to_string()),
+        actions::recover_all()
+    )];
+    if explanation.found == AnswerFound::Yes {
+        lines.extend(Text::from_lines(&explanation.lines, &explanation.actions));
+    }
+
+    (explanation.lines, explanation.actions) = Text::to_lines(&lines);
+    explanation.found = AnswerFound::Yes;
+}
