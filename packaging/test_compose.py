@@ -39,7 +39,7 @@ CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 
 
 def download_kafka() -> None:
-    """Gets the broker and Kafka's command-line tools. The lab's copy of Kafka lacks the tools."""
+    """Gets the broker and Kafka's command-line tools. The lab's copy of Kafka lacks their libraries."""
     if KAFKA_JARS.exists():
         return
     say(f"downloading Kafka {KAFKA_VERSION} and its tools")

@@ -10,8 +10,9 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+use rdkafka::error::KafkaError;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
-use rdkafka::{ClientConfig, TopicPartitionList};
+use rdkafka::{ClientConfig, Message, TopicPartitionList};
 use serde::de::DeserializeOwned;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::PartitionView;
@@ -40,7 +41,7 @@ const EARLY: &str = "early";
 const DIVERGED: &str = "diverged";
 /// It has no replica on b3.
 const MIN_ISR_1: &str = "min-isr-1";
-/// It ends with an open transaction.
+/// It ends with a transaction whose commit marker only b1 has.
 const PAYMENTS: &str = "payments";
 /// Tanist may not read it at first.
 const SECRET: &str = "secret";
@@ -163,8 +164,8 @@ async fn check_recoveries(testbed: &Testbed, unregistered: MissingCopy) {
 
     newer_epoch_beats_longer_log(testbed).await;
     stated_loss_is_a_lower_limit(testbed).await;
-    open_transaction_is_named(testbed).await;
     group_keeps_its_position(testbed).await;
+    printed_commands_abort_the_open_transaction(testbed).await;
     plan_needs_the_right_to_read(testbed).await;
     unregistered_broker_loses_its_replica(testbed, unregistered).await;
 
@@ -227,7 +228,7 @@ async fn stated_loss_is_a_lower_limit(testbed: &Testbed) {
     .await;
 }
 
-async fn open_transaction_is_named(testbed: &Testbed) {
+async fn printed_commands_abort_the_open_transaction(testbed: &Testbed) {
     let (id, recovery) = request(testbed, PAYMENTS, 2).await;
     let open: Vec<_> = recovery
         .copies()
@@ -239,7 +240,60 @@ async fn open_transaction_is_named(testbed: &Testbed) {
         "{recovery:#?}"
     );
 
+    let plan = show(testbed, &["change", "show", &id.to_string()]).await;
+    let commands: Vec<&str> = plan
+        .split('`')
+        .filter_map(|part| part.strip_prefix("kafka-transactions.sh"))
+        .collect();
+    let [find_hanging, abort] = commands[..] else {
+        panic!("the plan must have two commands: {commands:?}");
+    };
+
+    // This also writes a record behind the transaction.
     recover_without_loss(testbed, id, PAYMENTS).await;
+
+    let cluster = &testbed.cluster;
+    let reader = committed_reader(cluster, PAYMENTS, 5_000);
+    until(
+        "the reader to stop at the transaction",
+        async || match reader.poll(Duration::ZERO)? {
+            Ok(record) => panic!("the reader got offset {}", record.offset()),
+            Err(KafkaError::PartitionEOF(_)) => Some(()),
+            Err(_) => None,
+        },
+    )
+    .await;
+
+    let hanging = run_transactions_tool(cluster, find_hanging).await;
+    let is_listed = hanging
+        .lines()
+        .any(|row| row.starts_with(PAYMENTS) && row.split_whitespace().any(|cell| cell == "5000"));
+    assert!(is_listed, "{hanging}");
+
+    run_transactions_tool(cluster, abort).await;
+    let offset = until("the reader to continue", async || {
+        let record = reader.poll(Duration::ZERO)?.ok()?;
+        Some(record.offset())
+    })
+    .await;
+    assert_eq!(offset, 5_001, "the abort must drop only the transaction");
+}
+
+/// Runs `kafka-transactions.sh` with the arguments from a plan, and fills in only the address.
+async fn run_transactions_tool(cluster: &Cluster, printed: &str) -> String {
+    let address = cluster.broker_address(B4, Listener::Clients).unwrap();
+    let arguments = printed.replace("KAFKA:9092", &address.to_string());
+    let mut tool = cluster.transactions_tool();
+    tool.args(arguments.split_whitespace());
+
+    let output = tokio::time::timeout(PATIENCE, tool.output())
+        .await
+        .unwrap()
+        .unwrap();
+    assert!(output.status.success(), "{arguments}: {output:?}");
+    let text = String::from_utf8(output.stdout).unwrap();
+    println!("$ kafka-transactions.sh{arguments}\n{text}");
+    text
 }
 
 async fn group_keeps_its_position(testbed: &Testbed) {
@@ -252,7 +306,9 @@ async fn group_keeps_its_position(testbed: &Testbed) {
     // The coordinator shows a commit only once the high watermark has passed it.
     let consumer = consumer(&testbed.cluster);
     until("the group to be at offset 5,000 again", async || {
-        let committed = consumer.committed_offsets(position(0), PATIENCE).ok()?;
+        let committed = consumer
+            .committed_offsets(position(ORDERS, 0), PATIENCE)
+            .ok()?;
         let offset = committed.find_partition(ORDERS, 0)?.offset();
         println!("{OFFSETS}: the group is at {offset:?}");
         (offset == rdkafka::Offset::Offset(5_000)).then_some(())
@@ -307,10 +363,11 @@ async fn unregistered_broker_loses_its_replica(testbed: &Testbed, expected: Miss
 }
 
 async fn create_topics(cluster: &Cluster) {
-    for name in [ORDERS, EARLY, PAYMENTS, SECRET, LATE, OFFSETS] {
+    for name in [ORDERS, EARLY, SECRET, LATE, OFFSETS] {
         create_topic(cluster, name, &[B1, B2, B3], 2).await;
     }
     create_topic(cluster, DIVERGED, &[B2, B1, B3], 2).await;
+    create_topic(cluster, PAYMENTS, &[B1, B2, B3], 1).await;
     create_topic(cluster, MIN_ISR_1, &[B1, B2], 1).await;
     create_topic(cluster, "__transaction_state", &[B4], 1).await;
 
@@ -371,7 +428,7 @@ async fn write_and_kill(cluster: &Cluster) {
 
     fill_topics(cluster, 1_000..5_000).await;
     cluster.heal(&unreplicated).unwrap();
-    leave_transaction_open(cluster).await;
+    let cashier = begin_old_transaction(cluster).await;
 
     // Only the high watermark on b3's disk shows what the longer log of b2 lacks.
     let checkpoint = cluster
@@ -385,6 +442,10 @@ async fn write_and_kill(cluster: &Cluster) {
 
     // Kafka needs 9 s to fence b3. Meanwhile, the nodes read the high watermarks of b1.
     kill(cluster, B3).await;
+    cashier.commit_transaction(PATIENCE).unwrap();
+    // The coordinator admits the next producer only after b1 has written the marker.
+    drop(transactional_producer(cluster));
+
     write(&producer(cluster, "all"), MIN_ISR_1, 5_000..5_500).await;
     kill(cluster, B1).await;
 }
@@ -408,22 +469,34 @@ async fn fill_topics(cluster: &Cluster, ids: Range<u64>) {
     futures::future::join_all(writes).await;
 
     let consumer = consumer(cluster);
-    let end = position(i64::try_from(ids.end).unwrap());
+    let end = position(ORDERS, i64::try_from(ids.end).unwrap());
     until("the group to commit", async || {
         consumer.commit(&end, CommitMode::Sync).ok()
     })
     .await;
 }
 
-async fn leave_transaction_open(cluster: &Cluster) {
+fn transactional_producer(cluster: &Cluster) -> FutureProducer {
     let producer: FutureProducer = client_config(cluster)
         .set("transactional.id", "cashier")
         .set("transaction.timeout.ms", "900000")
         .create()
         .unwrap();
     producer.init_transactions(PATIENCE).unwrap();
+    producer
+}
+
+/// `find-hanging` lists a transaction only if the timestamp of its last record is 15 min old.
+async fn begin_old_transaction(cluster: &Cluster) -> FutureProducer {
+    const AGE_MS: u64 = 16 * 60_000;
+    let record = FutureRecord::<str, str>::to(PAYMENTS)
+        .payload("5000")
+        .timestamp(i64::try_from(clock::wall_ms() - AGE_MS).unwrap());
+
+    let producer = transactional_producer(cluster);
     producer.begin_transaction().unwrap();
-    write(&producer, PAYMENTS, 5_000..5_100).await;
+    producer.send(record, PATIENCE).await.unwrap();
+    producer
 }
 
 /// Writes one record for each ID, and waits until Kafka has acknowledged all of them.
@@ -467,9 +540,22 @@ fn consumer(cluster: &Cluster) -> BaseConsumer {
         .unwrap()
 }
 
-fn position(offset: i64) -> TopicPartitionList {
+/// Returns a consumer with `read_committed` that reports when it can read no further.
+fn committed_reader(cluster: &Cluster, topic: &str, from: i64) -> BaseConsumer {
+    let reader: BaseConsumer = client_config(cluster)
+        .set("group.id", "auditor")
+        .set("enable.auto.commit", "false")
+        .set("enable.partition.eof", "true")
+        .set("isolation.level", "read_committed")
+        .create()
+        .unwrap();
+    reader.assign(&position(topic, from)).unwrap();
+    reader
+}
+
+fn position(topic: &str, offset: i64) -> TopicPartitionList {
     let mut list = TopicPartitionList::new();
-    list.add_partition_offset(ORDERS, 0, rdkafka::Offset::Offset(offset))
+    list.add_partition_offset(topic, 0, rdkafka::Offset::Offset(offset))
         .unwrap();
     list
 }
@@ -690,8 +776,8 @@ async fn ask(testbed: &Testbed, node: u8, command: &[&str]) -> serde_json::Value
     output.json().unwrap()
 }
 
-/// Prints what a person would see.
-async fn show(testbed: &Testbed, command: &[&str]) {
+/// Prints what a person would see, and returns the standard output.
+async fn show(testbed: &Testbed, command: &[&str]) -> String {
     let output = testbed.trio.run_command(1, command).await.unwrap();
     println!(
         "$ tanist {}\n{}{}",
@@ -699,4 +785,5 @@ async fn show(testbed: &Testbed, command: &[&str]) {
         output.stdout,
         output.stderr
     );
+    output.stdout
 }

@@ -115,6 +115,18 @@ impl Cluster {
         self.folder.path()
     }
 
+    /// Returns the command that `kafka-transactions.sh` of this release runs. Maven has the tool,
+    /// but not the script.
+    pub fn transactions_tool(&self) -> tokio::process::Command {
+        let mut command = tokio::process::Command::new("java");
+        command
+            .args(JVM_OPTIONS)
+            .args(self.jars.java_arguments())
+            .arg("org.apache.kafka.tools.TransactionsCommand")
+            .kill_on_drop(true);
+        command
+    }
+
     /// Returns all brokers, whether they run or not.
     pub fn brokers(&self) -> Vec<BrokerId> {
         self.nodes
