@@ -3,7 +3,8 @@
 //! b2, b3 and b1 are killed in this order, and b1 stays dead. So b3 has the best copies, while
 //! Kafka's own unclean election would take b2. All topics of a case share these kills.
 //!
-//! Tanist is paused during the kills, because its failovers could put b3 before b2.
+//! Tanist is paused during the kills, because its failovers could put b3 before b2. Only
+//! [`recovery_follows_a_failover`] lets it act, and has its own order of kills.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -133,6 +134,53 @@ pub(crate) async fn thousand_partitions_are_planned_in_time(testbed: &Testbed) {
         planned_in <= PLAN_GOAL,
         "the plan took {planned_in:.2?}; the goal is {PLAN_GOAL:?}"
     );
+}
+
+/// The leader that Tanist has elected dies last, while the failback to b1 is still open.
+pub(crate) async fn recovery_follows_a_failover(testbed: &Testbed) {
+    let cluster = &testbed.cluster;
+    create_topic(cluster, ORDERS, &[B1, B2, B3], 2).await;
+    write(&producer(cluster, "all"), ORDERS, 0..1_000).await;
+    await_known_topics(testbed).await;
+    testbed.await_calm().await;
+
+    kill(cluster, B1).await;
+    testbed
+        .await_status("the failover of b1", |status| {
+            status
+                .incidents
+                .iter()
+                .any(|incident| incident.broker == B1 && incident.failed_over)
+        })
+        .await;
+    write(&producer(cluster, "all"), ORDERS, 1_000..5_000).await;
+
+    let topic = cluster.topic(ORDERS).await.unwrap();
+    let leader = BrokerId(topic.partitions[0].leader.unwrap());
+    let follower = if leader == B2 { B3 } else { B2 };
+    kill(cluster, follower).await;
+    kill(cluster, leader).await;
+    tokio::try_join!(cluster.restart(B1), cluster.restart(follower)).unwrap();
+
+    let (id, recovery) = request(testbed, ORDERS, 2).await;
+    let expected = [(follower, Loss::Nothing), (B1, Loss::AtLeast(4_000))];
+    assert_eq!(losses(&recovery), expected, "{recovery:#?}");
+    let why = show(testbed, &["why", "orders-0"]).await;
+    assert!(why.contains("orders-0 has no leader"), "{why}");
+
+    let approved_at = approve(testbed, id).await;
+    await_done(testbed, id).await;
+    await_writes(cluster, ORDERS, approved_at).await;
+    let why = show(testbed, &["why", &follower.to_string(), "orders-0"]).await;
+    let elected = format!("{follower} became leader of orders-0 in {id}");
+    assert!(why.contains(&elected), "{why}");
+
+    // The failback elects the broker that had the worst copy.
+    cluster.restart(leader).await.unwrap();
+    await_leader(cluster, ORDERS, B1).await;
+    await_writes(cluster, ORDERS, clock::now()).await;
+    assert_lost(cluster, ORDERS, 0..5_000, 0).await;
+    testbed.verified().await;
 }
 
 /// `unregistered` is what this release of Kafka reveals about an unregistered broker.
@@ -394,7 +442,7 @@ async fn allow_on_secret(cluster: &Cluster, operations: &[i8]) {
     create_acls(address, acls).await;
 }
 
-async fn pause_when_topics_are_known(testbed: &Testbed) {
+async fn await_known_topics(testbed: &Testbed) {
     let topics = testbed.cluster.topics().await.unwrap();
     let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     testbed
@@ -411,7 +459,10 @@ async fn pause_when_topics_are_known(testbed: &Testbed) {
             usize::try_from(led) == Ok(partitions) && !lacks_data
         })
         .await;
+}
 
+async fn pause_when_topics_are_known(testbed: &Testbed) {
+    await_known_topics(testbed).await;
     testbed
         .says(&["pause", "--reason", "keep the order of the replicas"])
         .await;
@@ -450,7 +501,7 @@ async fn write_and_kill(cluster: &Cluster) {
     kill(cluster, B1).await;
 }
 
-/// Kills a broker, and waits until Kafka has fenced it.
+/// Kills a broker, and waits until Kafka has fenced it, or Tanist has taken it out of the ISR.
 async fn kill(cluster: &Cluster, broker: BrokerId) {
     cluster.inject(&Fault::kill(broker)).unwrap();
     cluster.await_exit(broker).await.unwrap();

@@ -215,6 +215,12 @@ const LAST_COPY_KAFKA_3: Group = Group {
     ..LAST_COPY
 };
 
+const LAST_COPY_AFTER_FAILOVER: Group = Group {
+    name: "last-copy-after-failover",
+    cases: &[case!(last_copy::recovery_follows_a_failover)],
+    ..LAST_COPY
+};
+
 const MANY_LAST_COPIES: Group = Group {
     name: "many-last-copies",
     cases: &[case!(last_copy::thousand_partitions_are_planned_in_time)],
@@ -247,6 +253,7 @@ fn main() -> ExitCode {
         REPEATS,
         LAST_COPY,
         LAST_COPY_KAFKA_3,
+        LAST_COPY_AFTER_FAILOVER,
         MANY_LAST_COPIES,
     ] {
         runner.add_group(group);
