@@ -71,20 +71,24 @@ def watch_a_failover(browser: Browser) -> None:
     page.close()
 
 
+def check_and_save(page: Page, name: str, width: int, scheme: str) -> None:
+    page.wait_for_load_state("load")
+    if page.evaluate("document.documentElement.scrollWidth > innerWidth"):
+        problems.append(f"{name} scrolls sideways at {width} px")
+    if width != 320:
+        page.screenshot(path=FOLDER / f"{name}-{width}-{scheme}.png", full_page=True)
+        found = Axe().run(page, options={"resultTypes": ["violations"]}).response["violations"]
+        problems.extend(
+            f"{name} at {width} px, {scheme}: {one['help']}: {one['nodes'][0]['html'][:160]}" for one in found
+        )
+
+
 def check_each_page(browser: Browser) -> None:
     """No page has problems of accessibility, scrolls sideways, or looks broken to the script."""
     for name, address in PAGES.items():
         for width, scheme in VIEWS:
             page = open_page(browser, address, width, scheme)
-            page.wait_for_load_state("load")
-            if page.evaluate("document.documentElement.scrollWidth > innerWidth"):
-                problems.append(f"{name} scrolls sideways at {width} px")
-            if width != 320:
-                page.screenshot(path=FOLDER / f"{name}-{width}-{scheme}.png", full_page=True)
-                found = Axe().run(page, options={"resultTypes": ["violations"]}).response["violations"]
-                problems.extend(
-                    f"{name} at {width} px, {scheme}: {one['help']}: {one['nodes'][0]['html'][:160]}" for one in found
-                )
+            check_and_save(page, name, width, scheme)
             page.close()
 
 
@@ -212,6 +216,62 @@ def lose_the_majority(browser: Browser) -> None:
     demo.close()
 
 
+def lose_the_last_copy(browser: Browser) -> str:
+    """Kills both replicas of orders-0, and starts the one that died first. Returns its name."""
+    page = open_page(browser, PAGES["partitions"])
+    row = page.locator("#partition-orders-0")
+    leader = row.locator("b.tile").text_content().split()[0]
+    follower = row.locator(".replica a").text_content()
+
+    demo = open_page(browser, DEMO)
+    for button, broker, state in [("Kill", follower, "fenced"), ("Kill", leader, "fenced"), ("Start", follower, "active")]:
+        demo.locator("#faults").get_by_role("button", name=f"{button} {broker}").click()
+        page.goto(f"{NODE}/brokers/{broker}")
+        expect(page.locator("#verdict")).to_contain_text(f"For Kafka, it is {state}")
+    demo.close()
+    page.close()
+    return follower
+
+
+def open_the_recovery_plan(page: Page) -> None:
+    """Tanist refuses until it has read the copy of the broker that has just started."""
+    for _ in range(PATIENCE_S):
+        with page.expect_navigation():
+            page.locator("#partitions").get_by_role("button", name="Recover all partitions without a leader").click()
+        if page.locator("#plan").count():
+            return
+        refusal = page.locator("#verdict").inner_text()
+        page.wait_for_timeout(1_000)
+        page.goto(PAGES["partitions"])
+    sys.exit(f"the recovery is still refused: {refusal}")
+
+
+def recover_partitions(browser: Browser) -> None:
+    survivor = lose_the_last_copy(browser)
+    for width, scheme in VIEWS:
+        page = open_page(browser, PAGES["partitions"], width, scheme)
+        expect(page.locator("#partition-orders-0")).to_contain_text("no leader")
+        check_and_save(page, "no-leader", width, scheme)
+        open_the_recovery_plan(page)
+        expect(page.locator("#verdict")).to_contain_text("Nothing has been sent yet")
+        expect(page.locator("#plan")).to_contain_text(f"(an unclean election): {survivor} for")
+        check_and_save(page, "recovery-plan", width, scheme)
+        page.close()
+
+    page = open_page(browser, PAGES["partitions"])
+    open_the_recovery_plan(page)
+    page.get_by_role("button", name="Approve and recover (cannot be undone)").click()
+    ended = page.locator("#ended tr", has_text="Recover all partitions")
+    expect(ended).to_contain_text("is done")
+    expect(ended.get_by_role("button", name="Undo")).to_have_count(0)
+    check_and_save(page, "recovered", 1440, "light")
+
+    page.goto(PAGES["partitions"])
+    expect(page.locator("#partition-orders-0 b.tile")).to_have_text(f"{survivor} leads")
+    expect(page.get_by_role("button", name="Recover")).to_have_count(0)
+    page.close()
+
+
 def main() -> None:
     expect.set_options(timeout=PATIENCE_S * 1000)
     with sync_playwright() as playwright:
@@ -225,6 +285,7 @@ def main() -> None:
         search_the_audit_log(browser)
         ask_in_the_chat(browser)
         lose_the_majority(browser)
+        recover_partitions(browser)
         browser.close()
     if problems:
         sys.exit("\n".join(dict.fromkeys(problems)))
