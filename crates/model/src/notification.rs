@@ -70,4 +70,9 @@ impl Notification {
             since_wall_ms,
         }
     }
+
+    /// Returns whether this is a page whose problem still lasts.
+    pub fn is_ongoing_page(&self) -> bool {
+        self.level == AlertLevel::Page && !self.is_over
+    }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tanist_model::ids::PartitionId;
-use tanist_model::notification::AlertLevel;
 use tanist_model::time::Timestamp;
 
 use super::{Checks, Scene, Violation};
@@ -78,7 +77,7 @@ impl Checks {
         let page = scene
             .inbox
             .active()
-            .find(|alert| alert.key == *key && alert.level == AlertLevel::Page);
+            .find(|alert| alert.key == *key && alert.is_ongoing_page());
         let Some((broker, _)) = page.and_then(|page| self.incident_faults.get(&page.incident?))
         else {
             return false;
@@ -145,10 +144,7 @@ impl Checks {
                 .find(|(_, since)| is_late(since, UNDER_MIN_ISR_MAX))
         });
         let can_page = scene.machines.values().any(super::Machine::is_healthy);
-        let is_paged = scene
-            .inbox
-            .active()
-            .any(|alert| alert.level == AlertLevel::Page);
+        let is_paged = scene.inbox.active().any(|alert| alert.is_ongoing_page());
 
         if !can_page || is_paged {
             return Ok(());

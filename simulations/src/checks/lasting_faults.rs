@@ -9,7 +9,6 @@ use crate::kafka::fault::FaultKind;
 use tanist_core::decide::policy::PLAN_VALID_FOR;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{Actor, BrokerId, PartitionId};
-use tanist_model::notification::AlertLevel;
 use tanist_model::plan::{Action, Origin, PlanDigest, Step};
 use tanist_model::time::Timestamp;
 
@@ -244,10 +243,7 @@ fn is_paged(scene: Scene<'_>, id: PartitionId) -> bool {
     let replicas = truth.replicas(id).unwrap_or_default();
     let names: Vec<String> = replicas.iter().map(ToString::to_string).collect();
 
-    let mut pages = scene
-        .inbox
-        .active()
-        .filter(|alert| alert.level == AlertLevel::Page);
+    let mut pages = scene.inbox.active().filter(|alert| alert.is_ongoing_page());
     pages.any(|page| {
         let mut words = page.title.split(|c: char| !c.is_alphanumeric());
         page.is_about_partitions || words.any(|word| names.iter().any(|name| name == word))

@@ -133,8 +133,7 @@ pub fn overview(
 /// Returns the alert that the first line is about. Some pages are not about partitions, for example
 /// if no client can connect.
 fn headline_alert(view: &StatusView) -> Option<&Notification> {
-    let is_outage =
-        |alert: &&Notification| alert.level == AlertLevel::Page && alert.key != LOST_RECORDS;
+    let is_outage = |alert: &&Notification| alert.is_ongoing_page() && alert.key != LOST_RECORDS;
     if view.impacts.is_empty() {
         view.alerts.iter().find(is_outage)
     } else {

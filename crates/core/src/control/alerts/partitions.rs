@@ -72,7 +72,7 @@ pub(super) fn responsible_alert(
     let is_known = state
         .alerts
         .get(CLUSTER)
-        .is_some_and(|alert| alert.level != AlertLevel::Information);
+        .is_some_and(|alert| alert.level != AlertLevel::Information && !alert.is_over);
     if is_known
         && matches!(
             partition.availability,

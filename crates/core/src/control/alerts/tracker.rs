@@ -168,9 +168,7 @@ impl AlertTracker {
             .iter()
             .any(|(level, problem)| is_no_page_yet(problem, *level, known))
         {
-            let pages = known
-                .iter()
-                .filter(|(_, alert)| alert.level == AlertLevel::Page);
+            let pages = known.iter().filter(|(_, alert)| alert.is_ongoing_page());
             active.extend(pages.map(|(key, alert)| (key.clone(), alert.clone())));
         }
 
@@ -329,14 +327,23 @@ impl AlertTracker {
             .max();
         let kept = soon.map_or(AlertLevel::Information, |soon| soon.min(alert.level));
         let level = level.unwrap_or(AlertLevel::Information).max(kept);
-        let new = problem.text.written_into(Notification {
+        let mut new = problem.text.written_into(Notification {
             level,
             since_wall_ms,
             ..alert.clone()
         });
 
         let times = self.times(now, &alert.key);
-        let must_wait = level <= alert.level && now.since(times.changed_at) < UPDATE_INTERVAL;
+
+        // Writes that wait for a throttled follower get through for a moment, again and again.
+        // Receivers would page a person each time that the level rises.
+        let may_return = !alert.is_over || now.since(times.changed_at) < NEW_FAILURE_AFTER;
+        if alert.level == AlertLevel::Page && alert.is_about_partitions && new.is_over && may_return
+        {
+            new.level = AlertLevel::Page;
+        }
+
+        let must_wait = new.level <= alert.level && now.since(times.changed_at) < UPDATE_INTERVAL;
         if new == *alert || must_wait {
             return Some(alert.clone());
         }
