@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::brokers::{
-    connection_problem, outage_problem, pause_problems, probe_errors, recovered_problems,
-    slow_answer_problem,
+    connection_problem, is_still_slow_follower, outage_problem, pause_problems, probe_errors,
+    recovered_problems, slow_answer_problem,
 };
 use super::changes::{broken_rules, harmful_changes, stopped_changes, throttle_problem};
 use super::log_dirs::FailedLogDirs;
@@ -49,6 +49,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
         ..
     } = situation;
 
+    let slow_followers = slow_followers(situation);
     let failed_dirs = FailedLogDirs::new(situation.readings, &snapshot.topology, failures);
     let mut problems = failed_dirs.problems(unhealthy);
     let mut unexplained = Vec::new();
@@ -58,7 +59,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
         .iter()
         .filter(|partition| !lacks_only(partition, maintenance) && !failed_dirs.explain(partition))
     {
-        match responsible_alert(partition, situation) {
+        match responsible_alert(partition, &slow_followers, situation) {
             Some(alert) => affected.entry(alert).or_default().push(partition),
             None => unexplained.push(partition),
         }
@@ -147,6 +148,14 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
     }
 
     problems
+}
+
+fn slow_followers(situation: Situation<'_>) -> BTreeSet<BrokerId> {
+    let incidents = situation.state.incidents.values();
+    incidents
+        .filter(|incident| is_still_slow_follower(incident, &situation.snapshot.topology))
+        .map(|incident| incident.finding.broker)
+        .collect()
 }
 
 fn outages_outside_maintenance(situation: Situation<'_>) -> Outages<'_> {

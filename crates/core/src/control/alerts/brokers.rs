@@ -231,8 +231,7 @@ fn failed_broker<'a>(
         && record.is_some_and(|record| record.failed_trial().is_some());
     let awaits_proof =
         found.is_none() && snapshot.may_lead(broker).is_suspected() && !has_only_failed_trial;
-    let still_lags = incident.finding.kind == FindingKind::SlowFollower
-        && !is_in_sync(broker, &snapshot.topology);
+    let still_lags = is_still_slow_follower(incident, &snapshot.topology);
 
     let lasting = found.filter(|finding| !has_returned || can_last_while_answering(finding.kind));
     let recovery = match lasting {
@@ -267,6 +266,13 @@ fn failed_broker<'a>(
             BrokerData::Copied
         },
     }
+}
+
+/// Returns whether the broker of an incident has stopped copying, and has not caught up since. Its
+/// finding ends earlier, as soon as fewer than two leaders wait for it.
+pub(super) fn is_still_slow_follower(incident: &Incident, topology: &Topology) -> bool {
+    incident.finding.kind == FindingKind::SlowFollower
+        && !is_in_sync(incident.finding.broker, topology)
 }
 
 /// Returns whether a broker that has returned after a stop can still have this kind of problem.

@@ -59,8 +59,11 @@ pub(super) fn lacks_only(partition: &UnhealthyPartition, maintenance: &BTreeSet<
 
 /// Returns the alert that covers an unhealthy partition: that of the newest failure among its
 /// missing replicas. If it has no leader, the brokers that Kafka waits for come first.
+///
+/// `slow_followers` are the brokers whose own alert says that they do not copy.
 pub(super) fn responsible_alert(
     partition: &UnhealthyPartition,
+    slow_followers: &BTreeSet<BrokerId>,
     situation: Situation<'_>,
 ) -> Option<IncidentId> {
     let Situation {
@@ -93,9 +96,11 @@ pub(super) fn responsible_alert(
     }
 
     // If a broker works but does not copy from the leader, the failures of others are not the
-    // reason.
+    // reason. Leaders drop a slow follower one after the other, and its own alert covers that time.
+    let isr = &snapshot.topology.partitions.get(&partition.id)?.isr;
     if partition.availability == Availability::RefusesWrites
         && stuck_followers_of(partition, situation)
+            .filter(|broker| !(slow_followers.contains(broker) && isr.contains(broker)))
             .any(|broker| snapshot.topology.is_active(broker))
     {
         return None;
