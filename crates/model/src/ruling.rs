@@ -24,6 +24,9 @@ pub enum GuardRuling {
         /// How long the plan waits for approval.
         #[serde(with = "Millis", rename = "expires_in_ms")]
         expires_in: Duration,
+        /// A leader that does not copy from others, and that the plan makes an in-sync follower.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        blocking_follower: Option<BrokerId>,
     },
     Held(Vec<Objection>),
 }

@@ -135,6 +135,7 @@ fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> GuardRuling {
             risk,
             approvals_needed,
             expires_in: policy.act.approval_expires,
+            blocking_follower: blocking_follower(plan, context),
         },
     }
 }
@@ -230,16 +231,24 @@ fn shows_any_failure(broker: BrokerId, context: &GuardContext<'_>) -> bool {
 /// Returns whether a person must decide about a plan, also in mode `auto`.
 fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
     match plan.origin {
-        Origin::Finding { .. } => plan.failed_brokers().any(|(broker, kind)| {
-            if kind.is_gray() {
-                is_gray_failover_doubtful(kind, broker, context)
-            } else {
-                is_election_doubtful(plan, kind, broker, context)
-            }
-        }),
+        Origin::Finding { .. } => {
+            blocking_follower(plan, context).is_some()
+                || plan.failed_brokers().any(|(broker, kind)| {
+                    kind.is_gray() && is_gray_failover_doubtful(kind, broker, context)
+                })
+        }
         Origin::Failback { broker, .. } => is_trial_doubtful(plan, broker, context),
         Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
     }
+}
+
+/// Returns the first failed leader that would block writes as a follower after this failover.
+fn blocking_follower(plan: &Plan, context: &GuardContext<'_>) -> Option<BrokerId> {
+    plan.failed_brokers()
+        .find(|&(broker, kind)| {
+            !kind.is_gray() && is_election_doubtful(plan, kind, broker, context)
+        })
+        .map(|(broker, _)| broker)
 }
 
 /// A leader that does not copy from others blocks writes once it is an in-sync follower.

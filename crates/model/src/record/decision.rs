@@ -30,6 +30,18 @@ pub struct Decision {
     pub verdict: DecidedAction,
 }
 
+impl Decision {
+    /// Returns the broker that would block writes as a follower if a person approved the plan.
+    pub fn blocking_follower(&self) -> Option<BrokerId> {
+        match self.ruling.as_ref()? {
+            GuardRuling::NeedsApproval {
+                blocking_follower, ..
+            } => *blocking_follower,
+            GuardRuling::Allowed | GuardRuling::Held(_) => None,
+        }
+    }
+}
+
 /// Whether a plan runs, waits for approval or is only recorded, or why nothing happens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

@@ -173,6 +173,8 @@ pub enum Response<'a> {
     },
     /// With the number of acks=1 records that the plan is known to delete.
     AwaitsApproval(PlanDigest, u64),
+    /// The failover waits for an approval, because the broker would block writes as a follower.
+    WouldBlockWrites(PlanDigest),
     /// The failover waits for an approval because of the language model.
     Doubted {
         plan: PlanDigest,
@@ -783,6 +785,11 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
              longer take over. Read its reasons: {}",
             super::review::hold_reason(*doubt),
             super::formatting::utc_seconds(*deadline_wall_ms),
+            actions::show_plan(plan)
+        ),
+        Response::WouldBlockWrites(plan) => text!(
+            "{}. A plan waits for your approval: {}",
+            sentences::blocking_follower(failed.broker),
             actions::show_plan(plan)
         ),
         Response::AwaitsApproval(plan, _) => {

@@ -877,6 +877,15 @@ fn change_step(step: &ChangeStep) -> String {
     }
 }
 
+/// Says why a person decides about replacing a leader that does not copy. Has no final full stop.
+pub(super) fn blocking_follower(broker: BrokerId) -> String {
+    format!(
+        "{broker} does not seem to copy from other brokers. As a follower, it would block acks=all \
+         writes until Kafka removes it from the ISR (by default up to 45 s). So an election helps \
+         only if {broker} stays unreachable"
+    )
+}
+
 pub(super) fn ruling(ruling: &GuardRuling) -> String {
     match ruling {
         GuardRuling::Allowed => "allows the plan".to_owned(),
@@ -884,9 +893,14 @@ pub(super) fn ruling(ruling: &GuardRuling) -> String {
             risk,
             approvals_needed,
             expires_in,
+            blocking_follower: follower,
         } => {
+            let reason = match follower {
+                Some(broker) => format!(". {}", blocking_follower(*broker)),
+                None => String::new(),
+            };
             format!(
-                "needs the approval of {} within {} (risk {risk})",
+                "needs the approval of {} within {} (risk {risk}){reason}",
                 people(*approvals_needed),
                 duration_text(*expires_in)
             )

@@ -445,6 +445,9 @@ fn response<'a>(
                 deadline_wall_ms: drops_followers.then_some(deadline),
             };
         }
+        if is_down && pending.blocking_follower == Some(broker) {
+            return Response::WouldBlockWrites(*plan);
+        }
         return Response::AwaitsApproval(*plan, acks_one_records);
     }
 
@@ -493,7 +496,9 @@ fn response<'a>(
 /// Returns when people must know what Tanist does about a broker.
 fn response_level(response: Response<'_>, state: &State) -> Option<(AlertLevel, Duration)> {
     Some(match response {
-        Response::AwaitsApproval(plan, _) | Response::Doubted { plan, .. } => {
+        Response::AwaitsApproval(plan, _)
+        | Response::WouldBlockWrites(plan)
+        | Response::Doubted { plan, .. } => {
             let origin = state
                 .pending_approvals
                 .get(&plan)

@@ -225,6 +225,9 @@ pub struct PendingApproval {
     pub expires_at: LogTime,
     /// How many different people have to approve it.
     pub approvals_required: u8,
+    /// The broker that would block writes as a follower, according to the guard.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocking_follower: Option<BrokerId>,
     /// Who has approved it.
     pub approvals: BTreeSet<Person>,
     /// The record of the decision.

@@ -637,13 +637,13 @@ fn mode_and_risk_decide_who_must_approve() {
     };
     assert_eq!(ruling(&refused(""), None), "Allowed");
     assert_eq!(ruling(&refused("policy observe\n"), None), "Allowed");
-    expect!["NeedsApproval { risk: Reversible, approvals_needed: 1, expires_in: 600s }"]
+    expect!["NeedsApproval { risk: Reversible, approvals_needed: 1, expires_in: 600s, blocking_follower: None }"]
         .assert_eq(&ruling(&refused("policy approve\n"), None));
     let alone = format!("{}broker b4\n", cut_off_from_clients())
         .replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
-    expect!["NeedsApproval { risk: Costly, approvals_needed: 1, expires_in: 600s }"]
+    expect!["NeedsApproval { risk: Costly, approvals_needed: 1, expires_in: 600s, blocking_follower: None }"]
         .assert_eq(&ruling(&alone, None));
-    expect!["NeedsApproval { risk: DataLoss, approvals_needed: 2, expires_in: 600s }"]
+    expect!["NeedsApproval { risk: DataLoss, approvals_needed: 2, expires_in: 600s, blocking_follower: None }"]
         .assert_eq(&ruling(&refused(""), Some(Risk::DataLoss)));
 }
 

@@ -287,10 +287,14 @@ fn now(decision: &Decision, names: &TopicNames) -> Option<Text> {
     match &decision.verdict {
         DecidedAction::DoNothing(why) => Some(sentences::inaction(why, names)),
         DecidedAction::WouldAct => Some("Tanist did not act, because the mode is observe".into()),
-        DecidedAction::AwaitApproval { .. } => Some(text!(
-            "a plan waits for approval: {}",
-            actions::list_plans()
-        )),
+        DecidedAction::AwaitApproval { .. } => Some(match decision.blocking_follower() {
+            Some(broker) => text!(
+                "{}. A plan waits for approval: {}",
+                sentences::blocking_follower(broker),
+                actions::list_plans()
+            ),
+            None => text!("a plan waits for approval: {}", actions::list_plans()),
+        }),
         DecidedAction::Act { .. } => None,
     }
 }
