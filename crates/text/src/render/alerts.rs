@@ -591,6 +591,15 @@ fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
 
     match failed.first() {
         _ if down == brokers_total => format!("all {brokers_total} brokers are down"),
+        // The sentences of these kinds end with the broker, so they can name several.
+        Some(first)
+            if matches!(
+                first.kind,
+                FindingKind::ClientWritesStopped | FindingKind::FollowersCutOff
+            ) && failed.iter().all(|broker| broker.kind == first.kind) =>
+        {
+            first.kind.problem(&names(&|_| true))
+        }
         // "Down" would be wrong for a broker that runs, and "problems" says too little.
         _ if failed.len() == 2 && !gray.is_empty() => {
             let problems: Vec<String> = failed
