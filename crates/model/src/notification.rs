@@ -71,6 +71,11 @@ impl Notification {
         }
     }
 
+    /// Returns whether this is a page or a ticket whose problem still lasts.
+    pub fn needs_person(&self) -> bool {
+        self.level != AlertLevel::Information && !self.is_over
+    }
+
     /// Returns whether this is a page whose problem still lasts.
     pub fn is_ongoing_page(&self) -> bool {
         self.level == AlertLevel::Page && !self.is_over

@@ -5,7 +5,7 @@ use super::risks::{stopped_text, targets_text};
 use tanist_model::change::ChangeStatus;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::notification::Notification;
 use tanist_model::operator::impact::{Availability, Impact};
 use tanist_model::operator::risk::FailureForecast;
 use tanist_model::operator::view::{IncidentState, IncidentView, Quorum, StatusView};
@@ -76,7 +76,7 @@ pub fn overview(
     let urgent = view
         .alerts
         .iter()
-        .filter(|alert| alert.level != AlertLevel::Information && alert.incident.is_none());
+        .filter(|alert| alert.needs_person() && alert.incident.is_none());
 
     let (first, others): (Vec<_>, Vec<_>) =
         urgent.partition(|alert| Some(*alert) == headline_alert(view));
@@ -422,6 +422,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use tanist_model::notification::AlertLevel;
     use tanist_model::operator::impact::BrokerTrouble;
     use tanist_model::restart::Restart;
 

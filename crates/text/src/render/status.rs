@@ -9,7 +9,7 @@ use comfy_table::{Cell, Color};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, NodeId};
 use tanist_model::maintenance::{Maintenance, Maintenances};
-use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::notification::Notification;
 use tanist_model::observation::{ProbeKind, Reachability};
 use tanist_model::operator::impact::{Availability, Impact, PartitionsAtRisk};
 use tanist_model::operator::view::{
@@ -247,9 +247,7 @@ fn at_risk(
 
 /// Returns the alerts that need a person. The incidents already tell the rest.
 fn alerts(view: &StatusView) -> impl Iterator<Item = &Notification> {
-    view.alerts
-        .iter()
-        .filter(|alert| alert.level != AlertLevel::Information)
+    view.alerts.iter().filter(|alert| alert.needs_person())
 }
 
 /// Names the other nodes if this one reaches none of them. They may still have a leader.

@@ -14,7 +14,7 @@ use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
 use crate::decide::timing::{FENCED_WITHIN, PERSISTENT_AFTER};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
-use tanist_model::notification::AlertLevel;
+use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::observation::{ProbeError, ProbeKind};
 use tanist_model::operator::impact::Availability;
 use tanist_model::snapshot::MissingData;
@@ -75,7 +75,7 @@ pub(super) fn responsible_alert(
     let is_known = state
         .alerts
         .get(CLUSTER)
-        .is_some_and(|alert| alert.level != AlertLevel::Information && !alert.is_over);
+        .is_some_and(Notification::needs_person);
     if is_known
         && matches!(
             partition.availability,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{IncidentId, NodeId, RecordIndex};
-use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::notification::Notification;
 use tanist_model::record::{Body, DecidedAction, Inaction, PauseFile, Record};
 use tanist_model::ruling::Objection;
 
@@ -82,7 +82,7 @@ pub(super) fn explain(
 /// Names the pages and tickets of the minute, and says whether they are over.
 fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut ExplanationDraft) {
     let urgent = |record: &Record| match &record.body {
-        Body::Alert { alert } if alert.level != AlertLevel::Information => Some(alert.clone()),
+        Body::Alert { alert } if alert.needs_person() => Some(alert.clone()),
         _ => None,
     };
     let mut sent: BTreeMap<String, (RecordIndex, u64, Notification)> = BTreeMap::new();
@@ -104,9 +104,7 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut Explan
     sent.sort_by_key(|(index, _, alert)| (Reverse(alert.level), *index));
     for (index, sent_at, alert) in sent {
         let ends = |record: &Record| match &record.body {
-            Body::Alert { alert: later } => {
-                later.key == alert.key && later.level == AlertLevel::Information
-            }
+            Body::Alert { alert: later } => later.key == alert.key && !later.needs_person(),
             Body::AlertEnded { key } => *key == alert.key,
             _ => false,
         };
