@@ -74,10 +74,14 @@ impl<N: Network> Client<N> {
             match self.within(limit, replies.next()).await.flatten() {
                 Some((broker, Ok(Reply::Metadata(view)))) => {
                     sources.insert(broker);
-                    if !self.known.lags(broker, self.network.now()) {
-                        current_views.push(Arc::clone(&view));
+                    if self.known.lags(broker, self.network.now()) {
+                        views.push(view);
+                    } else {
+                        // The first view decides the state of each broker. One that lags may not
+                        // know that Kafka has fenced or unregistered it, so its view comes last.
+                        views.insert(current_views.len(), Arc::clone(&view));
+                        current_views.push(view);
                     }
-                    views.push(view);
                 }
                 Some((_, other)) => error = error_of(other),
                 None => break,
