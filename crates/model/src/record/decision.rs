@@ -140,7 +140,8 @@ impl Inaction {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NoPlan {
-    /// The broker leads nothing and shares no ISR with other brokers.
+    /// A failover would change nothing. The broker may still lead: a slow follower keeps its
+    /// leadership.
     NothingAffected,
     NoEligibleReplica(PartitionSet),
     /// Kafka refuses every new order of these partitions, because they have a replica on this

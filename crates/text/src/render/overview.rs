@@ -403,7 +403,9 @@ fn what_tanist_did(incident: &IncidentView) -> Text {
                 NoPlan::NothingAffected | NoPlan::LeftInIsr(_),
             ))),
             None,
-        ) => "It leads no partitions now, so Tanist has nothing to move.".into(),
+        ) if *kind != FindingKind::SlowFollower => {
+            "It leads no partitions now, so Tanist has nothing to move.".into()
+        }
         (Some(IncidentState::NoAction(why)), None) => {
             text!(
                 "Nothing: {}.",

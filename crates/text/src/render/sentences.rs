@@ -335,9 +335,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
         Inaction::WarningOnly(FindingKind::UnregisteredButRunning) => "restart the broker".into(),
         Inaction::WarningOnly(_) => "Tanist only reports this kind of failure".into(),
         Inaction::Held(all) => join_sentences(objections(all, names)).into(),
-        Inaction::NoPlan(NoPlan::NothingAffected) => {
-            "the broker leads no partitions, and a failover would change nothing".into()
-        }
+        Inaction::NoPlan(NoPlan::NothingAffected) => "a failover would change nothing".into(),
         Inaction::NoPlan(NoPlan::NoEligibleReplica(set)) => {
             text!(
                 "no other replica can lead {}: repair the broker",

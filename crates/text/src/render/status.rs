@@ -492,7 +492,11 @@ fn next_text(incident: &IncidentView, state: &IncidentState, impacts: &[Impact])
             )
         }
         IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(_))) => {
-            "it leads no partitions now".into()
+            if incident.kind == FindingKind::SlowFollower {
+                "it is still in the ISR of partitions that it follows".into()
+            } else {
+                "it leads no partitions now".into()
+            }
         }
         IncidentState::NoAction(Inaction::NoPlan(_) | Inaction::NothingToDo(_))
         | IncidentState::Executed {
