@@ -30,6 +30,7 @@ use tanist_model::plan::PlanDigest;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::restart::RestartStop;
 use tanist_model::review::{HoldReason, Review};
+use tanist_model::ruling::Objection;
 use tanist_model::throttle::{THROTTLE_RATES, ThrottledCopies};
 use tanist_model::topology::{PartitionSet, Topology};
 
@@ -400,7 +401,10 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     let stuck = &outage.partitions.reassigning;
     let is_about_partitions = effect.is_some() || !stuck.is_empty();
     let title = match effect {
-        Some(effect) => format!("{effect}: {cause}"),
+        Some(effect) => match broker_with_clients(&down, &outage.partitions) {
+            Some(broker) => format!("Tanist cannot reach {broker}, but clients still write to it"),
+            None => format!("{effect}: {cause}"),
+        },
         None if !stuck.is_empty() => {
             let them = if down.len() == 1 { "it" } else { "them" };
             format!(
@@ -448,6 +452,26 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         is_about_partitions,
         ..AlertText::new(title, details)
     }
+}
+
+/// Returns the only broker of an outage if clients still write to it, and nothing worse is known.
+fn broker_with_clients(
+    down: &[&FailedBroker],
+    partitions: &AffectedPartitions,
+) -> Option<BrokerId> {
+    let [failed] = down else {
+        return None;
+    };
+    let Response::DoesNotAct(Inaction::Held(objections)) = failed.response else {
+        return None;
+    };
+
+    let has_clients = failed.kind == FindingKind::ClientListenerUnreachable
+        && objections
+            .iter()
+            .any(|objection| matches!(objection, Objection::ClientTraffic { .. }));
+    let accepts_writes = partitions.offline.is_empty() && partitions.under_min_isr.is_empty();
+    (has_clients && accepts_writes).then_some(failed.broker)
 }
 
 /// Says which brokers are down and why. If none is down, says how far they have recovered.
