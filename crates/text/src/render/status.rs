@@ -487,7 +487,7 @@ fn next_text(incident: &IncidentView, state: &IncidentState, impacts: &[Impact])
         }
         IncidentState::WouldAct(plan) => {
             text!(
-                "Tanist would act, but the mode is observe: {}",
+                "Tanist would have acted, but the mode is observe: {}",
                 actions::show_plan(plan)
             )
         }
