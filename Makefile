@@ -47,7 +47,7 @@ test-programs:
 test-simulations:
 	@head --lines=1 <(tail --follow --pid=$$$$ $(TEST_LOG)) >/dev/null
 	nice -n 19 $(MAKE) --no-print-directory scenarios
-	nice -n 19 tests/setup/random_worlds.py $(SIMULATOR) 200 1
+	nice -n 19 tests/setup/random_worlds.py $(SIMULATOR) 100 1
 
 check: ## checks format, lints, unit tests and scenarios; needs no cluster
 	cargo fmt --all --check

@@ -237,6 +237,7 @@ fn pages_work_in_a_browser() {
         .arg(script)
         .args(&addresses)
         .arg(screenshots)
+        .args(cfg!(feature = "soak").then_some("--soak"))
         .output()
         .expect("Python starts");
     let (status, seen) = demo.ends();

@@ -1,6 +1,8 @@
 """Uses the web pages of `tanist demo --browser` in Chromium, as visitors do.
 
-usage: page.py DEMO_ADDRESS NODE_ADDRESS FOLDER    FOLDER gets a screenshot of each page
+usage: page.py DEMO_ADDRESS NODE_ADDRESS FOLDER [--soak]
+
+FOLDER gets a screenshot of each page. --soak adds the steps that wait long for Kafka.
 """
 
 import re
@@ -285,7 +287,8 @@ def main() -> None:
         search_the_audit_log(browser)
         ask_in_the_chat(browser)
         lose_the_majority(browser)
-        recover_partitions(browser)
+        if "--soak" in sys.argv:
+            recover_partitions(browser)
         browser.close()
     if problems:
         sys.exit("\n".join(dict.fromkeys(problems)))

@@ -240,6 +240,7 @@ fn throttle(topic: TopicId, bytes_per_s: Option<&str>) -> ChangeStep {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "soak"), ignore = "needs a cluster of its own")]
 async fn each_step_of_a_change_takes_effect_on_a_real_cluster() {
     let _turn = alone::alone();
     let testbed = Testbed::start().await;

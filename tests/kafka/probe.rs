@@ -149,6 +149,7 @@ fn leader(topology: &Topology, number: i32) -> Option<i32> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "soak"), ignore = "needs a cluster of its own")]
 async fn probe_reports_healthy_cluster_and_faults() {
     let _turn = alone::alone();
     let cluster = Cluster::start(ClusterOptions::tuned()).await.unwrap();

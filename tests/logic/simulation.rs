@@ -21,7 +21,8 @@ fn plan(seed: u64, minutes: u64, injected: InjectedBug) -> RandomWorld {
 
 #[test]
 fn random_runs_keep_every_invariant() {
-    for seed in 1..=3 {
+    let seeds = if cfg!(feature = "soak") { 3 } else { 1 };
+    for seed in 1..=seeds {
         let plan = plan(seed, 1, InjectedBug::None);
         let mut progress = Vec::new();
         let run = plan.play_with_progress(&plan.episodes(), &mut |now| progress.push(now));
@@ -37,8 +38,9 @@ fn random_runs_keep_every_invariant() {
 
 #[test]
 fn same_seed_gives_the_same_trace() {
+    let minutes = if cfg!(feature = "soak") { 2 } else { 1 };
     let trace = || {
-        let plan = plan(5, 2, InjectedBug::None);
+        let plan = plan(5, minutes, InjectedBug::None);
         plan.play(&plan.episodes()).trace.to_string()
     };
     assert_eq!(trace(), trace());

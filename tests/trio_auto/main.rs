@@ -57,7 +57,7 @@ const THREE_BROKERS: Group = Group {
     cluster: ClusterOptions::default,
     trio: |_| mode_auto(),
     cases: &[
-        case!(gray::leader_without_followers_is_replaced).quick(),
+        case!(gray::leader_without_followers_is_replaced),
         case!(gray::follower_that_does_not_copy_leaves_the_isrs),
         case!(gray::without_other_traffic_a_person_decides),
         case!(gray::leader_without_clients_needs_a_person),
@@ -78,7 +78,7 @@ const THREE_BROKERS: Group = Group {
         case!(late_requests::cuts_of_any_length_cost_no_replica),
         case!(late_requests::broker_that_freezes_with_the_request_costs_no_replica),
         case!(replicas::random_faults_leave_nothing_behind),
-        case!(limits::two_dead_brokers_of_three_need_a_person).quick(),
+        case!(limits::two_dead_brokers_of_three_need_a_person),
         case!(limits::topics_with_little_redundancy_lose_nothing),
         case!(faults::broker_behind_a_firewall_stays_replaced),
     ],
