@@ -100,7 +100,14 @@ impl PageReport {
         let ((_, longest), _) = versions
             .iter()
             .zip(ends)
+            .filter(|((_, alert), _)| !alert.is_over)
             .max_by_key(|((sent, _), end)| end.saturating_sub(*sent))?;
+
+        // A page can keep its level for some seconds after its problem has ended.
+        let ended_wall_ms = match versions.last() {
+            Some((sent, alert)) if alert.is_over => Some(*sent),
+            _ => ended_wall_ms,
+        };
 
         let began_wall_ms = first.since_wall_ms.min(sent_wall_ms);
         Some(Self {
@@ -450,5 +457,29 @@ pub fn finding_of(body: &Body) -> Option<&Finding> {
         | Body::FailedAgain(finding)
         | Body::IncidentReclassified { to: finding, .. } => Some(finding),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn page_ends_when_its_problem_is_over_for_the_last_time() {
+        let lasting = Notification::new("cluster", AlertLevel::Page, "writes wait", 0);
+        let over = Notification {
+            is_over: true,
+            ..Notification::new("cluster", AlertLevel::Page, "over: writes wait", 0)
+        };
+        let versions = [
+            (0, &lasting),
+            (3_000, &over),
+            (6_000, &lasting),
+            (9_000, &over),
+        ];
+
+        let page = PageReport::of(&versions, Some(24_000)).unwrap();
+        assert_eq!(page.title, "writes wait");
+        assert_eq!(page.ended_wall_ms, Some(9_000));
     }
 }
