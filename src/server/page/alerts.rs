@@ -66,7 +66,12 @@ fn verdict(alerts: &[&Notification], status: &StatusView) -> (Sign, String, &'st
         );
     }
 
-    let count = |level| alerts.iter().filter(|alert| alert.level == level).count();
+    let count = |level| {
+        alerts
+            .iter()
+            .filter(|alert| alert.level == level && alert.needs_person())
+            .count()
+    };
     match (count(AlertLevel::Page), count(AlertLevel::Ticket)) {
         // An alert waits some seconds, because most failures end by themselves.
         (0, _) if !status.impacts.is_empty() => (

@@ -11,7 +11,6 @@ use super::parts;
 use super::site::{Page, Site};
 use crate::server::access::Visitor;
 use tanist_model::change::ChangeStatus;
-use tanist_model::notification::AlertLevel;
 use tanist_model::operator::view::{PauseView, PlanState, StatusView};
 use tanist_model::operator::{Reason, RequestBody, UserRole};
 
@@ -135,7 +134,7 @@ pub(super) fn header(current: Tab, status: &StatusView, site: &Site) -> Markup {
     let pages = status
         .alerts
         .iter()
-        .filter(|alert| alert.level == AlertLevel::Page)
+        .filter(|alert| alert.is_ongoing_page())
         .count();
     let changes = status
         .changes
