@@ -602,17 +602,34 @@ impl Readings {
         waiting.into_iter()
     }
 
-    /// Returns `true` if another broker has replicas without a known log end offset.
-    pub(super) fn lacks_log_ends(&self, excluded: BrokerId) -> bool {
-        let Some(current) = &self.topology else {
-            return false;
+    /// Returns the partitions of `leader` in which a replica has no log end that was requested at
+    /// `oldest` or later. Replicas on `excluded` brokers do not count.
+    pub(super) fn partitions_lacking_log_ends(
+        &self,
+        leader: BrokerId,
+        excluded: &BTreeSet<BrokerId>,
+        oldest: Timestamp,
+    ) -> BTreeSet<PartitionId> {
+        let mut lacking = BTreeSet::new();
+        let Some(topology) = self.topology() else {
+            return lacking;
         };
 
-        current.loads.iter().any(|(broker, load)| {
-            let known = self.log_ends.get(broker).map_or(0, BrokerLogEnds::len);
-            let expected = usize::try_from(load.replicas).unwrap_or(usize::MAX);
-            *broker != excluded && known < expected
-        })
+        let recent = self.log_ends_since(oldest);
+        let mut log_ends = recent.sorted_lookup();
+        for (id, partition) in &topology.partitions {
+            if partition.leader != Some(leader) {
+                continue;
+            }
+
+            for replica in &partition.replicas {
+                if !excluded.contains(replica) && log_ends.get(id, *replica).is_none() {
+                    lacking.insert(*id);
+                }
+            }
+        }
+
+        lacking
     }
 
     pub(super) fn note_log_dirs(&mut self, reading: &LogDirsReading) {

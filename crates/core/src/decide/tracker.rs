@@ -15,6 +15,7 @@ mod metadata_lag;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use self::change_key::{AffectedBrokers, ChangeKey, PreviousState};
 use self::client_traffic::ClientTrafficCheck;
@@ -42,6 +43,7 @@ const PROBE_PARTITIONS_MAX: usize = 1000;
 pub struct BrokerTracker {
     me: NodeId,
     policy: DetectPolicy,
+    log_end_age_max: Duration,
     listener: Listener,
     no_vote_on: BTreeSet<BrokerId>,
     connections: BTreeMap<BrokerId, BrokerConnection>,
@@ -73,6 +75,7 @@ impl BrokerTracker {
         Self {
             me,
             policy: policy.detect.clone(),
+            log_end_age_max: policy.limits.log_end_age_max,
             listener,
             no_vote_on,
             connections: BTreeMap::new(),
@@ -87,6 +90,7 @@ impl BrokerTracker {
     /// Applies new detection settings. Earlier observations are kept.
     pub fn set_policy(&mut self, policy: &Policy) {
         self.policy.clone_from(&policy.detect);
+        self.log_end_age_max = policy.limits.log_end_age_max;
     }
 
     /// Checks anew whether clients write to unreachable brokers. Only Tanist's leader sends these
@@ -210,7 +214,7 @@ impl BrokerTracker {
             if !self.metadata_lags.lag_of(*broker, now).state.is_lagging()
                 && check.start_probe_if_due(now)
             {
-                due.push((*broker, partitions_to_probe(check)));
+                due.push((*broker, partitions_to_probe(check.led_partitions())));
             }
         }
 
@@ -353,24 +357,15 @@ impl BrokerTracker {
     }
 
     fn start_traffic_check(&mut self, broker: BrokerId, at: Timestamp) -> Vec<ProbeRequest> {
-        let mut check = ClientTrafficCheck::new(broker, at, self.readings.topology());
+        let check = ClientTrafficCheck::new(broker, at, self.readings.topology());
         self.metadata_lags.became_unreachable(broker, at);
         let excluded = self.brokers_to_skip(broker);
         let mut probes = vec![ProbeRequest::Quorum {
             excluded: excluded.clone(),
         }];
 
-        if self.readings.lacks_log_ends(broker) {
-            // Some log end offsets are missing, for example those of a new topic. A plan waits for
-            // them only briefly.
-            check.note_probe(at);
-            probes.push(ProbeRequest::Offsets {
-                excluded: excluded.clone(),
-                partitions: partitions_to_probe(&check),
-            });
-        }
-
         self.traffic_checks.insert(broker, check);
+        probes.extend(self.probe_missing_log_ends(broker, at));
 
         // Only metadata that is requested from now on shows whether the broker has shut down or
         // crashed.
@@ -379,6 +374,29 @@ impl BrokerTracker {
             attempt: 0,
         });
         probes
+    }
+
+    /// Requests log ends if the failover of an unreachable broker would lack some, for example
+    /// those of a new topic. A plan waits for them only briefly, and then skips these replicas.
+    fn probe_missing_log_ends(&mut self, broker: BrokerId, at: Timestamp) -> Option<ProbeRequest> {
+        let excluded = self.brokers_to_skip(broker);
+        let oldest = at.minus(self.log_end_age_max);
+        let mut partitions = self
+            .readings
+            .partitions_lacking_log_ends(broker, &excluded, oldest);
+        if partitions.is_empty() {
+            return None;
+        }
+
+        // The same request serves the check for client traffic.
+        let check = self.traffic_checks.get_mut(&broker)?;
+        check.note_probe(at);
+        partitions.extend(check.led_partitions());
+
+        Some(ProbeRequest::Offsets {
+            excluded,
+            partitions: partitions_to_probe(&partitions),
+        })
     }
 
     /// Returns this node's vote on each broker. All ages in it count back from `now`.
@@ -546,9 +564,9 @@ impl BrokerTracker {
 }
 
 /// Returns the partitions to request. An empty set means all.
-fn partitions_to_probe(check: &ClientTrafficCheck) -> BTreeSet<PartitionId> {
-    if check.led_partitions().len() <= PROBE_PARTITIONS_MAX {
-        check.led_partitions().clone()
+fn partitions_to_probe(wanted: &BTreeSet<PartitionId>) -> BTreeSet<PartitionId> {
+    if wanted.len() <= PROBE_PARTITIONS_MAX {
+        wanted.clone()
     } else {
         BTreeSet::new()
     }
