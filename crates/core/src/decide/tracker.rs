@@ -139,7 +139,7 @@ impl BrokerTracker {
                 error,
             } => self.note_probe_error(at, *broker, *error),
             Fact::Topology(_) => {
-                self.apply_topology(at);
+                probes.extend(self.apply_topology(at));
                 // This metadata may show that a refused broker has shut down. It may be the last
                 // thing that a decision waits for.
                 report_now |= !self.traffic_checks.is_empty();
@@ -286,12 +286,13 @@ impl BrokerTracker {
         connection_entry(&mut self.connections, broker, at)
     }
 
-    fn apply_topology(&mut self, at: Timestamp) {
+    /// Returns the probes that the new metadata makes necessary.
+    fn apply_topology(&mut self, at: Timestamp) -> Vec<ProbeRequest> {
         let Some(CurrentTopology {
             topology, loads, ..
         }) = &self.readings.topology
         else {
-            return;
+            return Vec::new();
         };
 
         for broker in topology.brokers.keys() {
@@ -310,9 +311,18 @@ impl BrokerTracker {
             topology.brokers.contains_key(broker)
                 || connection.reachability() == Reachability::Reachable
         });
+
+        let mut with_new_partitions = Vec::new();
         for (broker, check) in &mut self.traffic_checks {
-            check.update_led(*broker, topology);
+            if check.update_led(*broker, topology) {
+                with_new_partitions.push(*broker);
+            }
         }
+
+        with_new_partitions
+            .into_iter()
+            .filter_map(|broker| self.probe_missing_log_ends(broker, at))
+            .collect()
     }
 
     /// Starts and ends client traffic checks after the reachability of a broker has changed, and

@@ -102,10 +102,11 @@ impl ClientTrafficCheck {
     }
 
     /// Kafka's own rebalance can give an unreachable broker partitions again. These need new
-    /// requests.
-    pub(super) fn update_led(&mut self, broker: BrokerId, topology: &Topology) {
+    /// requests. Returns `true` if the broker has gained partitions.
+    pub(super) fn update_led(&mut self, broker: BrokerId, topology: &Topology) -> bool {
         let led_now = led_user_partitions(broker, topology);
-        if !led_now.is_subset(&self.led_partitions) {
+        let has_gained = !led_now.is_subset(&self.led_partitions);
+        if has_gained {
             self.renew_probes();
         }
         self.led_partitions = led_now;
@@ -114,6 +115,8 @@ impl ClientTrafficCheck {
         self.replicas
             .retain(|(partition, _), _| led.contains(partition));
         self.progress = summarize_growth(&self.replicas);
+
+        has_gained
     }
 
     pub(super) fn note(&mut self, reading: &OffsetsReading) {

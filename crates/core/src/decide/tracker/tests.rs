@@ -508,6 +508,15 @@ fn log_ends_too_old_for_a_plan_are_requested_at_once() {
 }
 
 #[test]
+fn partitions_seen_after_the_failure_are_requested_once() {
+    let mut story = Story::healthy();
+    refused_twice(&mut story);
+    story.replace_partitions(60);
+    story.replace_partitions(70);
+    assert_eq!(story.log_end_requests(6), 1);
+}
+
+#[test]
 fn growth_under_a_new_leader_is_no_client_traffic() {
     let mut story = Story::healthy();
     refused_twice(&mut story);
