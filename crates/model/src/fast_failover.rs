@@ -136,7 +136,7 @@ pub enum NoFastFailover {
 pub struct OpenRequest {
     pub partitions: PartitionSet,
     /// The brokers that may still pass the request on to the controllers. Empty if Kafka has
-    /// answered it, but has begun to remove replicas.
+    /// answered it, but may have begun to remove replicas.
     pub held_by: BTreeSet<BrokerId>,
 }
 

@@ -369,9 +369,10 @@ impl Leader {
         };
 
         let id = execution.incident;
-        let Body::Outcome(outcome) = body else {
+        let Body::Outcome(mut outcome) = body else {
             return self.records.write(IncidentRef::Open(id), body);
         };
+        self.open_requests.add_answers_to(&mut outcome);
 
         let status = outcome.status;
         if status != OutcomeStatus::Done {

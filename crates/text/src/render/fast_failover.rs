@@ -122,9 +122,9 @@ pub(super) fn consequences(incident: &IncidentView) -> Vec<String> {
 pub fn open_request(partitions: usize, held_by: &BTreeSet<BrokerId>) -> String {
     let partitions = count_text(partitions, "partition");
     match held_by.first() {
-        None => format!(
-            "a failover has begun to remove a replica of {partitions}, and Tanist cancels that"
-        ),
+        None => {
+            format!("Tanist still makes sure that a failover of {partitions} removes no replica")
+        }
         Some(only) if held_by.len() == 1 => {
             format!("{only} may still pass a failover of {partitions} on to Kafka")
         }

@@ -20,7 +20,7 @@ use tanist_model::fast_failover::{OpenRequest, RequestEnd};
 use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId};
 use tanist_model::observation::ProbeRequest;
 use tanist_model::plan::Origin;
-use tanist_model::record::Body;
+use tanist_model::record::{Body, Outcome};
 use tanist_model::ruling::GuardRuling;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::PartitionSet;
@@ -58,6 +58,26 @@ struct Watch {
 impl OpenRequests {
     pub(crate) fn note_answer(&mut self, request: OpenRequest) {
         self.answered.push(request);
+    }
+
+    /// Notes in the outcome of a plan which of its requests Kafka has answered meanwhile.
+    ///
+    /// Only this node gets the answers, and it may pass on its leadership as soon as the plan has
+    /// ended. The next leader would then wait for [`HELD_FOR_MAX`]. The requests stay open until
+    /// new readings show no removal.
+    pub(crate) fn add_answers_to(&mut self, outcome: &mut Outcome) {
+        // Without a holder, the request counts as answered in time. Tanist would then blame the
+        // loss on Kafka's release, and stop using fast failovers.
+        let steps = &outcome.steps;
+        if steps.iter().any(|step| step.status.has_lost_replicas()) {
+            return;
+        }
+
+        for request in &mut outcome.open_requests {
+            if self.take_answer(request) {
+                request.held_by.clear();
+            }
+        }
     }
 
     /// Cancels the removals that open requests have started, and records the end of those that can

@@ -6,11 +6,13 @@ use super::fixtures::{
     FOLLOWER, GONE, auto, begin_maintenance, failing_over, in_mode, pause, policy,
 };
 use super::world::{TERM, VICTIM, World};
-use crate::control::event::{Event, NodeRole, PauseFile, ReadBackResult};
+use crate::control::event::{Event, NodeRole, PauseFile, ReadBackResult, StepResult};
 use crate::decide::policy::{ActPolicy, Limits, Mode, PLAN_VALID_FOR, Policy};
 use tanist_model::broker_record::CoolDown;
 use tanist_model::change::ChangeCommand;
+use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, Term};
+use tanist_model::observation::Fact;
 use tanist_model::operator::RequestBody;
 use tanist_model::plan::{Action, Candidate, CandidateResult, Ineligible};
 use tanist_model::record::{
@@ -64,6 +66,34 @@ fn no_step_is_sent_before_the_intent_is_committed() {
     );
 
     assert_eq!((state.intents.len(), state.original_orders.len()), (1, 6));
+}
+
+#[test]
+fn late_answer_during_a_plan_is_recorded_in_its_outcome() {
+    let mut world = failing_over();
+    let sent = world.sent.last().unwrap().clone();
+    let partitions: Vec<_> = world.topology.partitions.keys().copied().collect();
+    let mut request = OpenRequest {
+        partitions: partitions.iter().copied().collect(),
+        held_by: [BrokerId(2)].into(),
+    };
+    world.event(Event::StepFinished {
+        operation: sent.operation,
+        result: StepResult {
+            status: StepStatus::Unanswered,
+            message: None,
+            kafka_message: None,
+            open_request: Some(request.clone()),
+        },
+    });
+
+    world.carry_out(&sent.step, &partitions);
+    world.fact(Fact::LateAnswer(request.clone()));
+    world.read_back();
+    world.commit();
+
+    request.held_by.clear();
+    assert_eq!(world.outcomes()[0].open_requests, [request]);
 }
 
 #[test]
