@@ -18,9 +18,9 @@ use crate::decide::plan::is_all_restored;
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
 use crate::decide::timing::{DOWN_MAX, FENCED_WITHIN, PERSISTENT_AFTER, SHUT_DOWN_MAX};
-use tanist_model::broker_record::Suspicion;
+use tanist_model::broker_record::{Phase, Suspicion};
 use tanist_model::exact::Minus;
-use tanist_model::finding::{Ballot, FindingKind};
+use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
 use tanist_model::notification::AlertLevel;
 use tanist_model::observation::ProbeError;
@@ -219,7 +219,11 @@ fn failed_broker<'a>(
     let found = detect_broker(broker, snapshot, policy);
 
     // Tanist waits until the broker is stable, but people should know at once that it answers.
-    let has_returned = incident.finding.kind.has_stopped() && answers(broker, snapshot, policy);
+    let has_returned = incident.finding.kind.has_stopped()
+        && (answers(broker, snapshot, policy)
+            || found
+                .as_ref()
+                .is_some_and(|finding| is_still_back(finding, snapshot)));
     let kind = current_kind(broker, incident.finding.kind, snapshot, policy);
     let unreplicated_records = has_lost_followers(&incident.finding, snapshot)
         .then(|| unreplicated_records(broker, situation));
@@ -266,6 +270,20 @@ fn failed_broker<'a>(
             BrokerData::Copied
         },
     }
+}
+
+/// Returns whether a broker has recovered, and neither a node nor Kafka sees a new failure. Late
+/// answers or missing votes are enough to bring back the finding of its old one.
+fn is_still_back(finding: &Finding, snapshot: &Snapshot) -> bool {
+    let has_recovered = snapshot
+        .outage(finding.broker)
+        .is_some_and(|outage| outage.phase == Phase::Recovering);
+    let is_any_probe_failing = finding
+        .votes
+        .values()
+        .any(|vote| matches!(vote.ballot, Ballot::Unreachable | Ballot::Unavailable(_)));
+
+    has_recovered && !is_any_probe_failing && snapshot.topology.is_active(finding.broker)
 }
 
 /// Returns whether the broker of an incident has stopped copying, and has not caught up since. Its
