@@ -17,7 +17,7 @@ use tanist_lab::{
 use tanist_model::snapshot::MissingData;
 
 use crate::lost_host::{elect_preferred_leaders, recommended_settings};
-use crate::replicas::{Replicas, await_replicas, replicas};
+use crate::replicas::{Replicas, await_no_open_request, await_replicas, replicas};
 use crate::testbed::{PATIENCE, Testbed, VICTIM};
 
 const TOPIC: &str = "repeats";
@@ -163,19 +163,6 @@ async fn play_round(testbed: &Testbed, moment: Moment, pause: Duration, before: 
 
     let active = cluster.active_controller().await.unwrap();
     println!("{TOPIC}: {controller} has paused, and {active} is active now");
-}
-
-/// After an unanswered request, Tanist holds the failback back for two minutes.
-async fn await_no_open_request(testbed: &Testbed) {
-    let deadline = clock::now() + Duration::from_mins(2) + PATIENCE;
-    loop {
-        let incidents = testbed.await_status("the status", |_| true).await.incidents;
-        if incidents.iter().all(|open| open.open_requests.is_empty()) {
-            return;
-        }
-        assert!(clock::now() < deadline, "a request stays open");
-        tokio::time::sleep(WATCH_INTERVAL).await;
-    }
 }
 
 fn hold_requests(cluster: &Cluster, holds: bool) {

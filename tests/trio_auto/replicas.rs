@@ -24,6 +24,8 @@ const ROUNDS: u64 = 12;
 const FAULT_TIME: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(25));
 const FAULT_GAP: (Duration, Duration) = (Duration::ZERO, Duration::from_secs(4));
 
+const STATUS_INTERVAL: Duration = Duration::from_millis(500);
+
 /// Keeps all cores busy until it is dropped.
 struct BusyMachine {
     ends: Arc<AtomicBool>,
@@ -107,6 +109,35 @@ pub(crate) async fn await_replicas(testbed: &Testbed, before: &Replicas) {
     .await;
 }
 
+/// After an unanswered request, Tanist holds the failback back for two minutes.
+pub(crate) async fn await_no_open_request(testbed: &Testbed) {
+    let deadline = clock::now() + Duration::from_mins(2) + PATIENCE;
+    loop {
+        let incidents = testbed.await_status("the status", |_| true).await.incidents;
+        if incidents.iter().all(|open| open.open_requests.is_empty()) {
+            return;
+        }
+        assert!(clock::now() < deadline, "a request stays open");
+        tokio::time::sleep(STATUS_INTERVAL).await;
+    }
+}
+
+/// Like [`await_replicas`], but waits longer if Tanist's status shows an open request.
+async fn await_failback(testbed: &Testbed, before: &Replicas) {
+    let open_request = testbed.await_status("the failback or an open request", |status| {
+        let incidents = &status.incidents;
+        incidents.iter().any(|open| !open.open_requests.is_empty())
+    });
+
+    tokio::select! {
+        () = await_replicas(testbed, before) => return,
+        _ = open_request => println!("the failback waits for an open request"),
+    }
+
+    await_no_open_request(testbed).await;
+    await_replicas(testbed, before).await;
+}
+
 /// Kills the leader of most partitions three times. Each time, the others must show thousands of
 /// changes while they have little CPU time.
 pub(crate) async fn three_crashes_in_a_row_keep_all_replicas(testbed: &Testbed) {
@@ -159,7 +190,7 @@ pub(crate) async fn three_crashes_in_a_row_keep_all_replicas(testbed: &Testbed) 
             .unwrap();
     }
 
-    await_replicas(testbed, &before).await;
+    await_failback(testbed, &before).await;
     testbed.await_calm().await;
     testbed.cluster.delete_topic(&plan.name).await.unwrap();
 }
@@ -212,7 +243,7 @@ pub(crate) async fn random_faults_leave_nothing_behind(testbed: &Testbed) {
             testbed.cluster.heal(fault).unwrap();
         }
 
-        await_replicas(testbed, &before).await;
+        await_failback(testbed, &before).await;
         testbed.await_calm().await;
         let limits = throttles(testbed, &loaded.topic.name).await;
         assert!(limits.is_empty(), "limits for copies are left: {limits:?}");
