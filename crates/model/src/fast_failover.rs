@@ -120,7 +120,7 @@ pub enum NoFastFailover {
     OtherReplicaFailed,
     /// The request begins a new leader epoch, in which a throttle would hold another follower back.
     ThrottleExhausted,
-    /// The broker would have more to copy under a throttle, while other partitions need it back.
+    /// The broker may recover before Kafka drops it, and a throttle would delay its return.
     ThrottledReturn,
     /// Fewer than `min.insync.replicas` would be left.
     TooFewReplicas,

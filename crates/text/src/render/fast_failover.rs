@@ -41,7 +41,7 @@ pub(super) fn reason(why: NoFastFailover) -> &'static str {
             "a replication throttle is below the traffic of another replica"
         }
         NoFastFailover::ThrottledReturn => {
-            "a replication throttle could delay the broker's return to partitions that need it"
+            "a replication throttle could delay the broker's return to the ISR"
         }
         NoFastFailover::TooFewReplicas => "fewer than min.insync.replicas would be left",
         NoFastFailover::MinIsrUnknown => "Tanist does not know min.insync.replicas",

@@ -11,7 +11,7 @@ use super::choose::{Target, kafka_accepts, kind_of_topic, reorder};
 use super::steps::PartitionMove;
 use crate::decide::detect::{follows_metadata, is_unreachable};
 use crate::decide::policy::Policy;
-use crate::decide::votes::is_lagging;
+use crate::decide::votes::{count_votes, is_lagging};
 use tanist_model::exact::Minus;
 use tanist_model::fast_failover::{FastFailover, LeftInIsr, NoFastFailover};
 use tanist_model::ids::{BrokerId, PartitionId};
@@ -67,11 +67,6 @@ pub(super) fn removals<'a>(
                 && !follows_metadata(*broker, snapshot, policy)
         })
         .collect();
-    let needed_back: BTreeSet<BrokerId> = failed
-        .iter()
-        .copied()
-        .filter(|broker| is_needed_back_under_throttle(*broker, snapshot, policy))
-        .collect();
 
     let mut removals = Vec::new();
     let mut left = BTreeMap::<NoFastFailover, Vec<PartitionId>>::new();
@@ -112,9 +107,8 @@ pub(super) fn removals<'a>(
                 .any(|member| *member != broker && dead.contains(member))
             || leader.is_some_and(|leader| unfit_leaders.contains(&leader));
 
-        let delays_return = needed_back.contains(&broker)
-            && leader == partition.leader
-            && snapshot.throttled_topics.contains(&id.topic);
+        let delays_return = snapshot.throttled_topics.contains(&id.topic)
+            && stays_under_throttle(broker, partition.leader, snapshot, policy);
 
         let objection = if for_all.is_some() {
             for_all
@@ -358,25 +352,25 @@ fn throttle_objection(
     would_stall.then_some(NoFastFailover::ThrottleExhausted)
 }
 
-/// Returns whether a throttled partition has no replica to spare until this broker has caught up.
+/// Returns whether the failed broker stays in the ISR of a throttled partition that `leader` leads
+/// now.
 ///
-/// Kafka waits 30 to 45 s for a broker that still answers. Partitions that drop it sooner gain
-/// records in this time, which it must copy later. All its throttled replicas share one quota, so
-/// these records delay its return to the partition that needs it. An unreachable broker does not
-/// count, because Kafka usually fences it within seconds.
-fn is_needed_back_under_throttle(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    if snapshot.throttled_topics.is_empty() || is_unreachable(broker, snapshot, policy) {
-        return false;
+/// A broker that recovers before Kafka drops it catches up at once. Outside the ISR, the throttle
+/// delays its return, and `acks=all` writes wait for its last fetches. A crashed broker leaves the
+/// ISR anyway. A leader that still answers must leave too: Kafka may never fence it, and the
+/// election restarts `replica.lag.time.max.ms`.
+fn stays_under_throttle(
+    broker: BrokerId,
+    leader: Option<BrokerId>,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
+    let votes = count_votes(broker, snapshot, policy);
+    if votes.confirmed_unreachable() {
+        !votes.mostly_refused()
+    } else {
+        leader != Some(broker)
     }
-
-    shared_isrs(broker, snapshot).any(|(id, partition, topic)| {
-        let is_last_spare = partition.isr.len() == 2 && !partition.is_fully_in_sync();
-        let is_needed_for_writes = partition
-            .min_isr(topic)
-            .is_some_and(|min_isr| partition.isr.len() <= min_isr);
-
-        snapshot.throttled_topics.contains(&id.topic) && (is_last_spare || is_needed_for_writes)
-    })
 }
 
 /// Returns whether Kafka certainly accepts every list of these replicas.
