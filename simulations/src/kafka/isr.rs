@@ -88,6 +88,12 @@ impl Kafka {
             return;
         }
 
+        // The writes come first: while a change is pending, no throttle holds back the follower
+        // that is about to join.
+        for index in broker.pending_isr_changes.clone() {
+            self.append_writes_until_now(index);
+        }
+
         let indexes = self
             .brokers
             .get_mut(&id)
@@ -95,7 +101,6 @@ impl Kafka {
             .unwrap_or_default();
         let mut changes = Vec::new();
         for index in indexes {
-            self.append_writes_until_now(index);
             if let Some(state) = self.next_isr_state(index, id) {
                 changes.push((index, state));
             }
