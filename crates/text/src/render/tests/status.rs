@@ -33,8 +33,8 @@ fn status_shows_incidents_before_tables() {
             clients can use all partitions; 2 of 3 brokers reachable, 1 open incident, 1 alert (03:32:00 UTC)
 
             Open incidents
-              inc-4: b1 has crashed; Tanist would act, but the mode is observe: tanist plan show 5e5e5e5e5e5e (open for 1
-                min 1 s; details: tanist why inc-4)
+              inc-4: b1 has crashed; Tanist would have acted, but the mode is observe: tanist plan show 5e5e5e5e5e5e (open
+                for 1 min 1 s; details: tanist why inc-4)
 
             Alerts
               page since 2026-11-22 03:31:00.000 UTC: clients cannot reach the leader of 4 partitions: b3 does not
