@@ -139,8 +139,10 @@ fn progress(
     let current = broker_set(&partition.replicas);
     let wanted = broker_set(&change.to);
 
-    // Kafka lists old and new replicas until all new ones are in sync.
-    let is_copying = change.copies_data() && wanted.is_subset(&current);
+    // Kafka lists old and new replicas until all new ones are in sync. If more replicas remain
+    // although all wanted ones are in sync, somebody else has assigned them.
+    let is_copying =
+        change.copies_data() && wanted.is_subset(&current) && !wanted.is_subset(&partition.isr);
     if current == wanted
         && change.added().all(|broker| partition.isr.contains(&broker))
         && !partition.reassigning
