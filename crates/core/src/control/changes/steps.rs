@@ -220,10 +220,35 @@ fn continue_change(
             }
         }
         NextPart::Wait => {}
-        NextPart::End => round.records.write_status(id, ChangeStatus::Done),
+        NextPart::End => {
+            let status = final_status(change, round.snapshot);
+            round.records.write_status(id, status);
+        }
     }
 
     NextRequest::Waits
+}
+
+/// Returns the status of a change that has no step left.
+///
+/// Somebody else may have assigned a partition to a broker that it should leave. The change is not
+/// done then, because people switch a broker off when its drain is done.
+fn final_status(change: &Change, snapshot: &Snapshot) -> ChangeStatus {
+    for moved in change.plan.replica_changes() {
+        // Late metadata can still show the old replicas of a move that has ended.
+        if is_being_copied(&moved.partition, snapshot) {
+            continue;
+        }
+
+        let removed: BTreeSet<BrokerId> = moved.removed().collect();
+        if has_replica_on(&moved.partition, &removed, &snapshot.topology) {
+            return ChangeStatus::OutOfDate {
+                why: ChangeRefusal::ClusterChanged,
+            };
+        }
+    }
+
+    ChangeStatus::Done
 }
 
 /// Returns which copies must stop because brokers have just failed.
