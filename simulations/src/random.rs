@@ -69,6 +69,9 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Restarted controllers have elected an active one after this time.
 const CONTROLLER_ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// An empty Tanist node votes after this time, even if the others must elect a leader first.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+
 impl RandomWorld {
     /// Draws the Kafka version and the other settings from the seed.
     pub fn settings(&self) -> WorldSettings {
@@ -261,6 +264,13 @@ impl RandomWorld {
             commands.extend(resets);
         }
 
+        // A node with a new disk is healed only when it votes again. If another node fails for good
+        // before that, one voter is left, which must not lead.
+        let final_node_fault = RareSettings::draw(self).final_node_fault;
+        if final_node_fault.is_some() && episodes.iter().any(Episode::loses_node_disk) {
+            commands.push(Command::Run(JOIN_TIMEOUT));
+        }
+
         // A `resume` to a dead node is lost, so ask all nodes.
         for via in [1, 2, 3].map(NodeId) {
             commands.push(Command::Operator {
@@ -270,11 +280,7 @@ impl RandomWorld {
             });
         }
 
-        commands.extend(
-            RareSettings::draw(self)
-                .final_node_fault
-                .map(|(node, how)| Command::Node(node, how)),
-        );
+        commands.extend(final_node_fault.map(|(node, how)| Command::Node(node, how)));
         commands.push(Command::Converge(CONVERGE_TIMEOUT));
         commands.push(Command::Expect(Expectation::NeverWorse));
         commands.extend(lost_disk::draw(self));

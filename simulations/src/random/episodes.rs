@@ -210,6 +210,13 @@ impl Episode {
         (fault.kind == FaultKind::Terminate).then(|| Command::Heal(fault.clone()))
     }
 
+    pub(super) fn loses_node_disk(&self) -> bool {
+        matches!(
+            self.begin,
+            Command::Node(_, NodeAction::Disk(Some(DiskFault::Lost)))
+        )
+    }
+
     fn changes_topic(&self) -> bool {
         matches!(
             self.begin,
