@@ -173,14 +173,20 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
             term,
             reachable_nodes,
         } => {
-            let reach = match reachable_nodes.as_slice() {
-                [alone] => format!("{alone} reaches no other node"),
-                nodes => format!("only {} reach each other", join_and(nodes)),
+            let reason = match reachable_nodes.as_slice() {
+                [alone] => {
+                    format!("Tanist has no majority (term {term}): {alone} reaches no other node")
+                }
+                // The others may have a leader, for example while this node joins them.
+                nodes => format!(
+                    "this node knows no leader (term {term}), although {} are running",
+                    join_and(nodes)
+                ),
             };
             line(text!(
-                "nothing was changed, because Tanist has no majority (term {term}): {reach}. To \
-                 pause Tanist anyway, create a file named PAUSE in the data directory of any \
-                 node: `tanist node pause --config FILE` does this."
+                "nothing was changed, because {reason}. To pause Tanist anyway, create a file \
+                 named PAUSE in the data directory of any node: `tanist node pause --config FILE` \
+                 does this."
             ))
         }
         OperatorResponse::OutcomeUnknown => line(text!(
