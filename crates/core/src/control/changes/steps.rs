@@ -25,7 +25,8 @@ use crate::decide::plan::{plan_digest, plan_leader_moves};
 use crate::decide::policy::Mode;
 use crate::decide::review::change_checked_as;
 use tanist_model::change::{
-    Change, ChangeId, ChangeRefusal, ChangeStage, ChangeStatus, ChangeStep, ReplicaChange,
+    Change, ChangeId, ChangeRefusal, ChangeRequest, ChangeStage, ChangeStatus, ChangeStep,
+    ReplicaChange,
 };
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Origin, OriginalAssignment, Plan};
@@ -221,7 +222,7 @@ fn continue_change(
         }
         NextPart::Wait => {}
         NextPart::End => {
-            let status = final_status(change, round.snapshot);
+            let status = final_status(change, round.step.state, round.snapshot);
             round.records.write_status(id, status);
         }
     }
@@ -230,10 +231,21 @@ fn continue_change(
 }
 
 /// Returns the status of a change that has no step left.
-///
-/// Somebody else may have assigned a partition to a broker that it should leave. The change is not
-/// done then, because people switch a broker off when its drain is done.
-fn final_status(change: &Change, snapshot: &Snapshot) -> ChangeStatus {
+fn final_status(change: &Change, state: &State, snapshot: &Snapshot) -> ChangeStatus {
+    let unfinished = ChangeStatus::OutOfDate {
+        why: ChangeRefusal::ClusterChanged,
+    };
+
+    // Tanist forgets the old replica orders when a promotion is done. If partitions are left, the
+    // brokers therefore stay demoted until the next promotion.
+    if let ChangeRequest::Promote { brokers } = &change.plan.request
+        && state.has_partitions_to_promote(brokers, &snapshot.topology)
+    {
+        return unfinished;
+    }
+
+    // Somebody else may have assigned a partition to a broker that it should leave. The change is
+    // not done then, because people switch a broker off when its drain is done.
     for moved in change.plan.replica_changes() {
         // Late metadata can still show the old replicas of a move that has ended.
         if is_being_copied(&moved.partition, snapshot) {
@@ -242,9 +254,7 @@ fn final_status(change: &Change, snapshot: &Snapshot) -> ChangeStatus {
 
         let removed: BTreeSet<BrokerId> = moved.removed().collect();
         if has_replica_on(&moved.partition, &removed, &snapshot.topology) {
-            return ChangeStatus::OutOfDate {
-                why: ChangeRefusal::ClusterChanged,
-            };
+            return unfinished;
         }
     }
 

@@ -66,6 +66,27 @@ impl State {
                 .is_some_and(|first| self.demotions.contains_key(first))
     }
 
+    /// Returns whether a broker would lose a partition for good if its demotion ended now.
+    ///
+    /// A promotion skips partitions in which the broker is not in sync. Its plan also lacks those
+    /// that a failback has moved since.
+    pub(in crate::control) fn has_partitions_to_promote(
+        &self,
+        brokers: &BTreeSet<BrokerId>,
+        topology: &Topology,
+    ) -> bool {
+        self.orders_before_demotion.iter().any(|(id, order)| {
+            let Some(partition) = topology.partitions.get(id) else {
+                return false;
+            };
+
+            let is_theirs = order.first().is_some_and(|first| brokers.contains(first))
+                && has_same_brokers(&partition.replicas, order);
+            let is_left_to_failback = self.original_orders.contains_key(id);
+            is_theirs && !is_left_to_failback && partition.replicas.first() != order.first()
+        })
+    }
+
     /// Notes that a change begins or is done. A broker is demoted from the first step on, and
     /// promoted after the last one.
     pub(super) fn update_demotions(&mut self, id: ChangeId, record: &Record) {
