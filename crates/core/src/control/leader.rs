@@ -381,7 +381,7 @@ impl Leader {
         }
 
         let memory = self.incidents.entry(id).or_default();
-        memory.back_off_after(context.now.at, &execution.plan.origin, &outcome);
+        memory.back_off_after(context.now.at, &execution.plan, &outcome);
         self.write_outcome(context, id, outcome);
     }
 

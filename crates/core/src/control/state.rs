@@ -46,7 +46,7 @@ use tanist_model::time::LogTime;
 use tanist_model::topology::{PartitionSet, Topology};
 
 use super::event::CommittedRecord;
-pub(super) use brokers::returns_leadership;
+pub(super) use brokers::{is_attempt, returns_leadership};
 pub use parts::{
     ClosedIncident, Incident, Intent, OperatorPause, OriginalPartitionOrder, PendingApproval,
     Restored, UnappliedEntry, WithdrawnPlan,

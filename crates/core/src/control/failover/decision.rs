@@ -368,7 +368,7 @@ impl DecisionContext<'_, '_> {
         }
 
         let memory = subject.incident.and_then(|id| self.incidents.get(&id));
-        if memory.is_some_and(|memory| memory.is_backing_off(self.step.now.at)) {
+        if memory.is_some_and(|memory| memory.delays(&subject.plan.origin, self.step.now.at)) {
             return None;
         }
 

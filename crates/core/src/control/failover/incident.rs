@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::control::state::is_attempt;
 use crate::decide::change::ThrottleWatch;
 use crate::decide::timing::PERSISTENT_AFTER;
 use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::plan::{Origin, PlanDigest, Risk};
+use tanist_model::plan::{Origin, Plan, PlanDigest, Risk};
 use tanist_model::record::{Body, Inaction, Outcome, OutcomeStatus};
 use tanist_model::review::Review;
 use tanist_model::time::{LogTime, Timestamp};
@@ -17,9 +18,9 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(250), Duration::fro
 /// The same if Kafka refused a step. Usually, a person has to grant a missing permission.
 const BACKOFF_REFUSED: (Duration, Duration) = (BACKOFF.0, Duration::from_secs(60));
 
-/// The same if the result of a failback is unknown. It is not urgent, and the cause should pass
-/// before the attempts are used up.
-const BACKOFF_UNKNOWN: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(240));
+/// The same if a failback has used an attempt. It is not urgent, and the cause should pass before
+/// the attempts are used up.
+const BACKOFF_FAILBACK: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(240));
 
 /// When a reason for not acting is recorded again, counted from its first record.
 const REPEAT_AFTER: [Duration; 3] = [
@@ -45,6 +46,8 @@ pub(crate) struct IncidentMemory {
     /// No plan runs before this time, because the last one changed nothing. With the length of the
     /// pause.
     backoff: Option<(Timestamp, Duration)>,
+    /// The pause after a failback. It holds only failbacks, because the broker can fail again.
+    failback_backoff: Option<(Timestamp, Duration)>,
     /// When `observe` mode last recorded what it would do.
     pub(super) would_act_at: Option<Timestamp>,
     /// Since when this leader has seen the broker lead the partition of its trial.
@@ -86,17 +89,26 @@ impl IncidentMemory {
         self.backoff.is_some_and(|(until, _)| now < until)
     }
 
+    /// Returns whether a pause holds back a plan of this origin.
+    pub(super) fn delays(&self, origin: &Origin, now: Timestamp) -> bool {
+        let is_failback = matches!(origin, Origin::Failback { .. });
+        let failbacks_wait = self.failback_backoff.is_some_and(|(until, _)| now < until);
+        self.is_backing_off(now) || (is_failback && failbacks_wait)
+    }
+
     /// Sets the pause before the next plan, after a plan has ended.
-    pub(crate) fn back_off_after(&mut self, now: Timestamp, origin: &Origin, outcome: &Outcome) {
+    pub(crate) fn back_off_after(&mut self, now: Timestamp, plan: &Plan, outcome: &Outcome) {
+        let origin = &plan.origin;
         let is_failback = matches!(origin, Origin::Failback { .. });
         let is_change_or_undo = matches!(origin, Origin::Change { .. } | Origin::Undo { .. });
         let has_progressed = !outcome.changed_nothing()
             && (outcome.status == OutcomeStatus::Done || !is_change_or_undo);
 
-        let (min, max) = if is_failback && outcome.status == OutcomeStatus::Unknown {
-            BACKOFF_UNKNOWN
+        let (min, max) = if is_failback && is_attempt(plan, outcome) {
+            BACKOFF_FAILBACK
         } else if has_progressed {
             self.backoff = None;
+            self.failback_backoff = None;
             return;
         } else if outcome.is_refused() {
             BACKOFF_REFUSED
@@ -104,11 +116,16 @@ impl IncidentMemory {
             BACKOFF
         };
 
-        let pause = match self.backoff {
+        let backoff = if is_failback {
+            &mut self.failback_backoff
+        } else {
+            &mut self.backoff
+        };
+        let pause = match *backoff {
             Some((_, last)) => last.saturating_mul(2).clamp(min, max),
             None => min,
         };
-        self.backoff = Some((now.plus(pause), pause));
+        *backoff = Some((now.plus(pause), pause));
     }
 
     pub(crate) fn awaits_review(&self) -> bool {

@@ -413,7 +413,7 @@ pub(in crate::control) fn returns_leadership(origin: &Origin) -> bool {
 }
 
 /// Returns whether a plan counts towards the limit of attempts (decision 6).
-fn is_attempt(plan: &Plan, outcome: &Outcome) -> bool {
+pub(in crate::control) fn is_attempt(plan: &Plan, outcome: &Outcome) -> bool {
     match plan.origin {
         _ if outcome.changed_nothing() || plan.isolated_broker().is_some() => false,
         Origin::Finding { .. } => true,
