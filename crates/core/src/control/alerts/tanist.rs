@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::brokers::controller_problem;
-use super::problem::{AlertProblem, KAFKA_CONTROLLERS, LOGIN, Situation};
+use super::problem::{AlertProblem, END_AFTER, KAFKA_CONTROLLERS, LOGIN, Situation};
 use crate::control::node_records::settings_differences;
 use crate::decide::policy::Mode;
 use crate::decide::timing::PERSISTENT_AFTER;
@@ -17,7 +17,7 @@ use tanist_model::snapshot::MissingData;
 use tanist_text::render::access::settings_differ;
 use tanist_text::render::alerts::{
     AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost, certificate_expired,
-    certificate_expires, changes_denied, controller_unreachable, faulted_node, login_failed,
+    certificate_expires, changes_denied, controller_unreachable, faulted_node, login_failed, over,
     paused_for_long, silent_node, two_trios,
 };
 
@@ -67,11 +67,14 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
             .values()
             .all(|received| !received.report.reaches_controller);
 
-    if is_controller_lost {
-        problems.extend(lost_controller(situation).or_else(|| controller_problem(situation)));
+    let controllers = if is_controller_lost {
+        lost_controller(situation).or_else(|| controller_problem(situation))
     } else if snapshot.controller.is_some() {
-        problems.extend(controller_problem(situation));
-    }
+        controller_problem(situation)
+    } else {
+        None
+    };
+    problems.extend(controllers.or_else(|| returning_controller_problem(situation)));
 
     if minority.is_none() {
         problems.extend(snapshot.missing.iter().filter_map(|missing| match missing {
@@ -237,6 +240,24 @@ fn lost_controller(situation: Situation<'_>) -> Option<AlertProblem> {
             Duration::ZERO,
         )
     })
+}
+
+/// Keeps the alert about the controllers from ending while [`lost_controller`] waits for a new
+/// series of failed requests to last. The alert would begin again seconds after its end.
+fn returning_controller_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+    let alert = situation.state.alerts.get(KAFKA_CONTROLLERS)?;
+    let (failing_since, _) = situation.readings.probe_errors.get(&ProbeKind::Quorum)?;
+    if situation.now.since(*failing_since) >= SLOW_CONTROLLER_MAX {
+        return None;
+    }
+
+    // A level that is due within `END_AFTER` delays the end, and changes nothing else.
+    Some(AlertProblem::new(
+        KAFKA_CONTROLLERS,
+        over(alert),
+        AlertLevel::Information,
+        END_AFTER,
+    ))
 }
 
 /// Returns whether a node gets its answers in time.
