@@ -312,6 +312,13 @@ pub fn is_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) ->
     votes::count_votes(broker, snapshot, policy).confirmed_unreachable()
 }
 
+/// Returns `true` if a majority gets timely answers from the broker. If it hangs, this ends seconds
+/// before it counts as unreachable.
+pub fn is_answering(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let votes = votes::count_votes(broker, snapshot, policy);
+    votes.answered >= votes.needed
+}
+
 /// Returns `true` if an unreachable broker has fetched a metadata record since it failed, so that
 /// it still runs.
 pub fn follows_metadata(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {

@@ -20,7 +20,7 @@ use crate::control::state::{Incident, State};
 use crate::decide::change::{
     NextStep, ThrottleWatch, next_step, out_of_date, recovery_stop, set_throttle,
 };
-use crate::decide::detect::is_unreachable;
+use crate::decide::detect::{is_answering, is_unreachable};
 use crate::decide::plan::{plan_digest, plan_leader_moves};
 use crate::decide::policy::Mode;
 use crate::decide::review::change_checked_as;
@@ -348,12 +348,17 @@ enum StopCopies {
 /// Returns whether a partition keeps all complete copies that it needs if copying stops, because
 /// Kafka then deletes the new replicas. While others are missing, one of them may be the last spare
 /// one.
+///
+/// Brokers that fail together get their incidents one after the other, and stay in the ISR for
+/// seconds. So a new replica that is in sync is deleted only while all old ones answer.
 fn keeps_enough_replicas(
     change: &ReplicaChange,
-    topology: &Topology,
+    round: &DecisionContext<'_, '_>,
     dead: &BTreeSet<BrokerId>,
 ) -> bool {
-    let Some(partition) = topology.partitions.get(&change.partition) else {
+    let snapshot = round.snapshot;
+    let policy = &round.step.options.policy;
+    let Some(partition) = snapshot.topology.partitions.get(&change.partition) else {
         return false;
     };
 
@@ -362,7 +367,16 @@ fn keeps_enough_replicas(
         .clone()
         .filter(|broker| change.from.contains(broker))
         .count();
-    left > 0 && (left == in_sync.count() || left == change.from.len())
+    let deletes_complete_copy = left < in_sync.count();
+    if !deletes_complete_copy {
+        return left > 0;
+    }
+
+    left == change.from.len()
+        && change
+            .from
+            .iter()
+            .all(|broker| is_answering(*broker, snapshot, policy))
 }
 
 /// Returns the partitions whose replicas have another order than before the change. Kafka puts them
@@ -470,7 +484,7 @@ fn next_part_of_stop(
         // A removal that Kafka does not list has ended, whatever late metadata shows.
         .filter(|moved| moved.copies_data() || snapshot.reassigning.contains(&moved.partition))
         .filter(|moved| stops_all || has_replica_on(&moved.partition, &dead, topology))
-        .filter(|moved| keeps_enough_replicas(moved, topology, &dead))
+        .filter(|moved| keeps_enough_replicas(moved, round, &dead))
         .map(|moved| moved.partition)
         .collect();
     if !partitions.is_empty() {
