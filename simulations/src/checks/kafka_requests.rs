@@ -7,7 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::kafka::protocol::{Reassignment, Request};
+use crate::kafka::fault::Listener;
+use crate::kafka::protocol::{Acks, Reassignment, Request};
 use tanist_core::decide::policy::{METADATA_LAG_AGE_MAX, PLAN_VALID_FOR};
 use tanist_model::change::{ChangeStep, ReplicaChange};
 use tanist_model::ids::{BrokerId, NodeId, PartitionId};
@@ -315,11 +316,27 @@ fn check_min_isr_kept(
         let Some((isr, min_isr)) = truth.isr(*id).zip(truth.min_isr(*id)) else {
             return false;
         };
-        isr.contains(&broker) && isr.len() <= min_isr
+        isr.contains(&broker) && isr.len() <= min_isr && !is_replaced_from_elr(scene, broker, *id)
     });
     let what =
         |id| format!("{does} {broker}, which is healthy; {id} then has too few in-sync replicas");
     short.map_or(Ok(()), |id| scene.fail("8", Some(node), what(id)))
+}
+
+/// Returns whether the broker is alone in the ISR of a partition to which clients cannot write at
+/// all, and a working ELR member can lead instead. Invariant 8 allows unregistering such a leader.
+fn is_replaced_from_elr(scene: Scene<'_>, broker: BrokerId, id: PartitionId) -> bool {
+    let truth = scene.kafka.truth();
+    let Some(partition) = truth.partition(id) else {
+        return false;
+    };
+
+    partition.isr == [broker]
+        && !truth.accepts_writes(id, Acks::Leader, Listener::Clients)
+        && partition
+            .elr
+            .iter()
+            .any(|member| truth.is_operational(*member))
 }
 
 /// Returns whether Kafka would keep the broker active: it runs, and it has read the metadata log
