@@ -172,8 +172,6 @@ async fn assert_no_repair(testbed: &Testbed, loaded: &LoadedTopic) {
     );
 }
 
-/// Only the node that has sent the request gets its answer, so this also fails if Tanist's leader
-/// changes.
 async fn await_late_answer(testbed: &Testbed, loaded: &LoadedTopic) {
     let has_ended = |records: &[AuditEntry]| {
         records

@@ -211,6 +211,9 @@ impl Controller {
             self.role = NodeRole::Leaderless(term);
         }
 
+        // The skipped records may have ended a request and opened an equal one.
+        self.observations.node_records.drop_all_answers();
+
         self.state = state;
         self.use_changed_settings();
         std::mem::take(&mut self.effects)
@@ -374,12 +377,15 @@ impl Controller {
         let update = self.observations.tracker.note(observation);
         let change = self.apply_tracker_update(update);
 
+        if let Fact::LateAnswer(request) = &observation.fact {
+            self.observations
+                .node_records
+                .note_late_answer(request.clone(), &self.state);
+        }
+
         let leader_change = self.lead(now, |leader, _| match &observation.fact {
             Fact::Quorum(_) => Changed::RunningPlan,
-            Fact::LateAnswer(request) => {
-                leader.open_requests.note_answer(request.clone());
-                Changed::Decision
-            }
+            Fact::LateAnswer(_) => Changed::Decision,
             // The other nodes' votes may have waited for this topology.
             Fact::Topology(_) if leader.awaits_topology() => Changed::Decision,
             _ => Changed::Nothing,
@@ -461,6 +467,9 @@ impl Controller {
         let record = committed.record.clone();
 
         self.last_record_seen_at = now.at;
+        self.observations
+            .node_records
+            .drop_recorded_answers(&self.state);
         if matches!(record.body, Body::AuditLogRebuilt { node } if node == self.options.me) {
             self.observations.history_rebuilt = false;
         }

@@ -162,6 +162,9 @@ pub struct PeerReport {
 pub struct Unrecorded {
     pub settings: Option<NodeSettings>,
     pub refusals: Option<RefusalBatch>,
+    /// Its fast failovers that Kafka has answered after their step had ended.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub late_answers: BTreeSet<OpenRequest>,
 }
 
 /// The condition of a node's audit log. No decision about Kafka depends on it.

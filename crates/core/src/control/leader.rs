@@ -19,7 +19,7 @@ use super::failover::decision::{
 };
 use super::failover::failback::fail_back;
 use super::failover::incident::IncidentMemories;
-use super::failover::open_requests::OpenRequests;
+use super::failover::open_requests::{OpenRequests, add_answers};
 use super::failover::probe_requests::ProbeRequests;
 use super::failover::review::{PlanContext, request_review_once};
 use super::failover::trial::judge_brokers;
@@ -79,7 +79,7 @@ pub(super) struct Leader {
     transfer: LeadershipTransfer,
     alerts: AlertTracker,
     lost_replicas: LostReplicas,
-    pub(super) open_requests: OpenRequests,
+    open_requests: OpenRequests,
     requests: Vec<WaitingRequest>,
     decision_due_at: Timestamp,
     decide_not_before: Timestamp,
@@ -372,7 +372,10 @@ impl Leader {
         let Body::Outcome(mut outcome) = body else {
             return self.records.write(IncidentRef::Open(id), body);
         };
-        self.open_requests.add_answers_to(&mut outcome);
+        add_answers(
+            &mut outcome,
+            context.observations.node_records.late_answers(),
+        );
 
         let status = outcome.status;
         if status != OutcomeStatus::Done {

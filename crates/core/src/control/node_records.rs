@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use super::event::Unrecorded;
 use super::state::State;
 use tanist_model::access::{RefusalBatch, Refusals};
+use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::NodeId;
 use tanist_model::node_settings::NodeSettings;
 use tanist_model::record::Body;
@@ -44,6 +45,36 @@ impl NodeRecords {
                 refusals: std::mem::take(&mut self.refusals),
             });
         }
+    }
+
+    pub(super) fn late_answers(&self) -> &BTreeSet<OpenRequest> {
+        &self.reported.late_answers
+    }
+
+    /// Only the sender of a request gets its answer, and it may no longer lead by then.
+    pub(super) fn note_late_answer(&mut self, request: OpenRequest, state: &State) {
+        self.reported.late_answers.insert(request);
+        self.drop_recorded_answers(state);
+    }
+
+    /// Drops the answers to requests that are no longer open. Call it after each record: the next
+    /// failover can have an equal request, which an old answer must not end.
+    pub(super) fn drop_recorded_answers(&mut self, state: &State) {
+        // The state lists a request only after the outcome of its plan.
+        if !state.intents.is_empty() {
+            return;
+        }
+
+        self.reported.late_answers.retain(|request| {
+            state
+                .brokers
+                .values()
+                .any(|record| record.open_requests.contains(request))
+        });
+    }
+
+    pub(super) fn drop_all_answers(&mut self) {
+        self.reported.late_answers.clear();
     }
 
     pub(super) fn has_refusals(&self) -> bool {

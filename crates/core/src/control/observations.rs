@@ -11,6 +11,7 @@ use crate::decide::timing::ROUND_INTERVAL;
 use crate::decide::tracker::BrokerTracker;
 use tanist_model::chain::ChainHead;
 use tanist_model::chain::gap::{AuditGap, AuditGapReason};
+use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{Digest, NodeId};
 use tanist_model::login::LoginProblems;
 use tanist_model::observation::{ProbeKind, Report};
@@ -142,6 +143,22 @@ impl Observations {
             audit: self.audit.clone(),
             record_version: RECORD_VERSION,
         }
+    }
+
+    /// Returns whether any node has got Kafka's answer to this request.
+    ///
+    /// Only reports with this node's last record, `head`, count. A node that lacks records may mean
+    /// an equal request of an earlier failover.
+    pub(super) fn is_answered(&self, request: &OpenRequest, head: ChainHead) -> bool {
+        if self.node_records.late_answers().contains(request) {
+            return true;
+        }
+
+        self.reports
+            .values()
+            .filter(|(_, report)| report.head == head)
+            .filter_map(|(_, report)| report.unrecorded.as_ref())
+            .any(|unrecorded| unrecorded.late_answers.contains(request))
     }
 
     fn audit_report(&self, node: NodeId, now: Timestamp) -> Option<&AuditReport> {

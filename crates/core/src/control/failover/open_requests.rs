@@ -40,8 +40,6 @@ const VISIBLE_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct OpenRequests {
     watches: BTreeMap<(IncidentId, OpenRequest), Watch>,
-    /// Kafka has answered these. The outcome of their plan may not be recorded yet.
-    answered: Vec<OpenRequest>,
     list_due_at: Timestamp,
     lists: usize,
 }
@@ -56,30 +54,6 @@ struct Watch {
 }
 
 impl OpenRequests {
-    pub(crate) fn note_answer(&mut self, request: OpenRequest) {
-        self.answered.push(request);
-    }
-
-    /// Notes in the outcome of a plan which of its requests Kafka has answered meanwhile.
-    ///
-    /// Only this node gets the answers, and it may pass on its leadership as soon as the plan has
-    /// ended. The next leader would then wait for [`HELD_FOR_MAX`]. The requests stay open until
-    /// new readings show no removal.
-    pub(crate) fn add_answers_to(&mut self, outcome: &mut Outcome) {
-        // Without a holder, the request counts as answered in time. Tanist would then blame the
-        // loss on Kafka's release, and stop using fast failovers.
-        let steps = &outcome.steps;
-        if steps.iter().any(|step| step.status.has_lost_replicas()) {
-            return;
-        }
-
-        for request in &mut outcome.open_requests {
-            if self.take_answer(request) {
-                request.held_by.clear();
-            }
-        }
-    }
-
     /// Cancels the removals that open requests have started, and records the end of those that can
     /// do nothing more.
     pub(crate) fn watch(&mut self, round: &mut DecisionContext<'_, '_>) {
@@ -94,7 +68,7 @@ impl OpenRequests {
             };
 
             for request in &record.open_requests {
-                let is_answered = self.take_answer(request);
+                let is_answered = round.step.observations.is_answered(request, state.head);
                 let watch = self
                     .watches
                     .entry((*id, request.clone()))
@@ -114,24 +88,10 @@ impl OpenRequests {
             }
         }
 
-        if state.intents.is_empty() {
-            self.answered.clear();
-        }
-
         if !self.watches.is_empty() && now >= self.list_due_at {
             self.list_due_at = now.plus(LIST_INTERVAL);
             self.list_reassignments(round);
         }
-    }
-
-    /// Returns whether Kafka has answered this request, and forgets the answer.
-    fn take_answer(&mut self, request: &OpenRequest) -> bool {
-        let Some(position) = self.answered.iter().position(|other| other == request) else {
-            return false;
-        };
-
-        self.answered.remove(position);
-        true
     }
 
     /// Asks the next broker for the reassignments, if possible one that reaches the controller.
@@ -230,6 +190,24 @@ impl Watch {
 
         let visible_at = ended_at.plus(VISIBLE_AFTER);
         (listed_at >= visible_at && read_at >= visible_at).then_some(why)
+    }
+}
+
+/// Notes in the outcome of a plan which of its requests Kafka has answered meanwhile, so that the
+/// record does not say that a broker may hold them. They stay open until new readings show no
+/// removal.
+pub(crate) fn add_answers(outcome: &mut Outcome, answered: &BTreeSet<OpenRequest>) {
+    // Without a holder, the request counts as answered in time. Tanist would then blame the loss on
+    // Kafka's release, and stop using fast failovers.
+    let steps = &outcome.steps;
+    if steps.iter().any(|step| step.status.has_lost_replicas()) {
+        return;
+    }
+
+    for request in &mut outcome.open_requests {
+        if answered.contains(request) {
+            request.held_by.clear();
+        }
     }
 }
 
