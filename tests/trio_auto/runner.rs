@@ -143,7 +143,8 @@ impl Runner {
     }
 }
 
-/// Runs a case and heals its faults. If healing fails, the next case gets a new cluster.
+/// Runs a case and heals its faults. After a failure, the next case gets a new cluster, because
+/// the failed one has not deleted its topics. The audit log is then kept under the case's name.
 async fn play(group: Group, case: &Case, kept: &mut KeptTestbed) -> Result<Completion, Failed> {
     let testbed = match kept.take_if(|(name, _)| *name == group.name) {
         Some((_, testbed)) => testbed,
@@ -158,10 +159,15 @@ async fn play(group: Group, case: &Case, kept: &mut KeptTestbed) -> Result<Compl
     };
 
     let result = attempt(&testbed, "the case", (case.function)(&testbed)).await;
-    attempt(&testbed, "healing", testbed.heal_all()).await?;
-    *kept = Some((group.name, testbed));
+    let healed = attempt(&testbed, "healing", testbed.heal_all()).await;
+    if let Err(failure) = result.and(healed) {
+        let file = format!("history-{}.ndjson", case.name.replace("::", "-"));
+        testbed.keep_history(&file).await;
+        return Err(failure);
+    }
 
-    result.map(|()| Completion::Completed)
+    *kept = Some((group.name, testbed));
+    Ok(Completion::Completed)
 }
 
 fn skipped(case: &Case, reason: &str) -> Completion {
