@@ -107,6 +107,10 @@ pub fn awaits_neighbour(finding: &Finding, snapshot: &Snapshot, policy: &Policy)
         return false;
     }
 
+    let failed_silent_for = broker_observations(finding.broker, snapshot, policy)
+        .filter_map(|seen| seen.silent_for)
+        .max();
+
     let rack = rack_of(finding.broker, snapshot);
     snapshot
         .loads
@@ -115,7 +119,8 @@ pub fn awaits_neighbour(finding: &Finding, snapshot: &Snapshot, policy: &Policy)
         .map(|(broker, _)| *broker)
         .filter(|other| rack_of(*other, snapshot) == rack)
         .any(|other| {
-            broker_observations(other, snapshot, policy).any(is_about_to_fail)
+            broker_observations(other, snapshot, policy)
+                .any(|seen| is_about_to_fail(seen) || fell_silent_together(seen, failed_silent_for))
                 && detect_broker(other, snapshot, policy).is_none()
         })
 }
@@ -128,6 +133,40 @@ fn is_about_to_fail(seen: &BrokerObservation) -> bool {
         || (seen.reachability == Reachability::Late && (seen.was_closed || times_out_soon))
 }
 
+/// Returns whether a late broker gave its last answer at about the same time as the failed one. On
+/// a busy host, a killed process can keep its connections open for some tenths of a second.
+fn fell_silent_together(seen: &BrokerObservation, failed_silent_for: Option<Duration>) -> bool {
+    let (Some(silent_for), Some(failed_silent_for)) = (seen.silent_for, failed_silent_for) else {
+        return false;
+    };
+
+    seen.reachability == Reachability::Late
+        && silent_for.abs_diff(failed_silent_for) <= PING_INTERVAL
+}
+
 fn rack_of(broker: BrokerId, snapshot: &Snapshot) -> Option<&Rack> {
     snapshot.topology.brokers.get(&broker)?.rack.as_ref()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::decide::fixture::{PLAIN, REFUSED, parse};
+
+    #[test]
+    fn plan_waits_for_a_neighbour_that_fell_silent_too() {
+        let waits = |rack: &str, seen: &str| {
+            let (snapshot, policy) = parse(&format!(
+                "broker b4 rack {rack}\n{PLAIN}p6 led b4 of 4,2,3 isr 2,3,4\n\
+                 {REFUSED}n1 sees b4 {seen}\n"
+            ));
+            let finding = detect_broker(BrokerId(1), &snapshot, &policy).unwrap();
+            awaits_neighbour(&finding, &snapshot, &policy)
+        };
+
+        assert!(waits("a", "late 20ms sent 450ms"));
+        assert!(!waits("b", "late 20ms sent 450ms"));
+        assert!(!waits("a", "late 20ms sent 100ms"), "it has answered since");
+        assert!(!waits("a", "reachable 60s sent 300ms"));
+    }
 }
