@@ -241,18 +241,21 @@ impl BrokerLogEnds {
 
     /// Returns the log end of one replica, and when it was requested.
     pub fn get(&self, partition: &PartitionId) -> Option<(LogEnd, Timestamp)> {
-        let index = self
-            .log_ends
-            .binary_search_by_key(partition, |(id, _)| *id)
-            .ok()?;
+        let index = self.index_of(partition)?;
         Some((self.log_ends.get(index)?.1, *self.requested_at.get(index)?))
     }
 
     /// Returns for how long the readings have shown the same end of one replica.
     pub fn still_for(&self, partition: &PartitionId) -> Option<Duration> {
-        self.replicas()
-            .find(|replica| replica.id == *partition)
-            .map(|replica| replica.still_for())
+        let index = self.index_of(partition)?;
+        let still_since = self.growth.get(index)?.still_since;
+        Some(self.requested_at.get(index)?.since(still_since))
+    }
+
+    fn index_of(&self, partition: &PartitionId) -> Option<usize> {
+        self.log_ends
+            .binary_search_by_key(partition, |(id, _)| *id)
+            .ok()
     }
 
     /// Returns how fast each log grew in the newest interval in which it grew.

@@ -268,7 +268,7 @@ fn writes_wait_for_followers_that_stop_copying() {
     );
 
     assert_eq!(
-        waits(&mut readings, 20, [300, 250, 150], 150),
+        waits(&mut readings, 20, [300, 280, 150], 150),
         [BrokerId(3)]
     );
     assert_eq!(waits(&mut readings, 25, [300, 300, 300], 299), []);
@@ -279,4 +279,15 @@ fn writes_wait_for_followers_that_stop_copying() {
         [BrokerId(2), BrokerId(3)]
     );
     assert_eq!(waits(&mut readings, 35, [300, 300, 300], 300), []);
+
+    // Both are cut off, but b3 has got one more record. The next one shows that it has stopped.
+    assert_eq!(waits(&mut readings, 40, [301, 300, 301], 300), []);
+    assert_eq!(
+        waits(&mut readings, 45, [302, 300, 301], 300),
+        [BrokerId(2)]
+    );
+    assert_eq!(
+        waits(&mut readings, 46, [302, 300, 301], 300),
+        [BrokerId(2), BrokerId(3)]
+    );
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{BrokerLogEnds, is_led_by};
-use crate::decide::timing::{COPIED_WITHIN, STOPPED_AFTER};
+use crate::decide::timing::{COPIED_WITHIN, STILL_MIN, STOPPED_AFTER};
 use tanist_model::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
 use tanist_model::time::Timestamp;
@@ -181,7 +181,12 @@ impl WaitingWrites {
                 }
 
                 let log_end = |broker: BrokerId| log_ends.get(&broker).and_then(|own| own.get(id));
-                let followers = write.delayed_by(leader, partition, log_end);
+                let has_stopped = |broker: BrokerId| {
+                    log_ends
+                        .get(&broker)
+                        .is_some_and(|own| write.has_stopped_copying(id, own))
+                };
+                let followers = write.delayed_by(leader, partition, log_end, has_stopped);
                 let are_behind = followers
                     .iter()
                     .any(|broker| write.is_lacked_at(log_end(*broker)));
@@ -213,6 +218,24 @@ impl WaitingWrite {
         log_end.is_none_or(|(end, _)| end.offset <= self.high_watermark)
     }
 
+    /// Returns whether a follower's log stands still, although it has had time to copy more.
+    fn has_stopped_copying(&self, id: &PartitionId, follower: &BrokerLogEnds) -> bool {
+        let (Some((end, read_at)), Some(still_for)) = (follower.get(id), follower.still_for(id))
+        else {
+            return false;
+        };
+
+        let expected_end = if read_at >= self.grew_at.plus(COPIED_WITHIN) {
+            self.log_end
+        } else if read_at >= self.since.plus(COPIED_WITHIN) {
+            self.first_log_end
+        } else {
+            return false;
+        };
+
+        end.offset < expected_end && still_for >= STILL_MIN
+    }
+
     /// Returns the followers for which the leader waits. Empty until the log ends are new enough to
     /// tell.
     fn delayed_by(
@@ -220,6 +243,7 @@ impl WaitingWrite {
         leader: BrokerId,
         partition: &Partition,
         log_end: impl Fn(BrokerId) -> Option<(LogEnd, Timestamp)>,
+        has_stopped: impl Fn(BrokerId) -> bool,
     ) -> Vec<BrokerId> {
         let in_sync: Vec<BrokerId> = partition
             .isr
@@ -238,13 +262,14 @@ impl WaitingWrite {
             return Vec::new();
         }
 
-        let behind: Vec<BrokerId> = in_sync
-            .iter()
-            .copied()
-            .filter(|broker| self.is_lacked_at(log_end(*broker)))
-            .collect();
-        if !behind.is_empty() {
-            return behind;
+        // Followers that are cut off together can stop at different offsets. Only the one with the
+        // shortest log holds the high watermark, but it is no more to blame than the others.
+        let holds_watermark = |broker: &BrokerId| self.is_lacked_at(log_end(*broker));
+        if in_sync.iter().any(holds_watermark) {
+            return in_sync
+                .into_iter()
+                .filter(|broker| holds_watermark(broker) || has_stopped(*broker))
+                .collect();
         }
 
         // The leader also waits for a follower that has almost caught up
