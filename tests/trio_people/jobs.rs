@@ -168,14 +168,19 @@ async fn ask_while_followers_are_cut_off(
         "b1 must accept records"
     );
 
-    until("the impact in the status", PATIENCE, async || {
-        nodes
-            .run_command(follower, &["status"])
-            .await
-            .stdout
-            .contains("NOW: ")
-            .then_some(())
-    })
+    // The first reading can come before these records. It then shows only one of the followers.
+    until(
+        "the impact and its cause in the status",
+        PATIENCE,
+        async || {
+            nodes
+                .run_command(follower, &["status"])
+                .await
+                .stdout
+                .contains("other brokers do not")
+                .then_some(())
+        },
+    )
     .await;
 
     do_jobs(
