@@ -661,6 +661,12 @@ fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Opt
             _,
         ) if evidence.has_just_restarted() => Some(FindingKind::BrokerRecovering),
         (FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive, _) => Some(outage.cause),
+        // A broker that is starting is in no ISR either, and can be late with a metadata record.
+        (FindingKind::BrokerRecovering, Some(FindingKind::BrokerShutDown))
+            if !evidence.is_far_behind() =>
+        {
+            Some(outage.cause)
+        }
         // A short pause also makes a broker miss a metadata record.
         (
             FindingKind::ClientListenerUnreachable,

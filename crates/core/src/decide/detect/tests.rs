@@ -119,6 +119,16 @@ fn refusing_broker_that_has_caught_up_again_is_recovering() {
 }
 
 #[test]
+fn starting_broker_that_misses_a_record_is_not_shut_down() {
+    let starting = b1_with("refused", "lagging 1 records 9")
+        .replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 1,2,3 isr 2,3");
+    check_b1(
+        &format!("{starting}incident b1 inc-5 broker_recovering idle\n"),
+        "BrokerRecovering",
+    );
+}
+
+#[test]
 fn broker_that_lagged_is_judged_after_two_new_records() {
     let no_finding = || expect![""];
     check(
