@@ -466,8 +466,13 @@ impl DecisionContext<'_, '_> {
     fn record_inaction(&mut self, incident: IncidentRef, proposal: &Proposal, why: Inaction) {
         // The evidence is in the record of that plan. A copy for each broker of a rack would take
         // megabytes.
-        if let Inaction::InPlanFor(_) = why {
-            if let Some(id) = incident.id() {
+        if let Inaction::InPlanFor(other) = why {
+            // A plan that already runs for the other broker was made without this one.
+            let state = self.step.state;
+            let has_missed_plan = state
+                .outage(other)
+                .is_some_and(|outage| state.has_intent(outage.incident));
+            if !has_missed_plan && let Some(id) = incident.id() {
                 record_waiting(self, id, why);
             }
             return;
