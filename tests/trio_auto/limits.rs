@@ -186,10 +186,7 @@ pub(crate) async fn two_dead_brokers_of_three_need_a_person(testbed: &Testbed) {
     let status = testbed
         .await_status("one page", |status| status.alerts.iter().any(is_page))
         .await;
-    let pages = status
-        .alerts
-        .iter()
-        .filter(|alert| alert.level == AlertLevel::Page);
+    let pages = status.alerts.iter().filter(|alert| alert.is_ongoing_page());
     assert_eq!(pages.count(), 1, "{:?}", status.alerts);
 
     // For some milliseconds, the first dead broker can look like the only one. A plan from that
