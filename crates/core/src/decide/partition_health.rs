@@ -268,7 +268,7 @@ impl FreshFailures {
     /// Kafka removes it from the ISR only after 30 to 45 s.
     ///
     /// A leader also waits for a follower that is about to join the ISR. Under a replication
-    /// throttle, that can last for minutes.
+    /// throttle, that can last for `replica.lag.time.max.ms`.
     pub(super) fn writes_wait(
         &self,
         (id, partition, _): PartitionWithTopic<'_>,
