@@ -274,20 +274,24 @@ fn stuck_followers(
     situation: Situation<'_>,
 ) -> StuckFollowers {
     let mut stuck = StuckFollowers::default();
+    let mut all_leaders: BTreeSet<BrokerId> = BTreeSet::new();
     for partition in unexplained
         .iter()
         .filter(|partition| partition.availability == Availability::RefusesWrites)
     {
-        stuck
-            .followers
-            .extend(stuck_followers_of(partition, situation));
-        if let Some(known) = situation.snapshot.topology.partitions.get(&partition.id) {
-            stuck.leaders.extend(known.leader);
+        let known = situation.snapshot.topology.partitions.get(&partition.id);
+        let leader = known.and_then(|known| known.leader);
+        all_leaders.extend(leader);
+
+        // A partition that waits only for a failed broker says nothing about its leader.
+        for follower in stuck_followers_of(partition, situation) {
+            stuck.followers.insert(follower);
+            stuck.leaders.extend(leader);
         }
     }
 
     let culprits = failures.culprits.clone();
-    if !stuck.leaders.is_disjoint(&culprits.leaders) {
+    if !all_leaders.is_disjoint(&culprits.leaders) {
         StuckFollowers {
             followers: BTreeSet::new(),
             leaders: culprits.leaders,
