@@ -85,7 +85,7 @@ impl FreshFailures {
     /// group of each broker.
     ///
     /// For 20,000 partitions on 30 brokers, this takes about 10 ms, because it examines a partition
-    /// only for the groups in its ISR.
+    /// only for the groups in its ISR, and for those of followers that its leader waits for.
     pub fn forecast_each<G: Ord + Clone>(
         &self,
         topology: &Topology,
@@ -104,21 +104,23 @@ impl FreshFailures {
             .collect();
 
         let mut forecasts = vec![Forecast::default(); names.len()];
-        let mut in_isr: Vec<usize> = Vec::new();
+        let mut involved: Vec<usize> = Vec::new();
         for row in topology.partitions_with_topics() {
             let (id, partition, _) = row;
-            in_isr.clear();
-            in_isr.extend(
+            let awaited = self.not_copying.get(id).into_iter().flatten();
+            involved.clear();
+            involved.extend(
                 partition
                     .isr
                     .iter()
+                    .chain(awaited)
                     .filter_map(|broker| group_of.get(broker).copied()),
             );
-            in_isr.sort_unstable();
-            in_isr.dedup();
+            involved.sort_unstable();
+            involved.dedup();
 
             let present = self.outlook(topology, row);
-            for group in &in_isr {
+            for group in &involved {
                 let Some(forecast) = forecasts.get_mut(*group) else {
                     continue;
                 };
