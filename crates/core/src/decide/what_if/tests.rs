@@ -513,7 +513,7 @@ fn file_gives_the_same_cluster_or_says_why_not() {
 
     assert_eq!(
         read(&text.replacen("\"version\":", "\"version\":9", 1)),
-        Err(SnapshotFileError::OtherVersion(98))
+        Err(SnapshotFileError::OtherVersion(99))
     );
     for other in ["", "{}", "\u{0}\n\n"] {
         assert_eq!(read(other), Err(SnapshotFileError::OtherFormat));
