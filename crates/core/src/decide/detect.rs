@@ -375,7 +375,7 @@ pub fn seems_dead(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> boo
 /// broker.
 pub fn reaches_controller(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = votes::count_votes(broker, snapshot, policy);
-    let answers_all = votes.answered >= votes.needed && votes.unreachable == 0;
+    let answers_all = votes.answers_majority() && votes.unreachable == 0;
     answers_all && snapshot.controller.is_some() && !votes::is_lagging(broker, snapshot, policy)
 }
 
@@ -389,7 +389,7 @@ pub fn is_reachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> b
 /// now.
 pub fn answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = votes::count_votes(broker, snapshot, policy);
-    votes.answered >= votes.needed
+    votes.answers_majority()
 }
 
 /// Returns `true` if the broker of an open incident fails for a new reason.

@@ -67,6 +67,8 @@ pub struct PartitionLoad {
 struct BrokerCandidate {
     /// The first hard rule that the broker itself breaks, whatever the partition.
     ineligible: Option<Ineligible>,
+    /// Whether nothing but `detect.healthy_after` keeps it from leading.
+    is_only_recovering: bool,
     promotion: Promotion,
     failed_rack: FailedRack,
     rack: Option<Rack>,
@@ -225,7 +227,14 @@ impl<'a> LeaderScorer<'a> {
         let Some(candidate) = self.brokers.get(&broker) else {
             return Some(Ineligible::NotActive);
         };
-        if let Some(ineligible) = candidate.ineligible {
+
+        // A broker that has just returned may fail again, but Tanist would see that at once. A
+        // suspected one can block its partitions until a person acts.
+        let replaces_suspected =
+            candidate.is_only_recovering && self.would_elect_suspected(partition);
+        if let Some(ineligible) = candidate.ineligible
+            && !replaces_suspected
+        {
             return Some(ineligible);
         }
 
@@ -242,6 +251,19 @@ impl<'a> LeaderScorer<'a> {
             .leader_epoch
             .is_some_and(|epoch| epoch > partition.leader_epoch);
         (is_outdated || self.is_topology_stale).then_some(Ineligible::StaleMetadata)
+    }
+
+    /// Returns whether the best of the eligible in-sync brokers is a suspected one.
+    fn would_elect_suspected(&self, partition: &Partition) -> bool {
+        let best = partition
+            .isr
+            .iter()
+            .filter_map(|broker| self.brokers.get(broker))
+            .filter(|candidate| candidate.ineligible.is_none())
+            .map(|candidate| candidate.promotion)
+            .min();
+
+        best == Some(Promotion::LastResort)
     }
 
     /// Scores an eligible replica. `lag` is `None` if its log end offset cannot be compared. It
@@ -447,8 +469,15 @@ fn broker_candidate(
         (Eligibility::Yes, PromotionRule::Neutral) => Promotion::Neutral,
     };
 
+    let ineligible = ineligible_broker(broker, failed, snapshot, policy);
+    let is_only_recovering = ineligible == Some(Ineligible::Unreachable)
+        && promotion != Promotion::LastResort
+        && votes::count_votes(broker, snapshot, policy).answers_majority()
+        && ineligible_if_reachable(broker, failed, snapshot, policy).is_none();
+
     BrokerCandidate {
-        ineligible: ineligible_broker(broker, failed, snapshot, policy),
+        ineligible,
+        is_only_recovering,
         promotion,
         failed_rack: if rack.is_some() && rack == failed_rack {
             FailedRack::Yes
@@ -475,17 +504,29 @@ pub fn ineligible_broker(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<Ineligible> {
+    if failed.contains(&broker) {
+        Some(Ineligible::FailedBroker)
+    } else if !votes::count_votes(broker, snapshot, policy).is_reachable_for_majority() {
+        Some(Ineligible::Unreachable)
+    } else {
+        ineligible_if_reachable(broker, failed, snapshot, policy)
+    }
+}
+
+/// Returns the first hard rule that a broker breaks although it answers.
+fn ineligible_if_reachable(
+    broker: BrokerId,
+    failed: &BTreeSet<BrokerId>,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<Ineligible> {
     let state = snapshot
         .topology
         .brokers
         .get(&broker)
         .map_or(BrokerState::Unregistered, |registration| registration.state);
 
-    if failed.contains(&broker) {
-        Some(Ineligible::FailedBroker)
-    } else if !votes::count_votes(broker, snapshot, policy).is_reachable_for_majority() {
-        Some(Ineligible::Unreachable)
-    } else if votes::is_lagging(broker, snapshot, policy) {
+    if votes::is_lagging(broker, snapshot, policy) {
         Some(Ineligible::MetadataLagging)
     } else if votes::gray_failure(broker, snapshot, policy).is_some() {
         Some(Ineligible::GrayFailure)

@@ -53,6 +53,11 @@ impl VoteCount {
         self.reachable >= self.needed
     }
 
+    /// Returns `true` if a majority gets answers, even if the broker has only just returned.
+    pub(super) fn answers_majority(&self) -> bool {
+        self.answered >= self.needed
+    }
+
     fn count(&mut self, vote: &Vote) {
         match vote.ballot {
             Ballot::NoVote | Ballot::NoReport => return,

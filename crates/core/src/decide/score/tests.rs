@@ -3,7 +3,8 @@
 use expect_test::{Expect, expect};
 
 use crate::decide::evaluate::evaluate;
-use crate::decide::fixture::{PLAIN, REFUSED, parse, show, show_choices};
+use crate::decide::fixture::{PLAIN, REFUSED, crashed, parse, show, show_choices};
+use tanist_model::ids::BrokerId;
 
 /// Compares the candidates with `expected`. `extra` is added to a cluster in which b1 refuses
 /// connections.
@@ -190,4 +191,27 @@ fn cordoned_broker_is_not_eligible() {
           b3 0 = lag 0 rack 0 load 0 health 0
     "#]]
     .assert_eq(&show_choices(plan));
+}
+
+#[test]
+fn recovering_broker_leads_only_instead_of_a_suspected_one() {
+    let recovering = "n1 sees b3 recovering 2000ms\n\
+                      n2 sees b3 recovering 2000ms\n\
+                      n3 sees b3 recovering 2000ms\n";
+
+    for (extra, leader) in [
+        ("", 2),
+        ("suspected b2\n", 3),
+        ("suspected b2\nsuspected b3\n", 2),
+        ("suspected b2\nmaintenance b3\n", 2),
+    ] {
+        let (snapshot, policy) = parse(&crashed(&format!("{recovering}{extra}")));
+        let evaluated = evaluate(&snapshot, &policy);
+        let (plan, _) = evaluated[0].planned.plan().expect("a plan");
+
+        assert!(!plan.choices.is_empty());
+        for choice in &plan.choices {
+            assert_eq!(choice.chosen, Some(BrokerId(leader)), "{extra}");
+        }
+    }
 }
