@@ -129,6 +129,7 @@ impl Kafka {
             phase: BrokerPhase::Serving,
             epoch: Some(epoch),
             last_shutdown: Shutdown::Clean,
+            starts_after_shutdown: false,
             disk: DiskState::Healthy,
             replication_frozen: None,
             is_fetching_frozen: false,

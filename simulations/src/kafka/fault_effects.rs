@@ -157,6 +157,7 @@ impl Kafka {
             broker.process = ProcessState::Dead;
             broker.phase = BrokerPhase::Starting;
             broker.last_shutdown = ended;
+            broker.starts_after_shutdown = false;
             broker.heartbeat_overdue = false;
             broker.forwarding = None;
             broker.unapplied_metadata.clear();
@@ -179,13 +180,13 @@ impl Kafka {
     fn start_broker(&mut self, id: BrokerId) {
         self.last_incarnation = self.last_incarnation.saturating_add(1);
         let incarnation = IncarnationId(self.last_incarnation);
-        let Some(broker) = self
-            .brokers
-            .get_mut(&id)
-            .filter(|broker| broker.process == ProcessState::Dead)
-        else {
+        let Some(broker) = self.brokers.get_mut(&id) else {
             return;
         };
+        if broker.process != ProcessState::Dead {
+            broker.starts_after_shutdown = broker.phase == BrokerPhase::ShuttingDown;
+            return;
+        }
 
         broker.process = ProcessState::Running;
         broker.phase = BrokerPhase::Starting;
@@ -205,6 +206,8 @@ impl Kafka {
         let Some(broker) = self.brokers.get_mut(&id) else {
             return;
         };
+
+        broker.starts_after_shutdown = false;
         match (broker.process, broker.phase) {
             (ProcessState::Dead, _) | (_, BrokerPhase::ShuttingDown) => {}
             (_, BrokerPhase::Starting | BrokerPhase::CatchingUp) => self.finish_shutdown(id),
@@ -219,9 +222,18 @@ impl Kafka {
     /// Ends a broker's process after a controlled shutdown. On a combined node, the controller ends
     /// last, because the broker may need it to shut down.
     pub(super) fn finish_shutdown(&mut self, id: BrokerId) {
+        let starts_again = self
+            .brokers
+            .get(&id)
+            .is_some_and(|broker| broker.starts_after_shutdown);
+
         self.end_process(id, Shutdown::Clean);
         if let Some(controller) = self.controller_of(id) {
             self.end_controller(controller, Duration::ZERO, timing::QUORUM_RESIGNATION);
+        }
+
+        if starts_again {
+            self.heal_fault(FaultKind::Terminate, FaultTarget::Broker(id));
         }
     }
 

@@ -43,6 +43,8 @@ pub(super) struct Broker {
     pub(super) phase: BrokerPhase,
     pub(super) epoch: Option<BrokerEpoch>,
     pub(super) last_shutdown: Shutdown,
+    /// Whether it was told to start while it was still shutting down.
+    pub(super) starts_after_shutdown: bool,
     pub(super) disk: DiskState,
     pub(super) replication_frozen: Option<Direction>,
     /// Whether it cannot fetch from other leaders.

@@ -375,6 +375,22 @@ fn hung_broker_delays_shutdown_of_another() {
 }
 
 #[test]
+fn start_during_shutdown_takes_effect_after_it() {
+    check(
+        Version::V4_3,
+        "hang b3; terminate b1; run 5s; heal terminate b1; run 20s; alive b1",
+        expect![[r#"
+        hang b3
+        terminate b1
+        run 5s
+        heal terminate b1
+        run 20s
+        alive b1              true
+    "#]],
+    );
+}
+
+#[test]
 fn configured_unclean_election_waits_for_live_replica() {
     check_set(
         Version::V3_9,
