@@ -355,10 +355,10 @@ fn throttle_objection(
 /// Returns whether the failed broker stays in the ISR of a throttled partition that `leader` leads
 /// now.
 ///
-/// A broker that recovers before Kafka drops it catches up at once. Outside the ISR, the throttle
-/// delays its return, and `acks=all` writes wait for its last fetches. A crashed broker leaves the
-/// ISR anyway. A leader that still answers must leave too: Kafka may never fence it, and the
-/// election restarts `replica.lag.time.max.ms`.
+/// A broker that recovers before Kafka drops it stays in sync. If Tanist took it out of the ISR, a
+/// tight throttle could keep it out of sync for over 60 s. A crashed broker leaves the ISR anyway.
+/// A leader that still answers must leave too: Kafka may never fence it, and the election restarts
+/// `replica.lag.time.max.ms`.
 fn stays_under_throttle(
     broker: BrokerId,
     leader: Option<BrokerId>,
