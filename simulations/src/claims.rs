@@ -1,7 +1,7 @@
 //! Check S17: compares what Tanist says that a failure has cost with what the simulator measures.
 //!
 //! Faults overlap, so a refusal counts only if it certainly belongs to the failure: the faulty
-//! broker led the partition, or nothing else in Kafka had a fault.
+//! broker led the partition, or it had a replica and nothing else in Kafka had a fault.
 
 use std::time::Duration;
 
@@ -165,7 +165,8 @@ impl Claim {
 
             let is_led =
                 refusal.leader == Some(self.broker) && fault.is_recent_at(from, Duration::ZERO);
-            let began_with_it = (start..=self.opened_at).contains(&refusal.from);
+            let began_with_it = (start..=self.opened_at).contains(&refusal.from)
+                && refusal.replicas.contains(&self.broker);
             if (is_led || continues || began_with_it) && is_only_fault(real, fault, from, until) {
                 total += until.since(from);
                 counted_until = Some(until);

@@ -60,7 +60,7 @@ pub(crate) struct OutageMeter {
 pub(crate) type Refusals = BTreeMap<PartitionId, Vec<Refusal>>;
 
 /// A time in which a partition has refused writes under one leader, and for one reason.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) from: Timestamp,
     pub(crate) until: Option<Timestamp>,
@@ -68,6 +68,8 @@ pub(crate) struct Refusal {
     /// Whether the leader itself does not work.
     pub(crate) has_no_leader: bool,
     pub(crate) is_throttled: bool,
+    /// The replicas of the partition at the time `from`.
+    pub(crate) replicas: Vec<BrokerId>,
 }
 
 /// For each written partition, its states in the order of time.
@@ -175,6 +177,7 @@ impl OutageMeter {
                 leader: truth.leader(id),
                 has_no_leader,
                 is_throttled: !has_no_leader && truth.waits_for_throttled_replica(id),
+                replicas: truth.replicas(id).unwrap_or_default().to_vec(),
             };
             let all = self.refusals.entry(id).or_default();
             match all.last_mut() {
@@ -183,6 +186,7 @@ impl OutageMeter {
                         == (Refusal {
                             from: last.from,
                             until: Some(at),
+                            replicas: last.replicas.clone(),
                             ..new
                         }) =>
                 {
