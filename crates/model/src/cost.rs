@@ -430,6 +430,11 @@ impl CostMeter {
                 && others.any(|(id, other)| *id != finding.broker && other.outage.is_some());
         }
 
+        // Without recent metadata, the record may lack partitions that depend on the broker.
+        let is_unknown = DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::TopologyUnknown));
+        self.is_incomplete |=
+            decision.verdict == is_unknown || snapshot.may_lead_unseen(finding.broker);
+
         let exposure = Exposure::of(finding.broker, snapshot, decision.plan.as_ref());
         let waiting = self.waiting_in(exposure);
         let is_over = DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));

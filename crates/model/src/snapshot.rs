@@ -88,6 +88,11 @@ impl Snapshot {
         self.missing.contains(&other)
     }
 
+    /// Returns whether the topology is too old to show what an active broker leads now.
+    pub fn may_lead_unseen(&self, broker: BrokerId) -> bool {
+        self.missing.contains(&MissingData::Topology) && self.topology.is_active(broker)
+    }
+
     /// Returns when the remembered earlier outages of a broker began, oldest first.
     pub fn earlier_outages(&self, broker: BrokerId) -> &[LogTime] {
         let Some(record) = self.constraints.brokers.get(&broker) else {

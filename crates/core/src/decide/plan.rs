@@ -49,6 +49,9 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
         || failover == Err(NoPlan::TopologyUnknown)
         || !isolate::is_due(finding, snapshot, policy)
     {
+        if failover == Err(NoPlan::NothingAffected) && snapshot.may_lead_unseen(finding.broker) {
+            return Err(NoPlan::TopologyUnknown);
+        }
         return failover;
     }
 
