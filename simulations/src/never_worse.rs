@@ -194,6 +194,8 @@ struct RefusedTimes {
     after_person: Duration,
     /// Whether a later fault has hit it, even if it refused writes with Kafka alone too.
     had_later_fault: bool,
+    /// The refusals that only the run with Tanist has, and that nothing explains.
+    unexplained: Vec<String>,
 }
 
 pub(crate) fn judge(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) -> OutageComparison {
@@ -218,12 +220,14 @@ pub(crate) fn judge(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) ->
                 with_tanist,
                 kafka_alone,
                 allowance,
+                unexplained,
                 ..
             } = times;
             judgement.harm = Some(format!(
                 "p{} refused writes for {with_tanist:?}, and for {kafka_alone:?} with Kafka \
-                 alone (allowance: {allowance:?})",
-                id.number
+                 alone (allowance: {allowance:?}). Only with Tanist: {}",
+                id.number,
+                unexplained.join("; ")
             ));
         }
     }
@@ -386,11 +390,31 @@ fn refused_times(
             {
                 times.throttle += span
             }
-            None => {}
+            None if span < LEADER_CHANGE_PAUSE => {}
+            None => times
+                .unexplained
+                .push(describe_refusal(at, span, own, other)),
         }
     }
 
     times
+}
+
+fn describe_refusal(
+    at: Timestamp,
+    span: Duration,
+    with_tanist: PartitionService,
+    kafka_alone: PartitionService,
+) -> String {
+    let [own, other] = [with_tanist, kafka_alone].map(|service| match service.leader {
+        Some(leader) => leader.to_string(),
+        None => "no leader".to_owned(),
+    });
+
+    format!(
+        "{span:?} from {:?} under {own} (Kafka alone: {other})",
+        at.since(Timestamp(0))
+    )
 }
 
 /// Returns whether Kafka alone has happened to elect a leader that ends the effect of this fault.

@@ -214,7 +214,11 @@ impl RandomWorld {
             return None;
         }
 
-        self.play(&others).violation
+        let mut violation = self.play(&others).violation?;
+        violation
+            .description
+            .insert_str(0, "without the `change` commands of this world: ");
+        Some(violation)
     }
 
     /// Returns all commands of a run, from `world` to the comparison with Kafka alone. In some
