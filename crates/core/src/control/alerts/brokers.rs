@@ -23,7 +23,7 @@ use tanist_model::exact::Minus;
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
 use tanist_model::notification::AlertLevel;
-use tanist_model::observation::ProbeError;
+use tanist_model::observation::{ProbeError, Reachability};
 use tanist_model::plan::Origin;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::snapshot::Snapshot;
@@ -223,7 +223,7 @@ fn failed_broker<'a>(
         && (answers(broker, snapshot, policy)
             || found
                 .as_ref()
-                .is_some_and(|finding| is_still_back(finding, snapshot)));
+                .is_some_and(|finding| is_still_back(finding, snapshot, policy)));
     let kind = current_kind(broker, incident.finding.kind, snapshot, policy);
     let unreplicated_records = has_lost_followers(&incident.finding, snapshot)
         .then(|| unreplicated_records(broker, situation));
@@ -274,16 +274,36 @@ fn failed_broker<'a>(
 
 /// Returns whether a broker has recovered, and neither a node nor Kafka sees a new failure. Late
 /// answers or missing votes are enough to bring back the finding of its old one.
-fn is_still_back(finding: &Finding, snapshot: &Snapshot) -> bool {
+fn is_still_back(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
     let has_recovered = snapshot
         .outage(finding.broker)
-        .is_some_and(|outage| outage.phase == Phase::Recovering);
+        .is_some_and(|outage| outage.phase == Phase::Recovering)
+        || answers_most_nodes(finding.broker, snapshot, policy);
     let is_any_probe_failing = finding
         .votes
         .values()
         .any(|vote| matches!(vote.ballot, Ballot::Unreachable | Ballot::Unavailable(_)));
 
     has_recovered && !is_any_probe_failing && snapshot.topology.is_active(finding.broker)
+}
+
+/// Like [`answers`], but nodes that abstain count too. An overloaded node can miss an answer, but
+/// does not invent one.
+fn answers_most_nodes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let answered = snapshot
+        .reports
+        .values()
+        .filter(|received| received.age <= policy.limits.report_age_max)
+        .filter_map(|received| received.report.brokers.get(&broker))
+        .filter(|seen| {
+            matches!(
+                seen.reachability,
+                Reachability::Reachable | Reachability::Recovering
+            )
+        })
+        .count();
+
+    answered > snapshot.voters.len() / 2
 }
 
 /// Returns whether the broker of an incident has stopped copying, and has not caught up since. Its
