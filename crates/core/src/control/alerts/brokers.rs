@@ -26,6 +26,7 @@ use tanist_model::notification::AlertLevel;
 use tanist_model::observation::{ProbeError, Reachability};
 use tanist_model::plan::Origin;
 use tanist_model::record::{Inaction, NoPlan};
+use tanist_model::ruling::Objection;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::millis;
 use tanist_model::topology::{OngoingReassignment, PartitionSet, Topology};
@@ -491,7 +492,7 @@ fn response<'a>(
 
     if let Some(why) = &incident.inaction
         && (is_down
-            || (has_open_requests && matches!(why, Inaction::Held(_)))
+            || (has_open_requests && holds_back_plan(why))
             || matches!(why, Inaction::NoPlan(NoPlan::ThrottleExhausted(_))))
         && why.needs_alert()
     {
@@ -554,6 +555,16 @@ fn response_level(response: Response<'_>, state: &State) -> Option<(AlertLevel, 
         ),
         Response::None | Response::FailedOver { .. } => return None,
     })
+}
+
+/// Returns whether the guard holds back a plan for a broker that is back. Missing votes on its
+/// failure do not count, because it needs no failover.
+fn holds_back_plan(why: &Inaction) -> bool {
+    let Inaction::Held(objections) = why else {
+        return false;
+    };
+
+    !matches!(objections.as_slice(), [Objection::NoMajority { .. }])
 }
 
 /// Returns whether a broker leads partitions although its clients may be cut off. No reading shows
