@@ -942,7 +942,7 @@ fn keep_disks_text(FailedBroker { broker, data, .. }: &FailedBroker) -> Option<T
     match data {
         BrokerData::Copied => None,
         BrokerData::MayBeNeeded => Some(text!(
-            "Keep the disks of {broker}: some of its partitions have no complete copy on a \
+            "Keep the disks of {broker}: some of its partitions may have no complete copy on a \
              broker that works."
         )),
         BrokerData::LastCopy => Some(text!(
