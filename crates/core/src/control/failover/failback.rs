@@ -9,11 +9,12 @@ use crate::control::state::{Incident, Restored};
 use crate::decide::detect::{detect_broker, has_lost_followers, keeps_pausing};
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::{healthy_for, is_all_restored, is_stable, plan_failback};
-use tanist_model::broker_record::Phase;
+use tanist_model::broker_record::{BrokerRecord, Phase};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::plan::Plan;
 use tanist_model::record::{Inaction, NoPlan, Resolution};
+use tanist_model::ruling::Objection;
 
 const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 
@@ -44,6 +45,15 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
         }
         // `trial.rs` records the next phase.
         Some(Phase::Evacuated | Phase::Isolated | Phase::OnTrial(_)) | None => return,
+    }
+
+    // An open request can last for 30 minutes, and the incident cannot close before it ends. A plan
+    // for thousands of partitions in each round would only slow this node down.
+    if let Some(why) = &incident.inaction
+        && awaits_only_open_requests(why, record)
+        && is_stable(broker, snapshot, policy)
+    {
+        return record_waiting(round, id, why.clone());
     }
 
     let original = round.step.state.original_orders_of(broker);
@@ -101,6 +111,21 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
         }
         Err(why) => record_waiting(round, id, Inaction::NoPlan(why)),
     }
+}
+
+/// Returns whether the guard has objected only to requests that are still open in this record.
+fn awaits_only_open_requests(why: &Inaction, record: &BrokerRecord) -> bool {
+    let Inaction::Held(objections) = why else {
+        return false;
+    };
+
+    objections.iter().all(|objection| match objection {
+        Objection::OpenRequest { partitions, .. } => record
+            .open_requests
+            .iter()
+            .any(|request| request.partitions == *partitions),
+        _ => false,
+    })
 }
 
 /// Returns why a follower would not copy from the new leaders of a plan.
