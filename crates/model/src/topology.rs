@@ -275,19 +275,15 @@ impl PartitionSet {
         self.iter().next().is_none()
     }
 
-    /// Returns whether the partition is in the set. Scans only the ranges of its topic.
+    /// Returns whether the partition is in the set, by a binary search of the ranges.
     pub fn contains(&self, partition: &PartitionId) -> bool {
-        let from = self
-            .0
-            .partition_point(|(topic, _)| *topic < partition.topic);
-        let of_topic = self
-            .0
-            .iter()
-            .skip(from)
-            .take_while(|(topic, _)| *topic == partition.topic);
-        of_topic
-            .into_iter()
-            .any(|(_, range)| (range.0..=range.1).contains(&partition.number))
+        let index = self.0.partition_point(|(topic, range)| {
+            (*topic, range.1) < (partition.topic, partition.number)
+        });
+
+        self.0
+            .get(index)
+            .is_some_and(|(topic, range)| *topic == partition.topic && range.0 <= partition.number)
     }
 
     fn topics(&self) -> impl Iterator<Item = (&TopicId, TopicRanges<'_>)> {
@@ -411,6 +407,23 @@ mod tests {
         let again: PartitionSet =
             serde_json::from_str(&serde_json::to_string(&set).unwrap()).unwrap();
         assert_eq!(again, set);
+    }
+
+    #[test]
+    fn partition_set_contains_only_its_partitions() {
+        let id = |topic, number| PartitionId {
+            topic: TopicId([topic; 16]),
+            number,
+        };
+        let members = [id(1, 1), id(1, 2), id(1, 3), id(1, 5), id(3, 0), id(3, 4)];
+        let set: PartitionSet = members.into_iter().collect();
+
+        for topic in 0..5 {
+            for number in 0..7 {
+                let partition = id(topic, number);
+                assert_eq!(set.contains(&partition), members.contains(&partition));
+            }
+        }
     }
 
     #[test]
