@@ -171,7 +171,11 @@ fn partitions_summary(counts: &PartitionCounts) -> String {
     let problems = [
         (
             counts.offline,
-            verb(counts.offline, "has no leader", "have no leader"),
+            verb(
+                counts.offline,
+                "has no leader that answers",
+                "have no leader that answers",
+            ),
         ),
         (
             counts.under_min_isr,
@@ -226,7 +230,10 @@ fn absence(problem: PartitionProblem) -> &'static str {
 pub fn problem_text(partition: &PartitionView) -> Option<&'static str> {
     let has = |problem| partition.problems.contains(&problem);
     Some(if has(PartitionProblem::Offline) {
-        "no leader"
+        match partition.leader {
+            Some(_) => "leader unreachable",
+            None => "no leader",
+        }
     } else if has(PartitionProblem::UnderMinIsr) {
         "refuses acks=all writes"
     } else if has(PartitionProblem::AtMinIsr) && has(PartitionProblem::UnderReplicated) {

@@ -76,6 +76,17 @@ fn partitions_show_problem_and_replicas_that_are_behind() {
 }
 
 #[test]
+fn unreachable_leader_is_not_called_missing() {
+    let mut offline = partitions().partitions.remove(0);
+    offline.leader = Some(b(1));
+
+    assert_eq!(
+        crate::render::problem_text(&offline),
+        Some("leader unreachable")
+    );
+}
+
+#[test]
 fn empty_list_says_what_is_well() {
     let counts = PartitionCounts {
         partitions: 60,
