@@ -354,6 +354,11 @@ fn run_random(
         }
 
         if let Some(violation) = ran.violation {
+            // The search for the shortest schedule takes minutes, and JSON does not show it.
+            if output == OutputFormat::Json && save.is_none() {
+                return Ok(ExitStatus::No);
+            }
+
             if output == OutputFormat::Table {
                 // Shortening the schedule can take long. Show the failure before it.
                 writeln!(
@@ -372,8 +377,7 @@ fn run_random(
                     std::fs::write(file, recorded)
                         .with_context(|| format!("cannot write {}", file.display()))?;
                 }
-                None if output == OutputFormat::Table => write!(to, "\n{recorded}\n")?,
-                None => {}
+                None => write!(to, "\n{recorded}\n")?,
             }
 
             if output == OutputFormat::Table {

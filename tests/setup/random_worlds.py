@@ -10,9 +10,9 @@ import collections
 import concurrent.futures
 import json
 import os
+import shlex
 import subprocess
 import sys
-import tempfile
 import time
 
 # A finding about a broker that has had no fault.
@@ -30,13 +30,13 @@ cores = len(os.sched_getaffinity(0))
 begun = time.time()
 
 
+def command(seed):
+    return [tanist, "simulate", "--random", "--seed", str(seed), "--minutes", minutes]
+
+
 def play(seed):
     """Each seed has a process of its own, because the simulator stops at the first one that fails."""
-    with tempfile.NamedTemporaryFile("r", suffix=".scn", encoding="utf-8") as scenario:
-        command = [tanist, "simulate", "--random", "--seed", str(seed), "--minutes", minutes, "-o", "json", "--save", scenario.name]
-        result = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
-        print(scenario.read(), end="")
-    return result
+    return subprocess.run([*command(seed), "-o", "json"], stdout=subprocess.PIPE, text=True, check=False)
 
 
 with concurrent.futures.ThreadPoolExecutor(cores) as pool:
@@ -51,6 +51,7 @@ for key in ("faults", "records", "found"):
 for run in runs:
     if run["violation"]:
         print(f"seed {run['seed']} breaks an invariant: {run['violation']}")
+        print(f"  to find its shortest scenario: {shlex.join(command(run['seed']))}")
 for what, counts, limit in [
     ("false alarms", {run["seed"]: run["found"]["wrong"] for run in runs}, FALSE_ALARMS_MAX),
     ("failovers that cost replicas", {run["seed"]: run["unavoidable_losses"] for run in runs}, seeds // WORLDS_PER_LOSS_MIN),
