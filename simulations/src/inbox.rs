@@ -1,6 +1,6 @@
 //! What people have received: the alerts that any Tanist node sends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tanist_model::ids::NodeId;
 use tanist_model::notification::{AlertLevel, Notification};
@@ -42,28 +42,36 @@ impl Inbox {
 
     /// Takes a node's complete list of alerts, or `None` if another node sends them. Returns what
     /// people learn.
+    ///
+    /// People keep the alerts of `suspended` nodes, but these nodes cannot send them again.
     pub(crate) fn receive(
         &mut self,
         now: Timestamp,
         from: NodeId,
         list: Option<Vec<Notification>>,
+        suspended: &BTreeSet<NodeId>,
     ) -> Vec<AlertMessage> {
         let Some(list) = list else {
             self.lists.remove(&from);
             return if self.lists.is_empty() {
                 Vec::new()
             } else {
-                self.compare(now)
+                self.compare(now, suspended)
             };
         };
         self.lists.insert(from, list);
-        self.compare(now)
+        self.compare(now, suspended)
     }
 
-    fn compare(&mut self, now: Timestamp) -> Vec<AlertMessage> {
+    fn compare(&mut self, now: Timestamp, suspended: &BTreeSet<NodeId>) -> Vec<AlertMessage> {
         let mut listed: BTreeMap<&String, Vec<&Notification>> = BTreeMap::new();
-        for alert in self.lists.values().flatten() {
-            listed.entry(&alert.key).or_default().push(alert);
+        for (node, list) in &self.lists {
+            for alert in list {
+                let versions = listed.entry(&alert.key).or_default();
+                if !suspended.contains(node) {
+                    versions.push(alert);
+                }
+            }
         }
 
         let mut messages = Vec::new();
@@ -133,33 +141,37 @@ mod tests {
     fn people_keep_an_alert_until_all_senders_drop_it() {
         let mut inbox = Inbox::default();
         let now = Timestamp(0);
+        let suspended = BTreeSet::new();
         let one = alert("a", "one");
         let other = alert("b", "other");
         assert_eq!(
-            inbox.receive(now, NodeId(1), Some(vec![one.clone()])),
+            inbox.receive(now, NodeId(1), Some(vec![one.clone()]), &suspended),
             [AlertMessage::Begun(one.clone())]
         );
         assert_eq!(
-            inbox.receive(now, NodeId(1), None),
+            inbox.receive(now, NodeId(1), None, &suspended),
             [],
             "the next leader will send it"
         );
 
         let both = Some(vec![one.clone(), other.clone()]);
         assert_eq!(
-            inbox.receive(now, NodeId(2), both),
+            inbox.receive(now, NodeId(2), both, &suspended),
             [AlertMessage::Begun(other.clone())]
         );
-        assert_eq!(inbox.receive(now, NodeId(3), Some(vec![one.clone()])), []);
+        assert_eq!(
+            inbox.receive(now, NodeId(3), Some(vec![one.clone()]), &suspended),
+            []
+        );
         let changed = alert("b", "changed");
         let ended = AlertMessage::Ended(one.clone());
         let list = Some(vec![changed.clone()]);
         assert_eq!(
-            inbox.receive(now, NodeId(2), list),
+            inbox.receive(now, NodeId(2), list, &suspended),
             [AlertMessage::Changed(other, changed)]
         );
 
-        assert_eq!(inbox.receive(now, NodeId(3), None), [ended]);
+        assert_eq!(inbox.receive(now, NodeId(3), None, &suspended), [ended]);
         assert_eq!((inbox.begun, inbox.active().count()), (2, 1));
     }
 }

@@ -280,7 +280,13 @@ impl World {
                     .push((self.now, TimelineEvent::ChangeRequestSent(node, request)));
             }
             CheckEvent::Notified(alerts) => {
-                let messages = self.inbox.receive(self.now, node, alerts);
+                let suspended = self
+                    .machines
+                    .iter()
+                    .filter(|(_, machine)| machine.run_state == RunState::Suspended)
+                    .map(|(id, _)| *id)
+                    .collect();
+                let messages = self.inbox.receive(self.now, node, alerts, &suspended);
                 self.timeline.extend(
                     messages
                         .into_iter()
