@@ -682,10 +682,8 @@ fn partition_levels(
     }
 
     if !partitions.under_min_isr.is_empty() {
-        // This time runs on if the outage begins or ceases to look planned.
-        levels.push((AlertLevel::Page, PLANNED_UNDER_MIN_ISR_MAX));
-
         if is_planned {
+            levels.push((AlertLevel::Page, PLANNED_UNDER_MIN_ISR_MAX));
             // Somebody must prevent that the next restart interrupts clients too.
             levels.push((AlertLevel::Ticket, PERSISTENT_AFTER));
         } else {

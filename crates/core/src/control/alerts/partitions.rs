@@ -203,9 +203,6 @@ pub(super) fn cluster_problem(
             FENCED_WITHIN
         };
         levels.push((AlertLevel::Page, after));
-
-        // This time runs on if `after` changes.
-        levels.push((AlertLevel::Page, PLANNED_UNDER_MIN_ISR_MAX));
     }
 
     // The incidents of a deleted cluster never end, and must not hide that there is a new one.
