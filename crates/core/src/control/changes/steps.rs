@@ -350,7 +350,8 @@ enum StopCopies {
 /// one.
 ///
 /// Brokers that fail together get their incidents one after the other, and stay in the ISR for
-/// seconds. So a new replica that is in sync is deleted only while all old ones answer.
+/// seconds. So a new replica that is in sync is deleted only while all old ones answer. Late
+/// metadata can hide that a new replica is in sync, so one old replica must answer in any case.
 fn keeps_enough_replicas(
     change: &ReplicaChange,
     round: &DecisionContext<'_, '_>,
@@ -362,21 +363,23 @@ fn keeps_enough_replicas(
         return false;
     };
 
-    let in_sync = partition.isr.iter().filter(|broker| !dead.contains(broker));
-    let left = in_sync
-        .clone()
-        .filter(|broker| change.from.contains(broker))
-        .count();
-    let deletes_complete_copy = left < in_sync.count();
+    let works = |broker: &BrokerId| {
+        partition.isr.contains(broker)
+            && !dead.contains(broker)
+            && is_answering(*broker, snapshot, policy)
+    };
+
+    // A new replica counts even if its broker has an incident, which stays open for minutes after
+    // the broker is back.
+    let deletes_complete_copy = partition
+        .isr
+        .iter()
+        .any(|broker| !change.from.contains(broker));
     if !deletes_complete_copy {
-        return left > 0;
+        return change.from.iter().any(works);
     }
 
-    left == change.from.len()
-        && change
-            .from
-            .iter()
-            .all(|broker| is_answering(*broker, snapshot, policy))
+    change.from.iter().all(works)
 }
 
 /// Returns the partitions whose replicas have another order than before the change. Kafka puts them
