@@ -15,7 +15,7 @@ pub use super::votes::slow_answers;
 use super::votes::{self, VoteCount};
 use crate::decide::timing::FENCED_WITHIN;
 use tanist_model::broker_record::BrokerOutage;
-use tanist_model::finding::{CatchUpResult, Finding, FindingKind};
+use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::login::LoginFailure;
 use tanist_model::observation::{MetadataLagState, ProbeError, Reachability};
@@ -317,6 +317,17 @@ pub fn is_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) ->
 pub fn is_answering(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = votes::count_votes(broker, snapshot, policy);
     votes.answered >= votes.needed
+}
+
+/// Returns `true` if the broker has answered a request that a node sent less than `span` ago.
+pub fn has_answered_within(
+    broker: BrokerId,
+    span: Duration,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
+    votes::votes_on(broker, span, snapshot, policy)
+        .any(|(_, vote)| vote.ballot == Ballot::Reachable)
 }
 
 /// Returns `true` if an unreachable broker has fetched a metadata record since it failed, so that

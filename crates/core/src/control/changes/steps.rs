@@ -20,7 +20,7 @@ use crate::control::state::{Incident, State};
 use crate::decide::change::{
     NextStep, ThrottleWatch, next_step, out_of_date, recovery_stop, set_throttle,
 };
-use crate::decide::detect::{is_answering, is_unreachable};
+use crate::decide::detect::{has_answered_within, is_answering, is_unreachable};
 use crate::decide::plan::{plan_digest, plan_leader_moves};
 use crate::decide::policy::Mode;
 use crate::decide::review::change_checked_as;
@@ -379,7 +379,23 @@ fn keeps_enough_replicas(
         return change.from.iter().any(works);
     }
 
-    change.from.iter().all(works)
+    change
+        .from
+        .iter()
+        .all(|broker| works(broker) && has_outlived(*broker, dead, round))
+}
+
+/// Returns whether a broker has answered since the last of these brokers failed. If it has failed
+/// at the same moment, its answers are not even late yet.
+fn has_outlived(
+    broker: BrokerId,
+    dead: &BTreeSet<BrokerId>,
+    round: &DecisionContext<'_, '_>,
+) -> bool {
+    let policy = &round.step.options.policy;
+    dead.iter().all(|failed| {
+        has_answered_within(broker, failed_ago(round, *failed), round.snapshot, policy)
+    })
 }
 
 /// Returns the partitions whose replicas have another order than before the change. Kafka puts them
