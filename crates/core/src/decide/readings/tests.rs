@@ -290,4 +290,11 @@ fn writes_wait_for_followers_that_stop_copying() {
         waits(&mut readings, 46, [302, 300, 301], 300),
         [BrokerId(2), BrokerId(3)]
     );
+
+    // Both logs end after the high watermark, but only b2 has stopped copying.
+    assert_eq!(waits(&mut readings, 50, [402, 401, 402], 400), []);
+    assert_eq!(
+        waits(&mut readings, 55, [402, 401, 402], 400),
+        [BrokerId(2)]
+    );
 }

@@ -24,8 +24,8 @@ pub struct WaitingPartition<'a> {
     pub partition: &'a Partition,
     /// The followers for which the leader waits.
     pub followers: Vec<BrokerId>,
-    /// Whether they lack records. Otherwise, Tanist only knows that at least one of them has not
-    /// asked for more.
+    /// Whether one of them lacks the first record that waits. Otherwise, at least one of them has
+    /// not asked for more.
     pub are_behind: bool,
     pub since: Timestamp,
     /// When the high watermark was read last.
@@ -264,12 +264,15 @@ impl WaitingWrite {
 
         // Followers that are cut off together can stop at different offsets. Only the one with the
         // shortest log holds the high watermark, but it is no more to blame than the others.
-        let holds_watermark = |broker: &BrokerId| self.is_lacked_at(log_end(*broker));
-        if in_sync.iter().any(holds_watermark) {
-            return in_sync
-                .into_iter()
-                .filter(|broker| holds_watermark(broker) || has_stopped(*broker))
-                .collect();
+        // Even that log can end after the high watermark: a new leader does not know where it ends
+        // until the follower fetches.
+        let not_copying: Vec<BrokerId> = in_sync
+            .iter()
+            .copied()
+            .filter(|broker| self.is_lacked_at(log_end(*broker)) || has_stopped(*broker))
+            .collect();
+        if !not_copying.is_empty() {
+            return not_copying;
         }
 
         // The leader also waits for a follower that has almost caught up
