@@ -100,7 +100,7 @@ pub enum Objection {
         partitions: PartitionSet,
         held_by: BTreeSet<BrokerId>,
     },
-    /// Partitions would fall below `min.insync.replicas`, and Kafka alone would not cause that.
+    /// Partitions would be left below `min.insync.replicas`, and Kafka alone would not cause that.
     MinIsr(PartitionSet),
     /// Partitions that work now would become unavailable, and Kafka alone would not cause that.
     Collateral(PartitionSet),

@@ -242,7 +242,7 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
         } => fast_failover::open_request(partitions.len(), held_by),
         Objection::MinIsr(set) => {
             format!(
-                "{} would fall below min.insync.replicas",
+                "{} would be left below min.insync.replicas",
                 names.partitions(set)
             )
         }

@@ -74,7 +74,7 @@ fn is_only_member(broker: BrokerId, partition: &Partition) -> bool {
     is_alone_in_elr || (is_alone_in_isr && partition.elr.is_empty())
 }
 
-/// Objects if partitions would become unavailable or fall below the minimum ISR, although Kafka
+/// Objects if partitions would become unavailable or be left below the minimum ISR, although Kafka
 /// alone would not cause that. If the minimum ISR is unknown, all replicas are required.
 fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
     let unreachable = context.unreachable_votes(broker) >= context.votes_needed();
@@ -99,11 +99,10 @@ fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &m
             usize::from(min).min(partition.replicas.len())
         });
 
-        let in_sync = partition.isr.len();
         let left = partition.isr.len() - 1;
         if is_available && left == 0 {
             unavailable.push(*id);
-        } else if is_available && in_sync >= min_isr && left < min_isr {
+        } else if is_available && left < min_isr {
             under_min_isr.push(*id);
         }
     }

@@ -426,6 +426,12 @@ fn only_member() {
     );
 }
 
+#[test]
+fn unregistration_takes_no_replica_from_a_partition_below_min_isr() {
+    let objections = objections_to_unregistration("p9 led b2 of 2,1,3 isr 2,1 min 3\n");
+    assert_eq!(names(&objections), ["MinIsr"]);
+}
+
 /// The objections to the unregistration of a live leader that is alone in the ISR, if `change` is
 /// added to the fixture.
 fn objections_to_unregistration(change: &str) -> Vec<Objection> {
