@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Plays random simulated clusters on all cores: random_worlds.py TANIST SEEDS [MINUTES [PAGE]].
 
-Each seed must keep every invariant. A seed that fails is printed as a scenario. Ends with a summary of all worlds.
+Each seed must keep every invariant. A seed that fails is printed with the command that shortens it.
+Ends with a summary of all worlds.
 The run also fails if all worlds together have too many false alarms, or too many failovers that cost replicas.
 With PAGE, it writes the comparison with Kafka alone into that file.
 """
