@@ -60,7 +60,8 @@ fn partitions_show_problem_and_replicas_that_are_behind() {
     shows(
         &OperatorResponse::Partitions(partitions()),
         expect![[r#"
-            60 partitions: 1 has no leader, 1 refuses acks=all writes, 3 are under-replicated and 2 have a lagging replica
+            60 partitions: 1 has no leader that answers, 1 refuses acks=all writes, 3 are under-replicated and 2 have a
+              lagging replica
             Start any broker that is down with its disks if you can. Otherwise, recover first (`tanist recover --all`),
               and replace brokers or disks only afterwards.
 
