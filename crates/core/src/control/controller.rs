@@ -470,6 +470,9 @@ impl Controller {
         self.observations
             .node_records
             .drop_recorded_answers(&self.state);
+        if let Body::RequestEnded { request, .. } = &record.body {
+            self.observations.node_records.drop_answer(request);
+        }
         if matches!(record.body, Body::AuditLogRebuilt { node } if node == self.options.me) {
             self.observations.history_rebuilt = false;
         }

@@ -73,6 +73,11 @@ impl NodeRecords {
         });
     }
 
+    /// Drops the answer to a request whose end is recorded, also while the next plan runs.
+    pub(super) fn drop_answer(&mut self, request: &OpenRequest) {
+        self.reported.late_answers.remove(request);
+    }
+
     pub(super) fn drop_all_answers(&mut self) {
         self.reported.late_answers.clear();
     }
