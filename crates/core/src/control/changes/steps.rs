@@ -222,16 +222,17 @@ fn continue_change(
         }
         NextPart::Wait => {}
         NextPart::End => {
-            let status = final_status(change, round.step.state, round.snapshot);
-            round.records.write_status(id, status);
+            if let Some(status) = final_status(change, round.step.state, round.snapshot) {
+                round.records.write_status(id, status);
+            }
         }
     }
 
     NextRequest::Waits
 }
 
-/// Returns the status of a change that has no step left.
-fn final_status(change: &Change, state: &State, snapshot: &Snapshot) -> ChangeStatus {
+/// Returns the status of a change that has no step left, or `None` if it is not known yet.
+fn final_status(change: &Change, state: &State, snapshot: &Snapshot) -> Option<ChangeStatus> {
     let unfinished = ChangeStatus::OutOfDate {
         why: ChangeRefusal::ClusterChanged,
     };
@@ -241,24 +242,22 @@ fn final_status(change: &Change, state: &State, snapshot: &Snapshot) -> ChangeSt
     if let ChangeRequest::Promote { brokers } = &change.plan.request
         && state.has_partitions_to_promote(brokers, &snapshot.topology)
     {
-        return unfinished;
+        return Some(unfinished);
     }
 
     // Somebody else may have assigned a partition to a broker that it should leave. The change is
     // not done then, because people switch a broker off when its drain is done.
     for moved in change.plan.replica_changes() {
-        // Late metadata can still show the old replicas of a move that has ended.
-        if is_being_copied(&moved.partition, snapshot) {
-            continue;
-        }
-
         let removed: BTreeSet<BrokerId> = moved.removed().collect();
         if has_replica_on(&moved.partition, &removed, &snapshot.topology) {
-            return unfinished;
+            // Only the end of a copy shows whether this replica stays. Late metadata can also
+            // show a copy that has ended.
+            let is_final = !is_being_copied(&moved.partition, snapshot);
+            return is_final.then_some(unfinished);
         }
     }
 
-    ChangeStatus::Done
+    Some(ChangeStatus::Done)
 }
 
 /// Returns which copies must stop because brokers have just failed.
