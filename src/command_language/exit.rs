@@ -22,7 +22,7 @@ pub enum ExitStatus {
     Unreachable = 3,
     /// Tanist's checks stopped the plan, or the plan waits for approval.
     Held = 4,
-    /// Tanist has no majority: no two of its nodes reach each other.
+    /// Tanist has no majority, or the node that answers knows no leader.
     NoQuorum = 5,
 }
 
