@@ -315,8 +315,7 @@ pub fn is_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) ->
 /// Returns `true` if a majority gets timely answers from the broker. If it hangs, this ends seconds
 /// before it counts as unreachable.
 pub fn is_answering(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let votes = votes::count_votes(broker, snapshot, policy);
-    votes.answered >= votes.needed
+    votes::count_votes(broker, snapshot, policy).answers_majority()
 }
 
 /// Returns `true` if the broker has answered a request that a node sent less than `span` ago.
