@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use super::fixtures::{
-    FOLLOWER, GONE, auto, begin_maintenance, failing_over, in_mode, pause, policy,
+    FOLLOWER, GONE, auto, begin_maintenance, failing_over, in_mode, pause, policy, record_of_n2,
 };
 use super::world::{TERM, VICTIM, World};
 use crate::control::event::{Event, NodeRole, PauseFile, ReadBackResult, StepResult};
 use crate::decide::policy::{ActPolicy, Limits, Mode, PLAN_VALID_FOR, Policy};
 use tanist_model::broker_record::CoolDown;
+use tanist_model::canonical_json::to_canonical_bytes;
+use tanist_model::chain::chunk::to_entries;
 use tanist_model::change::ChangeCommand;
-use tanist_model::fast_failover::OpenRequest;
+use tanist_model::fast_failover::{OpenRequest, RequestEnd};
 use tanist_model::ids::{BrokerId, Term};
 use tanist_model::observation::Fact;
 use tanist_model::operator::RequestBody;
@@ -68,15 +70,16 @@ fn no_step_is_sent_before_the_intent_is_committed() {
     assert_eq!((state.intents.len(), state.original_orders.len()), (1, 6));
 }
 
-#[test]
-fn late_answer_during_a_plan_is_recorded_in_its_outcome() {
-    let mut world = failing_over();
-    let sent = world.sent.last().unwrap().clone();
-    let partitions: Vec<_> = world.topology.partitions.keys().copied().collect();
-    let mut request = OpenRequest {
-        partitions: partitions.iter().copied().collect(),
+fn request_held_by_b2(world: &World) -> OpenRequest {
+    OpenRequest {
+        partitions: world.topology.partitions.keys().copied().collect(),
         held_by: [BrokerId(2)].into(),
-    };
+    }
+}
+
+/// Carries out the last step, but its request gets no answer in time.
+fn carry_out_unanswered(world: &mut World, request: &OpenRequest) {
+    let sent = world.sent.last().unwrap().clone();
     world.event(Event::StepFinished {
         operation: sent.operation,
         result: StepResult {
@@ -87,12 +90,44 @@ fn late_answer_during_a_plan_is_recorded_in_its_outcome() {
         },
     });
 
+    let partitions: Vec<_> = request.partitions.iter().collect();
     world.carry_out(&sent.step, &partitions);
+}
+
+#[test]
+fn late_answer_during_a_plan_is_recorded_in_its_outcome() {
+    let mut world = failing_over();
+    let mut request = request_held_by_b2(&world);
+    carry_out_unanswered(&mut world, &request);
     world.fact(Fact::LateAnswer(request.clone()));
     world.read_back();
     world.commit();
 
     request.held_by.clear();
+    assert_eq!(world.outcomes()[0].open_requests, [request]);
+}
+
+#[test]
+fn answer_to_an_ended_request_leaves_an_equal_one_open() {
+    let mut world = failing_over();
+    let request = request_held_by_b2(&world);
+
+    // The equal request of an earlier failover is answered, and ends while this plan runs.
+    world.fact(Fact::LateAnswer(request.clone()));
+    let ended = Body::RequestEnded {
+        request: request.clone(),
+        why: RequestEnd::Answered,
+    };
+    let at = world.controller.state().last_record_at;
+    let record = record_of_n2(at, 0, TERM, world.controller.policy_digest, ended);
+    let entries = to_entries(to_canonical_bytes(&record).unwrap()).unwrap();
+    world.proposed.extend(entries);
+    world.commit();
+    assert_eq!(world.controller.state().intents.len(), 1);
+
+    carry_out_unanswered(&mut world, &request);
+    world.read_back();
+    world.commit();
     assert_eq!(world.outcomes()[0].open_requests, [request]);
 }
 
