@@ -21,6 +21,10 @@ const INTENT_OPEN_MAX: Duration = Duration::from_secs(60);
 /// The same for a part of a change, because a failover waits for it.
 const CHANGE_INTENT_OPEN_MAX: Duration = Duration::from_secs(3);
 
+/// A new process is unfenced and reached by the nodes this soon after it has begun to read the
+/// metadata log.
+const STARTUP_MAX: Duration = Duration::from_secs(3);
+
 /// How often a partition may be moved and given back for each fault.
 const MOVES_MAX: u32 = 2;
 const FAILBACKS_MAX: u32 = 1;
@@ -58,6 +62,22 @@ fn is_broker_healthy(scene: Scene<'_>, broker: BrokerId) -> bool {
             .fault_history
             .is_quiet_for(broker, scene.now, AFTEREFFECTS_MAX)
         && scene.trio_healthy_for(AFTEREFFECTS_MAX)
+}
+
+fn is_false_alarm(scene: Scene<'_>, finding: &Finding) -> bool {
+    // After a slow shutdown, a broker starts long after the command that has ended its fault.
+    let is_starting = scene
+        .kafka
+        .truth()
+        .reading_metadata_for(finding.broker)
+        .is_some_and(|span| span < STARTUP_MAX);
+
+    match finding.kind {
+        // This kind makes no claim about the broker.
+        FindingKind::Unknown => false,
+        FindingKind::BrokerRecovering if is_starting => false,
+        _ => is_broker_healthy(scene, finding.broker),
+    }
 }
 
 impl Checks {
@@ -105,8 +125,7 @@ impl Checks {
 
         self.detection
             .on_finding(finding.broker, finding.kind, scene.now);
-        // `Unknown` makes no claim about the broker, so it is no false alarm.
-        if finding.kind != FindingKind::Unknown && is_broker_healthy(scene, finding.broker) {
+        if is_false_alarm(scene, finding) {
             self.detection.count_false_alarm();
         }
         let Some(expected) = self.expected_findings.get_mut(&finding.broker) else {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::parse::parse;
-use super::{commands_of, replay, text_of};
+use super::{Player, commands_of, replay, text_of};
 use crate::injected_bug::InjectedBug;
 use crate::random::{Episode, RandomWorld};
 
@@ -508,4 +508,29 @@ fn second_run_of_a_scenario_writes_the_same_output() {
     assert_eq!(once.failures, Vec::<String>::new(), "{}", once.text);
     let twice = replay(&once.text).expect("still a scenario");
     assert_eq!(once.text, twice.text);
+}
+
+#[test]
+fn start_after_a_slow_shutdown_is_no_false_alarm() {
+    let lines = [
+        "world seed=1 brokers=4",
+        "run 10s",
+        "disk-freeze b1",
+        "terminate b4",
+        "run 1s",
+        "heal terminate b4",
+        "run 30s",
+        "heal disk-freeze b1",
+        "run 20s",
+    ];
+    let mut player = Player::with_measurement();
+    let mut output = Vec::new();
+    for command in commands_of(&lines.join("\n\n")).unwrap() {
+        output.extend(player.play(&command));
+    }
+
+    let output = output.join("\n");
+    let (_, after_unfencing) = output.split_once("b4 is active").unwrap();
+    assert!(after_unfencing.contains("b4 BrokerRecovering"), "{output}");
+    assert_eq!(player.world().unwrap().detection_stats().false_alarms, 0);
 }
