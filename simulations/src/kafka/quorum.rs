@@ -93,6 +93,12 @@ impl Kafka {
         match controller.process {
             ProcessState::Running => {
                 controller.following_since = Some(now);
+
+                // A leader that restarts has resigned (`QuorumState.initialize`), even if the
+                // others have not elected its successor yet.
+                if self.active_controller == Some(id) {
+                    self.active_controller = None;
+                }
                 self.update_quorum(Duration::ZERO, timing::QUORUM_ELECTION);
             }
             ProcessState::Stopped => self.postpone(

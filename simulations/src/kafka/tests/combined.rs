@@ -100,6 +100,21 @@ fn broker_and_controller_in_one_process_die_together() {
 }
 
 #[test]
+fn quick_restart_of_the_active_controller_needs_an_election() {
+    // The seed decides whether the process is back before the election.
+    for seed in 1..=5 {
+        let mut lab = Lab::new(&usual(Version::V4_3, 6).with_combined_nodes(), seed);
+        let before = quorum(&mut lab).epoch;
+
+        lab.inject("kill b1");
+        lab.heal("kill b1");
+        lab.run(secs(4.0));
+
+        assert_ne!(quorum(&mut lab).epoch, before, "seed {seed}");
+    }
+}
+
+#[test]
 fn broker_and_controller_in_one_process_stop_together() {
     for fault in ["hang b1", "hang k1"] {
         let mut lab = lab();
