@@ -62,7 +62,7 @@ Exit status:
   2  wrong arguments or settings
   3  the node did not answer
   4  the plan needs approval, or the guard stops it
-  5  Tanist has no majority";
+  5  Tanist has no majority or no leader";
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Options for all commands")]
