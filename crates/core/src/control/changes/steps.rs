@@ -25,8 +25,8 @@ use crate::decide::plan::{plan_digest, plan_leader_moves};
 use crate::decide::policy::Mode;
 use crate::decide::review::change_checked_as;
 use tanist_model::change::{
-    Change, ChangeId, ChangeRefusal, ChangeRequest, ChangeStage, ChangeStatus, ChangeStep,
-    ReplicaChange,
+    Change, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStage, ChangeStatus,
+    ChangeStep, ReplicaChange,
 };
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Origin, OriginalAssignment, Plan};
@@ -245,19 +245,33 @@ fn final_status(change: &Change, state: &State, snapshot: &Snapshot) -> Option<C
         return Some(unfinished);
     }
 
-    // Somebody else may have assigned a partition to a broker that it should leave. The change is
-    // not done then, because people switch a broker off when its drain is done.
-    for moved in change.plan.replica_changes() {
-        let removed: BTreeSet<BrokerId> = moved.removed().collect();
-        if has_replica_on(&moved.partition, &removed, &snapshot.topology) {
-            // Only the end of a copy shows whether this replica stays. Late metadata can also
-            // show a copy that has ended.
-            let is_final = !is_being_copied(&moved.partition, snapshot);
-            return is_final.then_some(unfinished);
-        }
+    // People switch a broker off when its drain is done, so no replica may be left there.
+    let Some(left) = partition_left_behind(&change.plan, &snapshot.topology) else {
+        return Some(ChangeStatus::Done);
+    };
+
+    // Only the end of a copy shows whether the replica stays. Late metadata can also show a copy
+    // that has ended.
+    let is_final = !is_being_copied(&left, snapshot);
+    is_final.then_some(unfinished)
+}
+
+/// Returns a partition that has a replica on a broker that it should have left.
+///
+/// Another tool may have assigned it there. For a drain, this includes partitions outside the plan:
+/// Kafka knows nothing of the drain, and still puts new topics on the broker.
+fn partition_left_behind(plan: &ChangePlan, topology: &Topology) -> Option<PartitionId> {
+    if let ChangeRequest::Drain { broker } = &plan.request {
+        return topology
+            .partitions
+            .iter()
+            .find(|(_, partition)| partition.replicas.contains(broker))
+            .map(|(id, _)| *id);
     }
 
-    Some(ChangeStatus::Done)
+    plan.replica_changes()
+        .find(|moved| has_replica_on(&moved.partition, &moved.removed().collect(), topology))
+        .map(|moved| moved.partition)
 }
 
 /// Returns which copies must stop because brokers have just failed.
