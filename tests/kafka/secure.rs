@@ -825,6 +825,7 @@ async fn printed_acls_are_enough_for_a_failover() {
                 reaches_all_brokers(status, id)
             })
             .await;
+            await_status(&trio, id, "read the log directories", knows_log_dirs).await;
         }
 
         let knows_topic =
@@ -857,6 +858,14 @@ async fn printed_acls_are_enough_for_a_failover() {
             "Kafka itself needs 9 s\n{records}"
         );
     }
+}
+
+/// Until then, a node that has just started sends no fast failover.
+#[cfg(feature = "soak")]
+fn knows_log_dirs(status: &Value) -> bool {
+    status["brokers"]
+        .as_array()
+        .is_some_and(|brokers| brokers.iter().all(|broker| broker["failed_log_dirs"] == 0))
 }
 
 /// Reads the commands that `tanist doctor --acls` prints.
