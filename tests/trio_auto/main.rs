@@ -161,8 +161,16 @@ const FORECASTS: Group = Group {
     cases: &[
         case!(dry_runs::forecasts_for_one_broker_come_true),
         case!(dry_runs::forecasts_for_several_brokers_come_true),
-        case!(dry_runs::forecast_for_few_replicas_comes_true),
     ],
+};
+
+/// Here, Tanist moves no leader, so `tanist undo` has nothing to restore. If the broker follows an
+/// internal topic, its incident ends only after `act.failback_after`, which must therefore be short.
+const FEW_REPLICAS: Group = Group {
+    name: "few-replicas",
+    trio: |_| mode_auto(),
+    cases: &[case!(dry_runs::forecast_for_few_replicas_comes_true)],
+    ..FORECASTS
 };
 
 /// Each host has a combined broker and controller.
@@ -245,6 +253,7 @@ fn main() -> ExitCode {
         LONG_HANG,
         HARMLESS,
         FORECASTS,
+        FEW_REPLICAS,
         THREE_BROKERS,
         RACKS,
         HOSTS,
