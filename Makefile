@@ -70,8 +70,9 @@ bless: simulator ## writes the expected output of tests and scenarios; read the 
 	find simulations -name '*.scn' -print0 | xargs -0 -P "$$(nproc)" -n 1 $(SIMULATOR) simulate --rewrite
 	@git diff --stat
 
+# Clippy has checked this code in the debug build.
 simulator:
-	CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --workspace --bin tanist --target-dir $(TARGET)/simulator $(OPTIMISE)
+	RUSTC_WORKSPACE_WRAPPER= CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --workspace --bin tanist --target-dir $(TARGET)/simulator $(OPTIMISE)
 
 scenarios: simulator ## plays all scenarios and compares the output with the files
 	@mkdir -p $(TARGET)/tmp
