@@ -46,7 +46,7 @@ test-programs:
 # lock for minutes, so it begins when `cargo test` has had that lock, which its first line shows.
 test-simulations:
 	@head --lines=1 <(tail --follow --pid=$$$$ $(TEST_LOG)) >/dev/null
-	nice -n 19 $(MAKE) --no-print-directory scenarios
+	nice -n 19 $(MAKE) --no-print-directory scenarios EXCEPT=long
 	nice -n 19 tests/setup/random_worlds.py $(SIMULATOR) 100 1
 
 check: ## checks format, lints, unit tests and scenarios; needs no cluster
@@ -74,9 +74,9 @@ bless: simulator ## writes the expected output of tests and scenarios; read the 
 simulator:
 	RUSTC_WORKSPACE_WRAPPER= CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --workspace --bin tanist --target-dir $(TARGET)/simulator $(OPTIMISE)
 
-scenarios: simulator ## plays all scenarios and compares the output with the files
+scenarios: simulator ## plays all scenarios and compares the output with the files (EXCEPT=folder)
 	@mkdir -p $(TARGET)/tmp
-	find simulations -name '*.scn' -print0 | \
+	find simulations -name '*.scn' -not -path 'simulations/$(EXCEPT)/*' -print0 | \
 		xargs -0 -P "$$(nproc)" -n 1 $(SIMULATOR) simulate --no-summary -o json >$(TARGET)/tmp/scenarios.ndjson
 
 checked:
