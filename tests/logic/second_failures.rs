@@ -47,8 +47,7 @@ fn play(first: &str, moment: &str, (second, names): (&str, &[FindingKind])) -> R
 
     // A broker that stays silent while it follows the metadata log again looks like one whose disk
     // hangs, so it keeps that name.
-    let stays_silent =
-        moment == MOMENTS[0] && second == "client-freeze" && ["terminate", "hang"].contains(&first);
+    let stays_silent = moment == MOMENTS[0] && second == "client-freeze" && first == "hang";
     let names = if stays_silent {
         &[FindingKind::BrokerUnresponsive]
     } else {
