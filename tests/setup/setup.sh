@@ -65,6 +65,8 @@ list_packages() {
     need optional nbdkit nbdkit
     need optional libnbd-bin nbdfuse
     need optional fuse3 fusermount3
+    # tests of brokers behind a proxy
+    need optional haproxy haproxy
     # tests that lose a host
     need optional iproute2 ip ss
     need optional util-linux nsenter

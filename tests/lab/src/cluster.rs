@@ -16,6 +16,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use crate::disk::Volume;
 use crate::folder::Folder;
 use crate::format;
+use crate::haproxy::Haproxy;
 use crate::hosts::{Host, Hosts};
 use crate::jars::Jars;
 use crate::links::{Links, Route};
@@ -37,6 +38,7 @@ pub struct Cluster {
     pub(crate) nodes: BTreeMap<i32, Node>,
     /// `None` in a cluster with proxies.
     pub(crate) hosts: Option<Hosts>,
+    pub(crate) haproxy: Option<Haproxy>,
     cluster_id: String,
     secrets: Secrets,
     pub(crate) jars: Jars,
@@ -331,10 +333,18 @@ impl Cluster {
 
         let spawner = ProcessSpawner::start()?;
         let roles = settings::nodes(&options);
-        let (hosts, links) = match options.network {
+        let (hosts, mut links) = match options.network {
             NetworkKind::Proxies => (None, Links::open(runtime.handle(), &roles)?),
             NetworkKind::Hosts => (Some(Hosts::create()?), Links::without_proxies(&roles)?),
         };
+        let haproxy = match options.haproxy {
+            Some(settings) => {
+                links.reserve_haproxy_ports()?;
+                Some(Haproxy::start(settings, &links, &spawner, folder.path())?)
+            }
+            None => None,
+        };
+
         let secrets = Secrets::create(folder.path().join("secrets"))?;
         let mut nodes = BTreeMap::new();
         for (id, role) in roles {
@@ -380,6 +390,7 @@ impl Cluster {
             links: Arc::new(links),
             nodes,
             hosts,
+            haproxy,
             cluster_id,
             secrets,
             jars,

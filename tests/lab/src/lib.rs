@@ -41,6 +41,7 @@ mod fault_injection;
 mod folder;
 mod format;
 mod forward;
+mod haproxy;
 mod jars;
 mod links;
 mod model_server;
@@ -52,6 +53,7 @@ mod wait;
 pub use admin::{AdminClient, TopicPlan};
 pub use cluster::Cluster;
 pub use error::LabError;
+pub use haproxy::HaproxyOptions;
 pub use hosts::{Host, Site};
 pub use model_server::ModelServer;
 pub use options::{

@@ -39,6 +39,8 @@ pub(crate) struct Links {
     /// The ports on which the brokers themselves listen, by the route that leads there.
     broker_ports: BTreeMap<Route, ReservedPort>,
     controller_ports: BTreeMap<ControllerId, ReservedPort>,
+    /// Empty in a cluster without haproxy.
+    haproxy_ports: BTreeMap<Route, ReservedPort>,
 }
 
 impl Links {
@@ -126,8 +128,29 @@ impl Links {
         self.broker_ports.get(&route).map(ReservedPort::address)
     }
 
-    /// Returns the proxy's address, or the broker's if there is no proxy.
+    /// Reserves a port for haproxy in front of each client listener.
+    pub(crate) fn reserve_haproxy_ports(&mut self) -> Result<(), LabError> {
+        for route in self.links.keys() {
+            if matches!(route, Route::Client(..)) {
+                self.haproxy_ports.insert(*route, ReservedPort::any()?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns each address on which haproxy listens, with the address to which it forwards.
+    pub(crate) fn haproxy_routes(&self) -> impl Iterator<Item = (SocketAddr, SocketAddr)> {
+        self.haproxy_ports
+            .iter()
+            .filter_map(|(route, port)| Some((port.address(), self.links.get(route)?.address())))
+    }
+
+    /// Returns the first proxy's address, or the broker's if there is no proxy.
     pub(crate) fn advertised(&self, route: Route) -> Option<SocketAddr> {
+        if let Some(port) = self.haproxy_ports.get(&route) {
+            return Some(port.address());
+        }
+
         self.links
             .get(&route)
             .map(Link::address)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-use crate::{Host, LabError, NodeId};
+use crate::{HaproxyOptions, Host, LabError, NodeId};
 use tanist_model::login::SaslMechanism;
 
 /// The newest release that the benchmarks cover.
@@ -19,6 +19,8 @@ pub struct ClusterOptions {
     pub brokers: i32,
     pub kraft_mode: KraftMode,
     pub network: NetworkKind,
+    /// Puts haproxy in front of the listeners of clients and of Tanist's nodes.
+    pub haproxy: Option<HaproxyOptions>,
     pub timeouts: KafkaTimeouts,
     pub authorization: Authorization,
     /// How Tanist's nodes log in at their listeners. Nodes that are missing here use plain text.
@@ -43,6 +45,7 @@ impl Default for ClusterOptions {
             brokers: 3,
             kraft_mode: KraftMode::Isolated,
             network: NetworkKind::Proxies,
+            haproxy: None,
             timeouts: KafkaTimeouts::Stock,
             authorization: Authorization::Disabled,
             logins: BTreeMap::new(),
@@ -93,6 +96,12 @@ impl ClusterOptions {
             return Err(LabError::Usage(format!(
                 "invalid Kafka setting {line:?}; write it as KEY=VALUE"
             )));
+        }
+
+        if self.haproxy.is_some() && self.network == NetworkKind::Hosts {
+            return Err(LabError::Usage(
+                "a cluster on hosts cannot have haproxy; use `NetworkKind::Proxies`".to_owned(),
+            ));
         }
 
         let digits_and_dots = |text: &str| text.split('.').all(|part| part.parse::<u16>().is_ok());
