@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ use tokio::time;
 use crate::admin::{TopicPlan, error_chain};
 use crate::cluster::Cluster;
 use crate::settings;
-use crate::{BrokerId, ControllerId, Fault, LabError, Listener};
+use crate::{BrokerId, ControllerId, Fault, FaultKind, LabError, Listener};
 
 const SOCKET_FILE: &str = "lab.sock";
 /// The file in a cluster's folder that lists its addresses and processes.
@@ -201,34 +201,23 @@ impl ControlServer {
             } => {
                 time::sleep(*after).await;
                 self.cluster.inject(fault)?;
+                self.active_faults().push(fault.clone());
                 if let Some(duration) = duration {
                     time::sleep(*duration).await;
-                    self.cluster.heal(fault)?;
-                    self.write_description()?;
+                    self.heal(vec![fault.clone()])?;
                     return Ok(format!("injected and healed: {fault}"));
                 }
 
-                self.active_faults
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .push(fault.clone());
                 Ok(format!("injected: {fault}"))
             }
             Request::Heal(named) => {
-                let mut active_faults = self
-                    .active_faults
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner);
-                let healed = named
-                    .as_ref()
-                    .map_or_else(|| active_faults.clone(), |fault| vec![fault.clone()]);
-                healed
-                    .iter()
-                    .try_for_each(|fault| self.cluster.heal(fault))?;
-                active_faults.retain(|fault| !healed.contains(fault));
-                drop(active_faults);
-                self.write_description()?;
-                Ok(format!("healed: {}", fault_list(&healed)))
+                let faults = match named {
+                    Some(fault) => vec![fault.clone()],
+                    None => self.active_faults().clone(),
+                };
+                let healed = fault_list(&faults);
+                self.heal(faults)?;
+                Ok(format!("healed: {healed}"))
             }
             Request::Topic {
                 name,
@@ -242,16 +231,36 @@ impl ControlServer {
                     topic.partitions.len()
                 ))
             }
-            Request::Status => {
-                let active_faults = self
-                    .active_faults
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .clone();
-                Ok(format!("active faults: {}", fault_list(&active_faults)))
-            }
+            Request::Status => Ok(format!(
+                "active faults: {}",
+                fault_list(&self.active_faults())
+            )),
             Request::Down => Ok("cluster stopped".to_owned()),
         }
+    }
+
+    /// Ends these faults. One that cannot be healed stays active, and does not hold up the others.
+    fn heal(&self, mut faults: Vec<Fault>) -> Result<(), LabError> {
+        // Restarts come last, because a hang or a cut can keep the old process from exiting.
+        faults.sort_by_key(|fault| matches!(fault.kind, FaultKind::Kill | FaultKind::Terminate));
+
+        let mut result = Ok(());
+        for fault in &faults {
+            let healed = self.cluster.heal(fault);
+            if healed.is_ok() {
+                self.active_faults().retain(|active| active != fault);
+            }
+            result = result.and(healed);
+        }
+
+        self.write_description()?;
+        result
+    }
+
+    fn active_faults(&self) -> MutexGuard<'_, Vec<Fault>> {
+        self.active_faults
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn write_description(&self) -> Result<(), LabError> {

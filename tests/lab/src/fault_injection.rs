@@ -25,7 +25,7 @@ impl Cluster {
     }
 
     /// Ends a fault. Blocks the thread until a killed process has exited, but does not wait until
-    /// the new one is ready.
+    /// the new one is ready. Does nothing if the fault has already ended.
     pub fn heal(&self, fault: &Fault) -> Result<(), LabError> {
         fault
             .targets
@@ -107,8 +107,12 @@ impl Cluster {
     /// exited.
     fn restart_process(&self, fault: &Fault, target: FaultTarget) -> Result<(), LabError> {
         let id = node_of(target);
-        if !self.process(id)?.exits_within(EXIT_TIMEOUT) {
-            return Err(unsupported(fault, "the old process is still running"));
+        let process = self.process(id)?;
+        if process.was_told_to_exit() && !process.exits_within(EXIT_TIMEOUT) {
+            return Err(unsupported(
+                fault,
+                "the old process is still running; kill it, and heal again",
+            ));
         }
         self.spawn(id)
     }

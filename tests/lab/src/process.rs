@@ -9,6 +9,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
@@ -86,6 +87,7 @@ impl ProcessSpawner {
             name: name.to_owned(),
             pid: child.id(),
             child: Mutex::new(child),
+            was_told_to_exit: AtomicBool::new(false),
             log: log.to_owned(),
         })
     }
@@ -113,6 +115,7 @@ pub(crate) struct Process {
     name: String,
     pid: u32,
     child: Mutex<Child>,
+    was_told_to_exit: AtomicBool,
     log: PathBuf,
 }
 
@@ -123,6 +126,11 @@ impl Process {
 
     pub(crate) fn exit_status(&self) -> Option<ExitStatus> {
         self.lock().try_wait().ok().flatten()
+    }
+
+    /// Returns whether this process has got SIGKILL or SIGTERM from the lab.
+    pub(crate) fn was_told_to_exit(&self) -> bool {
+        self.was_told_to_exit.load(Ordering::Relaxed)
     }
 
     /// Waits until the process has exited, and returns whether it has. Blocks the thread.
@@ -140,6 +148,10 @@ impl Process {
     /// Sends a signal if the process is still running. The lock ensures that its ID does not belong
     /// to another process yet.
     pub(crate) fn signal(&self, signal: Signal) -> Result<(), LabError> {
+        if matches!(signal, Signal::SIGKILL | Signal::SIGTERM) {
+            self.was_told_to_exit.store(true, Ordering::Relaxed);
+        }
+
         let mut child = self.lock();
         if matches!(child.try_wait(), Ok(None)) {
             let pid = i32::try_from(child.id())

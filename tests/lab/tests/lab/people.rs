@@ -157,6 +157,44 @@ async fn commands_inject_and_heal_faults_and_brokers_die_with_lab() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
+async fn one_heal_ends_repeated_and_overlapping_faults() {
+    let _turn = alone();
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path().to_str().unwrap();
+    let (mut up, _) = up(dir, &["--tuned"]).await;
+    let succeeds = |arguments: &[&str]| {
+        let output = lab(arguments);
+        assert!(output.status.success(), "{}", output_text(&output));
+        output_text(&output)
+    };
+    let starts = |node: i32| {
+        let log = std::fs::read_to_string(format!("{dir}/node-{node}/server.log")).unwrap();
+        log.matches("Kafka Server started").count()
+    };
+
+    for fault in [
+        "terminate b2",
+        "terminate b2",
+        "hang b2",
+        "controller-cut b2",
+        "kill b3",
+    ] {
+        succeeds(&["fault", dir, fault]);
+    }
+    succeeds(&["heal", dir]);
+
+    assert!(succeeds(&["status", dir]).contains("active faults: none"));
+    until("b2 and b3 to start again", || {
+        starts(2) == 2 && starts(3) == 2
+    })
+    .await;
+
+    succeeds(&["down", dir]);
+    up.wait().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 async fn kafka_3_9_runs_until_the_down_command() {
     let _turn = alone();
     let folder = tempfile::tempdir().unwrap();
