@@ -20,8 +20,16 @@ pub const CONTROLLER_REQUEST: &str = "controller.socket.timeout.ms";
 /// How long brokers and clients wait for a new connection.
 pub const CONNECTION_SETUP: &str = "socket.connection.setup.timeout.ms";
 
+/// How long a follower waits after a failed fetch. After an election, a fetch fails if the follower
+/// learns of it before the new leader does. `acks=all` writes wait for that follower.
+pub const FETCH_BACKOFF: &str = "replica.fetch.backoff.ms";
+
 /// For `server.properties`. If this list is empty, Tanist recommends nothing for brokers.
-pub const BROKER: &[(&str, u32)] = &[(CONTROLLER_REQUEST, 2000), (CONNECTION_SETUP, 1000)];
+pub const BROKER: &[(&str, u32)] = &[
+    (CONTROLLER_REQUEST, 2000),
+    (CONNECTION_SETUP, 1000),
+    (FETCH_BACKOFF, 100),
+];
 
 /// For producers and consumers in Java.
 pub const JAVA: &[(&str, u32)] = &[("request.timeout.ms", 3000), (CONNECTION_SETUP, 2000)];

@@ -596,6 +596,7 @@ impl Exchange {
             KafkaTimeout::ReplicaLag.name(),
             NoOffsetsTopic::SETTING,
             AUTHORIZER,
+            timeouts::FETCH_BACKOFF,
         ];
         let names: Vec<&str> = changeable
             .chain(THROTTLE_RATES)

@@ -5,7 +5,7 @@ use super::Style;
 use super::changes::labelled;
 use super::formatting::{join_and, wrap};
 use crate::{Text, text};
-use tanist_model::timeouts::{BrokerTimeout, JAVA, LIBRDKAFKA};
+use tanist_model::timeouts::{BrokerTimeout, FETCH_BACKOFF, JAVA, LIBRDKAFKA};
 
 const INTRODUCTION: &str = "A host that loses its power or network closes no connection. New \
     leaders then do not help running applications until their own timeouts end. Tanist cannot see \
@@ -28,6 +28,12 @@ const BROKERS_GAIN: &str = "In trials with the clients' settings above, writes t
 const BROKERS_PRICE: &str = "Each broker needs a restart. Brokers repeat requests that a slow \
     controller does not answer in time, also those of Tanist. A fast failover that runs \
     late can cost a replica, if a second one falls out of sync meanwhile.";
+
+const BACKOFF_GAIN: &str = "The shorter backoff also helps after a crash. With the default, a \
+    follower that asks its new leader too early holds up acks=all writes for 1 s.";
+
+const BACKOFF_PRICE: &str = "With the shorter backoff, followers repeat a failing fetch more \
+    often, and log more warnings.";
 
 /// Returns the recommended timeouts as lines to paste, with their gain and their price.
 pub fn timeout_advice(brokers: &[BrokerTimeout], style: Style) -> Text {
@@ -78,6 +84,14 @@ fn broker_advice(timeouts: &[BrokerTimeout], style: Style) -> Text {
     }
     rows.push(("gain", BROKERS_GAIN.into()));
     rows.push(("price", BROKERS_PRICE.into()));
+    if timeouts
+        .iter()
+        .any(|timeout| timeout.name == FETCH_BACKOFF && !timeout.is_short())
+    {
+        rows.push(("gain", BACKOFF_GAIN.into()));
+        rows.push(("price", BACKOFF_PRICE.into()));
+    }
+
     text!("{}\n{}", text, labelled(rows, style))
 }
 
@@ -109,6 +123,7 @@ fn present_values(timeout: &BrokerTimeout) -> Text {
 mod tests {
     use super::*;
     use tanist_model::ids::BrokerId;
+    use tanist_model::timeouts::BROKER;
 
     /// `values` are those of b1, b2 and so on.
     fn check(values: &[Option<u64>], expected: &str, is_recommended: bool) {
@@ -131,6 +146,18 @@ mod tests {
         check(&[Some(2000), None], "it is not known for b2.", true);
         check(&[None], "DescribeConfigs", true);
         check(&[], "wait.ms is not known.", true);
+    }
+
+    #[test]
+    fn default_fetch_backoff_gets_advice_with_its_reason() {
+        let brokers: Vec<BrokerTimeout> = BROKER
+            .iter()
+            .map(|setting| BrokerTimeout::compare(*setting, [(BrokerId(1), Some(1000))]))
+            .collect();
+        let text = timeout_advice(&brokers, Style::plain(200)).plain();
+
+        assert!(text.contains("\nreplica.fetch.backoff.ms=100\n"), "{text}");
+        assert!(text.contains("also helps after a crash"), "{text}");
     }
 
     #[test]
