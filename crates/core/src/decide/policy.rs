@@ -122,7 +122,11 @@ const MODE_HELP: &str = "\
 first, except to take back
 or end what a person has approved. \"auto\" makes changes at once that can be undone in \
 seconds, and copies
-replicas that partitions have lost. It asks about all other changes.";
+replicas that partitions have lost. It asks about all other changes.
+\"approve\" and \"auto\" use fast failovers (act.fast_failover), which have two risks. First, Kafka
+does not document their request: other forms of it have halted controllers, and a patch release
+can change it. Second, a race can remove the failed broker's replicas until Tanist has copied them
+back. It is estimated to be rare, but a proxy that resets idle connections makes it worse.";
 
 settings! {
     /// What Tanist may change in Kafka.
@@ -130,8 +134,7 @@ settings! {
     #[serde(default, deny_unknown_fields)]
     pub struct ActPolicy {
         /// A fast failover takes a failed broker out of the ISRs with a request that Kafka does not
-        /// document, so that writes with acks=all need not wait for it. If the request arrives
-        /// late, a partition can lose its replica on that broker until Tanist has added it again.
+        /// document, so that writes with acks=all need not wait for it. See act.mode for its risks.
         /// "tested" uses it on the Kafka releases that the project has tested, "always" on all, and
         /// "never" on none.
         #[serde(skip_serializing_if = "is_default")]

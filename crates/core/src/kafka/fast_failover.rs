@@ -14,7 +14,10 @@
 //! answered.
 //!
 //! A replica can still be lost, if the forwarding broker dies or rejoins an ISR between the two
-//! requests. Tanist accepts this because no documented request shrinks an ISR, and `acks=all`
+//! requests. All can be lost if the connection ends while that broker hangs, for example at a
+//! proxy's idle timeout: the broker then runs the request without the cancel.
+//!
+//! Tanist accepts this because no documented request shrinks an ISR, and `acks=all`
 //! writes would wait for Kafka (decision 4). No acknowledged record is lost, and the guard allows
 //! the request only where all replicas are in sync and `min.insync.replicas` of them remain
 //! (invariant 8).

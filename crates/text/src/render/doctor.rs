@@ -413,10 +413,12 @@ mod tests {
               Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms). Consumer groups can wait longer. To free
               them sooner, set isolate.command: a program that resets the connections of that broker, or ends it.
 
-            A fast failover takes a failed broker out of the ISRs with a request that Kafka does not document. Writes with
-              acks=all then continue at once, instead of waiting 9 s or more for Kafka. If the request reaches Kafka late,
-              a partition can lose its replica on the failed broker: Tanist then alerts you, and adds it again when that
-              broker is healthy.
+            A fast failover takes a failed broker out of the ISRs. Writes with acks=all then continue at once, instead of
+              waiting 9 s or more for Kafka. It has two risks. First, Kafka does not document the request: other forms of
+              it have halted controllers, and a patch release can change it. Second, if the broker that forwards the
+              request hangs just then, partitions can lose their replica on the failed broker. That is estimated to be
+              rare. If a proxy then resets the connection, all of them can. No acks=all record is lost: Tanist alerts you,
+              and adds the replicas again when their broker is healthy.
             Tanist does not use it here, because Tanist does not know min.insync.replicas.
 
             What would help
@@ -546,10 +548,12 @@ mod tests {
               Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms). Consumer groups can wait longer. To free
               them sooner, set isolate.command: a program that resets the connections of that broker, or ends it.
 
-            A fast failover takes a failed broker out of the ISRs with a request that Kafka does not document. Writes with
-              acks=all then continue at once, instead of waiting 9 s or more for Kafka. If the request reaches Kafka late,
-              a partition can lose its replica on the failed broker: Tanist then alerts you, and adds it again when that
-              broker is healthy.
+            A fast failover takes a failed broker out of the ISRs. Writes with acks=all then continue at once, instead of
+              waiting 9 s or more for Kafka. It has two risks. First, Kafka does not document the request: other forms of
+              it have halted controllers, and a patch release can change it. Second, if the broker that forwards the
+              request hangs just then, partitions can lose their replica on the failed broker. That is estimated to be
+              rare. If a proxy then resets the connection, all of them can. No acks=all record is lost: Tanist alerts you,
+              and adds the replicas again when their broker is healthy.
             It is tested on Kafka 4.4, which this broker runs. To send only documented requests:
               tanist change setting act.fast_failover=never
 

@@ -14,11 +14,13 @@ use super::formatting::{count_text, join_and, join_commas};
 use crate::{Text, actions, text};
 
 /// What it is, what it gains, and what can go wrong. The README says the same.
-pub(super) const EXPLANATION: &str = "A fast failover takes a failed broker out of the ISRs with \
-    a request that Kafka does not document. Writes with acks=all then continue at once, instead \
-    of waiting 9 s or more for Kafka. If the request reaches Kafka late, a partition can lose \
-    its replica on the failed broker: Tanist then alerts you, and adds it again when that broker \
-    is healthy.";
+pub(super) const EXPLANATION: &str = "A fast failover takes a failed broker out of the ISRs. \
+    Writes with acks=all then continue at once, instead of waiting 9 s or more for Kafka. It has \
+    two risks. First, Kafka does not document the request: other forms of it have halted \
+    controllers, and a patch release can change it. Second, if the broker that forwards the \
+    request hangs just then, partitions can lose their replica on the failed broker. That is \
+    estimated to be rare. If a proxy then resets the connection, all of them can. No acks=all \
+    record is lost: Tanist alerts you, and adds the replicas again when their broker is healthy.";
 
 pub(super) fn switch_off() -> Text {
     text!(
