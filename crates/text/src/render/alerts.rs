@@ -1349,6 +1349,11 @@ pub fn replica_loss(loss: &ReplicaLoss<'_>, topology: &Topology) -> AlertText {
         "To add them yourself: {}",
         actions::change(&ChangeRequest::Return { broker })
     ));
+    details.push(text!(
+        "If {broker} starts without them, it keeps their old files in its log.dirs, in folders \
+         whose names end in -stray. Kafka copies everything again, so check the free space. \
+         Delete these folders when the replicas are in sync again."
+    ));
 
     AlertText::new(
         format!(
