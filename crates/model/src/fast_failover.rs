@@ -83,10 +83,13 @@ impl KafkaRelease {
 
 impl fmt::Display for KafkaRelease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [(oldest, oldest_name), .., (newest, newest_name)] = Self::TESTED;
         match Self::TESTED.iter().find(|(tested, _)| tested == self) {
             Some((_, name)) => write!(f, "Kafka {name}"),
             None if *self == Self::CONFLUENT => f.write_str("Confluent Server"),
             None if self.0 == 0 => f.write_str("a Kafka release that names no metadata.version"),
+            None if *self < oldest => write!(f, "a Kafka release before {oldest_name}"),
+            None if *self > newest => write!(f, "a Kafka release after {newest_name}"),
             None => write!(f, "the Kafka release with metadata.version {}", self.0),
         }
     }

@@ -483,7 +483,7 @@ impl StatusView {
             term: Term(1),
             quorum: Quorum::Present,
             fast_failover: FastFailover::Tested,
-            untested_releases: BTreeSet::new(),
+            releases: BTreeSet::new(),
             mode: Mode::Auto,
             settings: ChangedSettings::new(),
             paused: None,

@@ -184,10 +184,7 @@ fn known_directories(readings: &Readings) -> BTreeMap<BrokerId, Arc<PartitionSet
 
 fn untested_releases(readings: &Readings) -> BTreeSet<KafkaRelease> {
     readings
-        .topology
-        .iter()
-        .flat_map(|topology| topology.topology.brokers.keys())
-        .filter_map(|broker| readings.releases.get(broker).copied())
+        .broker_releases()
         .filter(|release| !release.is_tested())
         .collect()
 }

@@ -165,6 +165,14 @@ impl Readings {
             .map(String::as_str)
     }
 
+    /// Returns the Kafka release of each broker of the cluster that has answered this node.
+    pub fn broker_releases(&self) -> impl Iterator<Item = KafkaRelease> {
+        self.topology()
+            .into_iter()
+            .flat_map(|topology| topology.brokers.keys())
+            .filter_map(|broker| self.releases.get(broker).copied())
+    }
+
     /// Compares the values of all brokers with these recommended ones.
     pub fn compare_timeouts(&self, recommended: &[(&str, u32)]) -> Vec<BrokerTimeout> {
         let value = |broker: BrokerId, name: &str| -> Option<u64> {

@@ -55,8 +55,8 @@ pub struct StatusView {
     /// The mode in the leader's settings.
     pub mode: Mode,
     pub fast_failover: FastFailover,
-    /// The releases of brokers on which the project has not tested fast failovers.
-    pub untested_releases: BTreeSet<KafkaRelease>,
+    /// The Kafka releases of the brokers that have answered this node.
+    pub releases: BTreeSet<KafkaRelease>,
     /// The settings of Tanist that people have changed while it was running.
     pub settings: ChangedSettings,
     pub paused: Option<PauseView>,

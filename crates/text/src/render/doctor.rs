@@ -221,13 +221,9 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
 fn fast_failovers(checkup: &Checkup, style: Style) -> Text {
     let setting = checkup.settings.fast_failover;
     let release = checkup.release;
-    let untested = [release]
-        .into_iter()
-        .filter(|release| !release.is_tested())
-        .collect();
     let here =
-        fast_failover::untested_releases(&untested, setting).unwrap_or_else(|| {
-            match checkup.no_fast_failover() {
+        fast_failover::untested_releases(&[release].into(), setting).unwrap_or_else(
+            || match checkup.no_fast_failover() {
                 Some(why) => text!(
                     "Tanist does not use it here, because {}.",
                     fast_failover::reason(why)
@@ -236,8 +232,8 @@ fn fast_failovers(checkup: &Checkup, style: Style) -> Text {
                     "It is tested on {release}, which this broker runs. {}",
                     fast_failover::switch_off()
                 ),
-            }
-        });
+            },
+        );
 
     wrap(fast_failover::EXPLANATION, style) + &wrap(&here, style)
 }

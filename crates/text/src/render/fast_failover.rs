@@ -64,13 +64,17 @@ pub(super) fn left_in_isr(left: &[LeftInIsr]) -> String {
     )
 }
 
-/// Says what the setting means on releases that the project has not tested.
+/// Says what the setting means on those of these releases that the project has not tested.
 pub(super) fn untested_releases(
     releases: &BTreeSet<KafkaRelease>,
     setting: FastFailover,
 ) -> Option<Text> {
+    let untested: Vec<_> = releases
+        .iter()
+        .filter(|release| !release.is_tested())
+        .collect();
     let consequence: Text = match setting {
-        _ if releases.is_empty() => return None,
+        _ if untested.is_empty() => return None,
         FastFailover::Never => return None,
         FastFailover::Tested => text!(
             "So after a failure, acks=all writes wait until Kafka fences the broker. To use them \
@@ -85,7 +89,7 @@ pub(super) fn untested_releases(
     let tested = join_commas(KafkaRelease::TESTED.map(|(_, name)| name));
     Some(text!(
         "Fast failovers are not tested on {} (tested: {tested}). {}",
-        join_and(releases),
+        join_and(untested),
         consequence
     ))
 }

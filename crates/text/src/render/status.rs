@@ -57,7 +57,7 @@ pub(super) fn status(view: &StatusView, style: Style) -> Text {
         )
     });
 
-    let untested = fast_failover::untested_releases(&view.untested_releases, view.fast_failover);
+    let untested = fast_failover::untested_releases(&view.releases, view.fast_failover);
     text.push(&sections(
         [
             (
@@ -720,10 +720,14 @@ fn last_report(node: &NodeView, me: NodeId) -> String {
 }
 
 fn details(view: &StatusView) -> String {
-    let cluster = view
+    let mut cluster = view
         .cluster
         .as_ref()
         .map_or_else(|| "unknown".to_owned(), |id| escape(&id.0));
+    if !view.releases.is_empty() {
+        cluster = format!("{cluster} ({})", join_and(&view.releases));
+    }
+
     let controller = view
         .controller
         .map_or_else(|| "unknown".to_owned(), |id| id.to_string());

@@ -54,7 +54,12 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         // The leader's settings apply. Before the first record, this node shows its own.
         mode: state.mode.unwrap_or(context.options.policy.mode),
         fast_failover: context.options.policy.act.fast_failover,
-        untested_releases: snapshot.untested_releases.clone(),
+        releases: context
+            .observations
+            .tracker
+            .readings()
+            .broker_releases()
+            .collect(),
         settings: state.settings.clone(),
         paused: pause_view(context),
         maintenance: maintenance(context),
