@@ -15,6 +15,7 @@ mod dry_run;
 mod help;
 mod import;
 mod init;
+mod input_file;
 mod kafka_ui;
 mod manual;
 mod mcp;

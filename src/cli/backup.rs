@@ -5,7 +5,7 @@
 //! cut off is noticed too.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, BufWriter, Write};
+use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
@@ -13,12 +13,13 @@ use anyhow::{Context as _, bail, ensure};
 
 use super::client::ApiEndpoint;
 use super::find_endpoint;
+use super::input_file::InputFile;
 use crate::command_language::arguments::Target;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent as _;
 use tanist_core::control::state::State;
-use tanist_model::chain::export::{ExportCheck, read_lines, verify_export};
+use tanist_model::chain::export::{ExportCheck, verify_export};
 use tanist_model::chain::sha256;
 use tanist_model::ids::{ClusterId, RecordIndex};
 use tanist_model::operator::{MissingRecords, OperatorResponse, RequestBody};
@@ -44,7 +45,7 @@ pub(super) async fn run(
         .open(path)
         .with_context(|| format!("cannot create {}: choose a new file", path.display()))?;
     let written = write_file(&file, &lines.concat(), &mut node).await;
-    let (_, state) = written.and_then(|()| check(path)).map_err(|error| {
+    let (_, state) = written.and_then(|()| check_path(path)).map_err(|error| {
         // If the file stays, a restore refuses it.
         let _ = fs::remove_file(path);
         error.context("no backup was made: try again, or use another node")
@@ -108,9 +109,13 @@ fn first_line(state: &[u8]) -> String {
     format!("tanist-backup-1 {}", sha256(state))
 }
 
+fn check_path(path: &Path) -> anyhow::Result<(ClusterId, State)> {
+    check(&mut InputFile::open(path, &std::env::temp_dir())?)
+}
+
 /// Checks a whole backup, and returns its Kafka cluster and its state.
-pub(super) fn check(path: &Path) -> anyhow::Result<(ClusterId, State)> {
-    let mut lines = read_lines(BufReader::new(File::open(path)?));
+pub(super) fn check(file: &mut InputFile) -> anyhow::Result<(ClusterId, State)> {
+    let mut lines = file.lines()?;
     let first = lines.next().transpose()?.unwrap_or_default();
     let state = lines.next().transpose()?.unwrap_or_default();
     ensure!(
@@ -136,8 +141,10 @@ pub(super) fn check(path: &Path) -> anyhow::Result<(ClusterId, State)> {
 }
 
 /// Returns the lines of a backup that follow the header of its export.
-pub(super) fn record_lines(path: &Path) -> io::Result<impl Iterator<Item = io::Result<Vec<u8>>>> {
-    Ok(read_lines(BufReader::new(File::open(path)?)).skip(3))
+pub(super) fn record_lines(
+    file: &mut InputFile,
+) -> io::Result<impl Iterator<Item = io::Result<Vec<u8>>>> {
+    Ok(file.lines()?.skip(3))
 }
 
 #[cfg(test)]
@@ -170,7 +177,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let is_accepted = |text: &str| {
             fs::write(file.path(), text).unwrap();
-            check(file.path()).is_ok()
+            check_path(file.path()).is_ok()
         };
         let good = lines.join("\n");
         assert!(is_accepted(&good));

@@ -1,13 +1,14 @@
 //! The parts of `tanist whatif`, `tanist snapshot` and `tanist replay` that run in the terminal:
 //! files, and the progress bar.
 
-use std::fs::{self, File};
-use std::io::{BufReader, Write};
+use std::fs;
+use std::io::Write;
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
 
 use super::client::ApiEndpoint;
+use super::input_file::InputFile;
 use super::progress_bar::ProgressBar;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
@@ -16,9 +17,7 @@ use tanist_core::decide::replay;
 use tanist_core::decide::what_if::{self, ClusterSnapshot};
 use tanist_model::canonical_json::from_canonical_bytes;
 use tanist_model::chain::ChainHead;
-use tanist_model::chain::export::{
-    ExportCheck, from_line, gap_from_line, read_lines, verify_export,
-};
+use tanist_model::chain::export::{ExportCheck, from_line, gap_from_line, verify_export};
 use tanist_model::operator::dry_run::{Replay, WhatIf};
 use tanist_model::operator::{AuditEntry, MissingRecords, OperatorResponse, RequestBody};
 use tanist_model::record::{Body, Record};
@@ -94,12 +93,8 @@ pub(super) async fn save(
 /// Verifies the hash chain first. A replay of changed evidence would prove nothing.
 pub(super) fn replay_in(file: &Path, question: &Replay) -> anyhow::Result<OperatorResponse> {
     let unreadable = || format!("cannot read {}: check the path", file.display());
-    let lines = || {
-        File::open(file)
-            .map(|opened| read_lines(BufReader::new(opened)))
-            .with_context(unreadable)
-    };
-    let check = verify_export(lines()?, None).with_context(unreadable)?;
+    let mut export = InputFile::open(file, &std::env::temp_dir())?;
+    let check = verify_export(export.lines()?, None).with_context(unreadable)?;
     if !check.is_good() {
         bail!(
             "cannot use {} ({check}): run `tanist audit export` again, without --from",
@@ -115,7 +110,7 @@ pub(super) fn replay_in(file: &Path, question: &Replay) -> anyhow::Result<Operat
 
     let mut entries = Vec::new();
     let mut missing = MissingRecords::default();
-    for line in lines()?.skip(1) {
+    for line in export.lines()?.skip(1) {
         let line = line.with_context(unreadable)?;
         if let Some(gap) = gap_from_line(&line) {
             missing.gaps.push(gap);

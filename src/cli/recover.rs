@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use super::backup;
 use super::init::{find_cluster_id, prepare, print_prepared, refuse_if_old_node_runs};
+use super::input_file::InputFile;
 use crate::adapters::clock;
 use crate::adapters::ledger::CHECKPOINT_NOTE;
 use crate::adapters::store::audit::AuditStore;
@@ -111,9 +112,15 @@ async fn continue_alone(settings: &Settings) -> anyhow::Result<ClusterId> {
 }
 
 /// Fills an empty data directory. Writes nothing before all checks have passed.
-async fn restore(settings: &Settings, file: &Path) -> anyhow::Result<ClusterId> {
-    let (cluster, state) = backup::check(file)
-        .with_context(|| format!("cannot restore {}: use another backup", file.display()))?;
+async fn restore(settings: &Settings, path: &Path) -> anyhow::Result<ClusterId> {
+    // In a container, only the data directory may be writable.
+    let mut file = if settings.node.data_dir.is_dir() {
+        InputFile::open(path, &settings.node.data_dir)?
+    } else {
+        InputFile::open(path, &std::env::temp_dir())?
+    };
+    let (cluster, state) = backup::check(&mut file)
+        .with_context(|| format!("cannot restore {}: use another backup", path.display()))?;
     let watched = find_cluster_id(settings).await?;
     ensure!(
         cluster == watched,
@@ -137,7 +144,14 @@ async fn restore(settings: &Settings, file: &Path) -> anyhow::Result<ClusterId> 
     refuse_if_old_node_runs(settings, &cluster).await?;
 
     let (audit, _) = AuditStore::open(audit, ChainHead::GENESIS).await?;
-    let term = copy_records(file, state.head, &audit).await?;
+    let term = copy_records(&mut file, state.head, &audit)
+        .await
+        .with_context(|| {
+            format!(
+                "the restore is incomplete: empty {}, and try again",
+                settings.node.data_dir.display()
+            )
+        })?;
     audit.checkpoint().await?;
     audit.close().await?;
 
@@ -169,14 +183,20 @@ async fn restore(settings: &Settings, file: &Path) -> anyhow::Result<ClusterId> 
 }
 
 /// Copies the records of a backup up to `last` into the audit log, and returns their highest term.
-async fn copy_records(file: &Path, last: ChainHead, audit: &AuditStore) -> anyhow::Result<Term> {
+async fn copy_records(
+    file: &mut InputFile,
+    last: ChainHead,
+    audit: &AuditStore,
+) -> anyhow::Result<Term> {
     let mut term = Term(1);
+    let mut copied = ChainHead::GENESIS;
     for line in backup::record_lines(file)? {
         let line = line?;
         if let Some(gap) = gap_from_line(&line) {
             if gap.end.index > last.index {
                 break;
             }
+            copied = gap.end;
             audit.add_gap(gap).await?;
             continue;
         }
@@ -187,13 +207,18 @@ async fn copy_records(file: &Path, last: ChainHead, audit: &AuditStore) -> anyho
         }
 
         let record: Record = from_canonical_bytes(&link.bytes)?;
-        let head = link.head();
+        copied = link.head();
         term = term.max(record.term);
         audit
-            .append(vec![new_record(head, link.bytes, &record)])
+            .append(vec![new_record(copied, link.bytes, &record)])
             .await?;
     }
 
+    ensure!(
+        copied == last,
+        "the backup has changed since its check, and lacks record {}",
+        last.index
+    );
     Ok(term)
 }
 
@@ -293,6 +318,20 @@ mod tests {
         assert_ne!(new.store_id(), [7; 16]);
         assert_eq!(new.recover(u64::MAX).unwrap().entries[0], old.entries[0]);
         assert_eq!(new.note(CHECKPOINT_NOTE).unwrap().unwrap(), "kept");
+    }
+
+    #[tokio::test]
+    async fn copy_that_ends_before_the_head_fails() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut settings = Settings::example();
+        settings.node.data_dir = folder.path().to_owned();
+        let options = audit_options(&settings, &ClusterId("the-cluster".into()));
+        let (audit, _) = AuditStore::open(options, ChainHead::GENESIS).await.unwrap();
+
+        let mut empty = InputFile::open(Path::new("/dev/null"), folder.path()).unwrap();
+        let head = ChainHead::GENESIS.extend(b"{}");
+        let error = copy_records(&mut empty, head, &audit).await.unwrap_err();
+        assert!(error.to_string().contains("lacks record 1"), "{error}");
     }
 
     #[test]

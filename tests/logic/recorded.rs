@@ -121,3 +121,21 @@ fn export_can_be_replayed_unless_it_was_changed() {
     let (status, text) = replay(changed.path());
     assert!(status == Some(2) && text.contains("broken"), "{text}");
 }
+
+#[test]
+fn export_from_a_pipe_gives_the_same_answers() {
+    let run = |script: String| {
+        std::process::Command::new("sh")
+            .args(["-c", &script, env!("CARGO_BIN_EXE_tanist")])
+            .arg(recorded().remove(0))
+            .output()
+            .unwrap()
+    };
+
+    for command in ["replay inc-4 --export", "audit verify"] {
+        let from_file = run(format!(r#""$0" {command} "$1""#));
+        let from_pipe = run(format!(r#"cat "$1" | "$0" {command} /dev/stdin"#));
+        assert!(from_file.status.success(), "{from_file:?}");
+        assert_eq!(from_pipe, from_file);
+    }
+}

@@ -121,6 +121,15 @@ fn trio_is_restored_from_a_backup() {
         for id in NODE_IDS {
             lose_disk(nodes, id);
         }
+
+        // Unlike a file, a pipe can be read only once.
+        let pipe = format!("{file}.pipe");
+        let mkfifo = std::process::Command::new("mkfifo").arg(&pipe).status();
+        assert!(mkfifo.unwrap().success());
+        let written = pipe.clone();
+        std::thread::spawn(move || fs::write(written, fs::read(file)?));
+
+        let restore = ["node", "restore", &pipe, "--old-nodes-stopped"];
         nodes.run_expecting(1, &restore, 0).await;
         for id in NODE_IDS {
             start(nodes, id).await;

@@ -1,0 +1,53 @@
+//! Files that a command reads twice: first to check them, and then to use them.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, Seek as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use anyhow::Context as _;
+
+use tanist_model::chain::export::read_lines;
+
+/// An open file that can be read several times, even if its path names a pipe.
+pub(super) struct InputFile(File);
+
+impl InputFile {
+    /// A pipe gives its content only once, so it is copied to a nameless file in `copy_folder`.
+    pub(super) fn open(path: &Path, copy_folder: &Path) -> anyhow::Result<Self> {
+        let mut file = File::open(path)
+            .with_context(|| format!("cannot read {}: check the path", path.display()))?;
+        if file.rewind().is_ok() {
+            return Ok(Self(file));
+        }
+
+        let copy = nameless_copy(&mut file, copy_folder).with_context(|| {
+            format!(
+                "cannot copy the pipe {} into {}: name a regular file instead",
+                path.display(),
+                copy_folder.display()
+            )
+        })?;
+        Ok(Self(copy))
+    }
+
+    /// Returns all lines, from the first one on.
+    pub(super) fn lines(&mut self) -> io::Result<impl Iterator<Item = io::Result<Vec<u8>>>> {
+        self.0.rewind()?;
+        Ok(read_lines(BufReader::new(&self.0)))
+    }
+}
+
+fn nameless_copy(pipe: &mut File, folder: &Path) -> io::Result<File> {
+    let path = folder.join(format!("tanist-input-{}", uuid::Uuid::new_v4()));
+    let mut copy = File::options()
+        .read(true)
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&path)?;
+    fs::remove_file(&path)?;
+
+    io::copy(pipe, &mut copy)?;
+    Ok(copy)
+}
