@@ -535,6 +535,9 @@ pub struct RetentionForecast {
     /// if Kafka keeps more than before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_bytes_max: Option<u64>,
+    /// Whether tiered storage has more records, which these sizes do not include.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_tiered: bool,
 }
 
 /// How full a broker's disk is before a change, and is expected to be after it.
@@ -564,6 +567,8 @@ pub enum ChangeWarning {
     SharedRacks { partitions: u32 },
     /// Kafka deletes records that are older or in excess.
     DeletesRecords,
+    /// Kafka deletes such records from tiered storage too. Their number is not known.
+    DeletesRemoteRecords,
     /// Kafka may elect a leader that lacks records. It does so at once for partitions without a
     /// leader.
     UncleanElections,
@@ -618,6 +623,7 @@ impl ChangeWarning {
         match self {
             Self::NoCopyToSpare { .. }
             | Self::DeletesRecords
+            | Self::DeletesRemoteRecords
             | Self::UncleanElections
             | Self::DiskFills { .. }
             | Self::RefusesLargeBatches

@@ -72,6 +72,14 @@ pub enum Harm {
 pub const RETENTION_MS: &str = "retention.ms";
 /// The setting for how much Kafka keeps of each partition. -1 means without limit.
 pub const RETENTION_BYTES: &str = "retention.bytes";
+/// The setting that lets Kafka move old records of a topic to tiered storage (KIP-405).
+pub const REMOTE_STORAGE: &str = "remote.storage.enable";
+/// The setting for how long brokers keep records that tiered storage has too.
+pub const LOCAL_RETENTION_MS: &str = "local.retention.ms";
+/// The setting for how much brokers keep of each partition with tiered storage.
+pub const LOCAL_RETENTION_BYTES: &str = "local.retention.bytes";
+/// The setting for whether Kafka deletes old records, or keeps the newest one of each key.
+pub const CLEANUP_POLICY: &str = "cleanup.policy";
 /// The setting for how many replicas must be in sync for writes with `acks=all`.
 pub const MIN_ISR: &str = "min.insync.replicas";
 /// The setting for the largest record batch that Kafka accepts.
@@ -81,6 +89,8 @@ pub const SEGMENT_BYTES: &str = "segment.bytes";
 /// The setting that lets Kafka elect a replica outside the ISR, which can lose records.
 pub const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable";
 const UNLIMITED: i64 = -1;
+/// With this local retention, brokers keep all records that the topic has.
+pub const SAME_AS_RETENTION: i64 = -2;
 pub(super) const INT_MAX: i64 = i32::MAX as i64;
 pub(super) const BOOLEAN: ValidValues = ValidValues::OneOf(&["true", "false"]);
 
@@ -99,7 +109,7 @@ pub(super) const fn setting(
 }
 
 /// All topic settings that Tanist can change.
-pub const TOPIC_SETTINGS: [KafkaSetting; 16] = [
+pub const TOPIC_SETTINGS: [KafkaSetting; 18] = [
     setting(
         RETENTION_MS,
         ValidValues::Time { min_ms: UNLIMITED },
@@ -115,8 +125,26 @@ pub const TOPIC_SETTINGS: [KafkaSetting; 16] = [
         Danger::LowerDeletes,
         "how many bytes Kafka keeps of each partition",
     ),
+    // Brokers delete a segment only after tiered storage has it, so no record is lost.
     setting(
-        "cleanup.policy",
+        LOCAL_RETENTION_MS,
+        ValidValues::Time {
+            min_ms: SAME_AS_RETENTION,
+        },
+        Danger::None,
+        "how long brokers keep records that tiered storage has too",
+    ),
+    setting(
+        LOCAL_RETENTION_BYTES,
+        ValidValues::Bytes {
+            min: SAME_AS_RETENTION,
+            max: i64::MAX,
+        },
+        Danger::None,
+        "how many bytes brokers keep of each partition; tiered storage has the rest",
+    ),
+    setting(
+        CLEANUP_POLICY,
         ValidValues::OneOf(&["delete", "compact", "compact,delete"]),
         Danger::AnotherPolicyDeletes,
         "whether Kafka deletes old records (delete) or keeps the newest record of each key \
@@ -254,6 +282,13 @@ impl KafkaSetting {
             ValidValues::Time { min_ms: UNLIMITED } => {
                 "a time such as 7d or 12h, or -1 for no limit".to_owned()
             }
+            ValidValues::Time {
+                min_ms: SAME_AS_RETENTION,
+            } => "a time such as 7d or 12h, or -2 for the value of retention.ms".to_owned(),
+            ValidValues::Bytes {
+                min: SAME_AS_RETENTION,
+                ..
+            } => "a size such as 10GB, or -2 for the value of retention.bytes".to_owned(),
             ValidValues::Time { min_ms } => {
                 format!("a time such as 7d or 12h, at least {min_ms} ms")
             }

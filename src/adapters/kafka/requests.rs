@@ -27,7 +27,9 @@ use tanist_model::observation::{
 use tanist_model::operator::risk::NoOffsetsTopic;
 use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 use tanist_model::timeouts;
-use tanist_model::topic_setting::{MIN_ISR, TOPIC_SETTINGS};
+use tanist_model::topic_setting::{
+    LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, MIN_ISR, REMOTE_STORAGE, TOPIC_SETTINGS,
+};
 use tanist_model::topology::{OngoingReassignment, Topology};
 
 /// Number of partitions in one request, which then has about 400 kB.
@@ -41,12 +43,15 @@ const TOPICS_PER_REQUEST: usize = 500;
 
 /// The settings of topics that decide how safe records are and how long they stay, and those that
 /// slow down replication.
-const MONITORED_SETTINGS: [&str; 8] = [
+const MONITORED_SETTINGS: [&str; 11] = [
     MIN_ISR,
     "unclean.leader.election.enable",
     "cleanup.policy",
     "retention.ms",
     "retention.bytes",
+    REMOTE_STORAGE,
+    LOCAL_RETENTION_MS,
+    LOCAL_RETENTION_BYTES,
     "max.message.bytes",
     THROTTLED_REPLICAS[0],
     THROTTLED_REPLICAS[1],

@@ -1,13 +1,16 @@
 //! Forecasts when disks are full. A replica grows until Kafka deletes as many old records as new
 //! ones arrive.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::readings::{Readings, Volume};
 use tanist_model::ids::{BrokerId, TopicId};
 use tanist_model::operator::capacity::Traffic;
-use tanist_model::topic_setting::{RETENTION_BYTES, RETENTION_MS};
+use tanist_model::topic_setting::{
+    CLEANUP_POLICY, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_STORAGE, RETENTION_BYTES,
+    RETENTION_MS,
+};
 
 /// How much Kafka keeps of a topic. `None` means that there is no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -40,7 +43,7 @@ impl Retention {
     /// hardly changes.
     pub fn of(settings: &BTreeMap<String, String>) -> Self {
         if settings
-            .get("cleanup.policy")
+            .get(CLEANUP_POLICY)
             .is_some_and(|policy| policy == "compact")
         {
             return Self {
@@ -55,6 +58,21 @@ impl Retention {
         }
     }
 
+    /// Returns how much stays on the disks of the brokers. Tiered storage can have more.
+    pub fn on_disks(settings: &BTreeMap<String, String>) -> Self {
+        let all = Self::of(settings);
+        if !is_tiered(settings) {
+            return all;
+        }
+
+        // Kafka accepts no local limit above that of the topic.
+        let local_time = limit(settings, LOCAL_RETENTION_MS).map(Duration::from_millis);
+        Self {
+            time: local_time.or(all.time),
+            partition_bytes: limit(settings, LOCAL_RETENTION_BYTES).or(all.partition_bytes),
+        }
+    }
+
     /// Returns the size at which a replica stops growing.
     pub fn final_bytes(self, bytes_per_s: u64) -> Option<u64> {
         let by_time = self
@@ -64,7 +82,34 @@ impl Retention {
     }
 }
 
-/// Returns `None` if the setting is missing or sets no limit (-1).
+/// Returns whether a topic with these settings has tiered storage.
+pub fn is_tiered(settings: &BTreeMap<String, String>) -> bool {
+    settings
+        .get(REMOTE_STORAGE)
+        .is_some_and(|value| value == "true")
+}
+
+/// Returns the topics with tiered storage that a broker stores. They can leave its disks earlier
+/// without a loss.
+pub fn tiered_topics(readings: &Readings, broker: BrokerId) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    let Some(topology) = readings.topology() else {
+        return names;
+    };
+
+    for (id, topic) in &topology.topics {
+        if readings.topic_settings.get(id).is_some_and(is_tiered)
+            && topology
+                .partitions_of(*id)
+                .any(|(_, partition)| partition.replicas.contains(&broker))
+        {
+            names.insert(topic.name.clone());
+        }
+    }
+    names
+}
+
+/// Returns `None` if the setting is missing or sets no limit of its own (-1 or -2).
 fn limit(settings: &BTreeMap<String, String>, name: &str) -> Option<u64> {
     settings.get(name)?.parse().ok()
 }
@@ -107,7 +152,7 @@ pub fn disk_outlooks(
             let now = readings
                 .topic_settings
                 .get(&id.topic)
-                .map(Retention::of)
+                .map(Retention::on_disks)
                 .unwrap_or_default();
             let bytes_per_s = readings
                 .daily_traffic

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{AnswerSettings, Monitor};
-use crate::decide::disk_growth::disk_outlooks;
+use crate::decide::disk_growth::{disk_outlooks, tiered_topics};
 use crate::decide::forecast::{Forecast, racks, single_brokers, topic_counts};
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::{CurrentTopology, Readings};
@@ -287,6 +287,7 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
                         path,
                         used_percent,
                         free_bytes,
+                        tiered_topics: tiered_topics(readings, broker),
                     });
                 }
             }
@@ -330,6 +331,7 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
                 within,
                 free_bytes,
                 fastest,
+                tiered_topics: tiered_topics(readings, broker),
             });
         }
     }

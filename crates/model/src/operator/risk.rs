@@ -72,6 +72,9 @@ pub enum Risk {
         path: String,
         used_percent: u8,
         free_bytes: u64,
+        /// The broker's topics with tiered storage.
+        #[serde(default)]
+        tiered_topics: BTreeSet<String>,
     },
     /// At the present traffic, the disk is full after this time.
     VolumeFills {
@@ -81,6 +84,9 @@ pub enum Risk {
         free_bytes: u64,
         /// The topic that grows fastest on this broker, with its growth there in bytes per second.
         fastest: Option<(String, u64)>,
+        /// The broker's topics with tiered storage.
+        #[serde(default)]
+        tiered_topics: BTreeSet<String>,
     },
     /// Kafka's own topics with a single replica.
     InternalTopicOneReplica {

@@ -33,6 +33,9 @@ const MOVES_MAX: usize = 8;
 /// Sentences name at most this many brokers or topics.
 const NAMES_MAX: usize = 8;
 
+pub(super) const LOWER_LOCAL_RETENTION: &str =
+    "To free disks without losing records, lower local.retention.ms or local.retention.bytes.";
+
 /// Returns what a plan does and costs. A preview has no ID. `names` contains the names of the
 /// topics.
 pub(super) fn plan_text(
@@ -384,6 +387,9 @@ fn setting_text(name: &str, value: &str) -> String {
         (Some(ValidValues::Time { .. } | ValidValues::Bytes { .. }), None) if value == "-1" => {
             "no limit".to_owned()
         }
+        (Some(ValidValues::Time { .. } | ValidValues::Bytes { .. }), None) if value == "-2" => {
+            "the retention of the topic".to_owned()
+        }
         _ => shown,
     }
 }
@@ -445,6 +451,10 @@ fn retention_text(forecast: &RetentionForecast) -> String {
         let likely = forecast
             .bytes_now
             .saturating_sub(forecast.bytes_then.unwrap_or(forecast.bytes_now));
+        if forecast.is_tiered {
+            return freed_space_text(most, forecast.bytes_now);
+        }
+
         let amount = if likely == 0 {
             "nothing".to_owned()
         } else {
@@ -479,6 +489,19 @@ fn retention_text(forecast: &RetentionForecast) -> String {
         "grows from {} {then} on all disks together, because {}/s arrive",
         bytes_text(forecast.bytes_now),
         bytes_text(forecast.bytes_per_s)
+    )
+}
+
+/// Describes only the disks, because their sizes say nothing about the records in tiered storage.
+fn freed_space_text(freed_bytes_max: u64, bytes_now: u64) -> String {
+    let freed = match freed_bytes_max {
+        0 => "no space".to_owned(),
+        bytes => format!("up to {}", bytes_text(bytes)),
+    };
+    format!(
+        "frees {freed} on the disks of the brokers, which hold {} of this topic; the rest is in \
+         tiered storage",
+        bytes_text(bytes_now)
     )
 }
 
@@ -584,6 +607,11 @@ fn warning_text(warning: &ChangeWarning, names: &Topology) -> Text {
             "Kafka deletes records that the new value no longer keeps. They cannot be restored."
                 .into()
         }
+        ChangeWarning::DeletesRemoteRecords => text!(
+            "Kafka deletes records that the new value no longer keeps, also from tiered storage. \
+             Their number is not known, and can be nearly all of the topic. They cannot be \
+             restored. {LOWER_LOCAL_RETENTION}"
+        ),
         ChangeWarning::UncleanElections => {
             "If no replica in sync is left, Kafka elects one that lacks records. These records \
              are then lost. It does so at once for partitions without a leader."

@@ -11,8 +11,10 @@ use tanist_model::operator::replication::PartitionProblem;
 use tanist_model::operator::risk::{
     FailureForecast, FailureTarget, LeaderRemedy, NoOffsetsTopic, Risk, RisksView, TopicCounts,
 };
+use tanist_model::topic_setting::{LOCAL_RETENTION_MS, RETENTION_MS};
 
 use super::Style;
+use super::changes::LOWER_LOCAL_RETENTION;
 use super::formatting::{
     bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, texts,
     utc_seconds, wrap,
@@ -112,6 +114,7 @@ fn problem(risk: &Risk) -> String {
             path,
             used_percent,
             free_bytes,
+            ..
         } => format!(
             "The disk of {broker} is {used_percent} % full: {} has {} left. Kafka stops using a \
              disk that is full.",
@@ -265,15 +268,21 @@ fn remedy(risk: &Risk) -> Text {
         Risk::VolumeFills {
             fastest: Some((topic, bytes_per_s)),
             within,
+            tiered_topics,
             ..
         } => {
+            let name = if tiered_topics.contains(topic) {
+                LOCAL_RETENTION_MS
+            } else {
+                RETENTION_MS
+            };
             // What arrives in half of the time that is left fits in any case.
             let value = Some(format!("{}m", (within.as_secs() / 120).max(1)));
             let limit = topic.parse().ok().map(|topic: TopicName| {
                 let internal = topic.looks_internal();
                 actions::preview(ChangeRequest::Setting {
                     topic,
-                    name: "retention.ms".to_owned(),
+                    name: name.to_owned(),
                     value,
                     internal,
                 })
@@ -287,10 +296,8 @@ fn remedy(risk: &Risk) -> Text {
                 limit.unwrap_or_default()
             )
         }
-        Risk::VolumeFull { .. } | Risk::VolumeFills { .. } => {
-            "Shorten the retention of large topics, move replicas to other brokers, or enlarge \
-             the disk."
-                .into()
+        Risk::VolumeFull { tiered_topics, .. } | Risk::VolumeFills { tiered_topics, .. } => {
+            free_disk_space(tiered_topics)
         }
         Risk::CertificateExpires { .. } => "Renew it now.".into(),
         Risk::AtMinIsr { .. } => {
@@ -370,6 +377,20 @@ fn remedy(risk: &Risk) -> Text {
             text!("Spread the leaders: {}", actions::balance_leaders())
         }
     }
+}
+
+/// Says how to free the disk of a broker that stores these topics with tiered storage.
+pub(super) fn free_disk_space(tiered_topics: &BTreeSet<String>) -> Text {
+    let other_ways = "move replicas to other brokers, or enlarge the disk";
+    if tiered_topics.is_empty() {
+        return text!("Shorten the retention of large topics, {other_ways}.");
+    }
+
+    text!(
+        "Tiered storage is on for {}. {LOWER_LOCAL_RETENTION} You can also shorten the retention \
+         of other topics, {other_ways}.",
+        names(tiered_topics)
+    )
 }
 
 /// Returns the commands that give the largest of these topics more replicas.

@@ -3,11 +3,16 @@
 use std::time::Duration;
 
 use super::{DISK_PERCENT_MAX, Planner};
-use crate::decide::disk_growth::{DiskOutlook, Retention, disk_outlooks};
-use tanist_model::change::{ChangeWarning, DiskForecast, RetentionForecast};
+use crate::decide::disk_growth::{DiskOutlook, Retention, disk_outlooks, is_tiered};
+use tanist_model::change::{
+    ChangeWarning, DiskForecast, RetentionForecast, SettingChange, SettingOwner,
+};
 use tanist_model::ids::TopicId;
 use tanist_model::operator::capacity::Traffic;
-use tanist_model::topic_setting::{RETENTION_BYTES, RETENTION_MS};
+use tanist_model::topic_setting::{
+    CLEANUP_POLICY, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, RETENTION_BYTES, RETENTION_MS,
+    SAME_AS_RETENTION,
+};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -15,7 +20,78 @@ const HOUR_MS: u64 = 3_600_000;
 const DEFAULT_SEGMENT_BYTES: u64 = 1 << 30;
 
 impl Planner<'_> {
-    /// Returns `None` if Kafka keeps as much as before, or if the sizes are not known yet.
+    fn has_tiered_storage(&self, topic: TopicId) -> bool {
+        let settings = self.cluster.readings.topic_settings.get(&topic);
+        settings.is_some_and(is_tiered)
+    }
+
+    /// Returns the warning for a change that deletes records.
+    pub(super) fn deletion_warning(&self, change: &SettingChange) -> ChangeWarning {
+        let is_retention = matches!(change.name.as_str(), RETENTION_MS | RETENTION_BYTES);
+        match change.owner {
+            SettingOwner::Topic(topic) if is_retention && self.has_tiered_storage(topic) => {
+                ChangeWarning::DeletesRemoteRecords
+            }
+            _ => ChangeWarning::DeletesRecords,
+        }
+    }
+
+    /// Refuses values that Kafka refuses with tiered storage, or ignores without it. Errors: the
+    /// values that are allowed.
+    pub(super) fn check_tiered_storage(
+        &self,
+        topic: TopicId,
+        name: &str,
+        to: Option<&str>,
+    ) -> Result<(), String> {
+        let Some(settings) = self.cluster.readings.topic_settings.get(&topic) else {
+            return Ok(());
+        };
+
+        if !is_tiered(settings) {
+            if to.is_some() && matches!(name, LOCAL_RETENTION_MS | LOCAL_RETENTION_BYTES) {
+                return Err("only the default, because this topic has no tiered storage".to_owned());
+            }
+            return Ok(());
+        }
+
+        let (local_name, total_name) = match name {
+            RETENTION_MS | LOCAL_RETENTION_MS => (LOCAL_RETENTION_MS, RETENTION_MS),
+            RETENTION_BYTES | LOCAL_RETENTION_BYTES => (LOCAL_RETENTION_BYTES, RETENTION_BYTES),
+            CLEANUP_POLICY if to.is_some_and(|policy| policy != "delete") => {
+                return Err("delete, because Kafka cannot compact tiered storage".to_owned());
+            }
+            _ => return Ok(()),
+        };
+        let local = self.number_after(topic, local_name, name, to);
+        let total = self.number_after(topic, total_name, name, to);
+        let (Some(local), Some(total @ 0..)) = (local, total) else {
+            return Ok(());
+        };
+
+        if local == SAME_AS_RETENTION || (0..=total).contains(&local) {
+            Ok(())
+        } else if name == local_name {
+            Err(format!("at most {total_name}, which is {total}"))
+        } else {
+            Err(format!(
+                "at least {local_name}, which is {local}. Lower that setting first"
+            ))
+        }
+    }
+
+    /// Returns whether a broker has told the size of each partition.
+    fn knows_sizes(&self, topic: TopicId) -> bool {
+        let log_dirs = &self.cluster.readings.log_dirs;
+        self.cluster.partitions_of(topic).all(|(id, _)| {
+            log_dirs
+                .values()
+                .any(|dirs| dirs.replica_bytes(&id).is_some())
+        })
+    }
+
+    /// Forecasts the disks of the brokers, not tiered storage. Returns `None` if Kafka keeps as much
+    /// as before, or if it keeps less and the sizes are not known.
     pub(super) fn retention_forecast(
         &self,
         topic: TopicId,
@@ -28,18 +104,28 @@ impl Planner<'_> {
     )> {
         let readings = self.cluster.readings;
         let mut settings = readings.topic_settings.get(&topic)?.clone();
-        let now = Retention::of(&settings);
+        let now = Retention::on_disks(&settings);
         let value = to.map(str::to_owned).or_else(|| self.default_value(name))?;
         settings.insert(name.to_owned(), value);
-        let then = Retention::of(&settings);
+        let then = Retention::on_disks(&settings);
 
         let is_longer = match name {
-            RETENTION_MS => is_raised(now.time, then.time),
-            RETENTION_BYTES => is_raised(now.partition_bytes, then.partition_bytes),
+            RETENTION_MS | LOCAL_RETENTION_MS => is_raised(now.time, then.time),
+            RETENTION_BYTES | LOCAL_RETENTION_BYTES => {
+                is_raised(now.partition_bytes, then.partition_bytes)
+            }
             _ => return None,
         };
-        if then == now {
+        if !is_longer && !self.knows_sizes(topic) {
             return None;
+        }
+        if then == now {
+            // People may expect that a shorter retention frees the disks.
+            let unchanged = RetentionForecast {
+                deleted_bytes_max: Some(0),
+                ..self.add_up_replicas(topic, now, |bytes, _| Some(bytes))
+            };
+            return unchanged.is_tiered.then_some((unchanged, None, None));
         }
         if !is_longer {
             let segment_bytes = self
@@ -68,7 +154,7 @@ impl Planner<'_> {
             .min();
         let warning = filled.map(|(within, broker)| {
             let fits_ms = match now.time {
-                Some(shorter) if name == RETENTION_MS => longest(shorter, then.time, |time| {
+                Some(shorter) if then.time != now.time => longest(shorter, then.time, |time| {
                     let retention = Retention {
                         time: Some(time),
                         ..then
@@ -151,6 +237,7 @@ impl Planner<'_> {
             bytes_then: Some(0),
             bytes_per_s: 0,
             deleted_bytes_max: None,
+            is_tiered: self.has_tiered_storage(topic),
         };
 
         for dirs in self.cluster.readings.log_dirs.values() {

@@ -38,7 +38,7 @@ impl Planner<'_> {
             ));
         };
 
-        let invalid = |allowed| invalid_value(name, value.unwrap_or_default(), allowed);
+        let invalid = |allowed| invalid_value(name, value.unwrap_or("default"), allowed);
         let to = value
             .map(|value| setting.parse(value).map_err(invalid))
             .transpose()?;
@@ -74,6 +74,8 @@ impl Planner<'_> {
         }
 
         self.check_segment_size(id, name, to.as_deref())
+            .map_err(invalid)?;
+        self.check_tiered_storage(id, name, to.as_deref())
             .map_err(invalid)?;
 
         let mut warnings = Vec::new();
@@ -233,9 +235,12 @@ impl Planner<'_> {
         mut warnings: Vec<ChangeWarning>,
     ) -> ChangePlan {
         let mut risk = Risk::Reversible;
-        for harm in settings.iter().filter_map(|change| self.harm(change)) {
+        for change in &settings {
+            let Some(harm) = self.harm(change) else {
+                continue;
+            };
             let (harm_risk, warning) = match harm {
-                Harm::Deletion => (Risk::DataLoss, ChangeWarning::DeletesRecords),
+                Harm::Deletion => (Risk::DataLoss, self.deletion_warning(change)),
                 Harm::UncleanElection => (Risk::DataLoss, ChangeWarning::UncleanElections),
                 Harm::RefusedBatches => (Risk::Reversible, ChangeWarning::RefusesLargeBatches),
                 Harm::FewerCopies => (Risk::Reversible, ChangeWarning::FewerCopies),
@@ -283,8 +288,8 @@ impl Planner<'_> {
         name: &str,
         to: Option<&str>,
     ) -> Result<(), String> {
-        let batch = self.size_after(topic, MAX_MESSAGE_BYTES, name, to);
-        let segment = self.size_after(topic, SEGMENT_BYTES, name, to);
+        let batch = self.number_after(topic, MAX_MESSAGE_BYTES, name, to);
+        let segment = self.number_after(topic, SEGMENT_BYTES, name, to);
 
         match (batch, segment) {
             (Some(batch), Some(segment)) if batch > segment && name == MAX_MESSAGE_BYTES => {
@@ -303,14 +308,14 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the topic's value of `name` in bytes, after the setting `changed` is set to `to`.
-    fn size_after(
+    /// Returns the topic's value of `name`, after the setting `changed` is set to `to`.
+    pub(super) fn number_after(
         &self,
         topic: TopicId,
         name: &str,
         changed: &str,
         to: Option<&str>,
-    ) -> Option<u64> {
+    ) -> Option<i64> {
         let value = if name == changed {
             to.map(str::to_owned)
         } else {

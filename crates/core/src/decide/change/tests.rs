@@ -5,6 +5,7 @@ mod clusters;
 mod effect;
 mod properties;
 mod recovery;
+mod retention;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -214,7 +214,9 @@ fn brokers_down(topology: Option<&Topology>) -> String {
 
 fn concern(warning: &ChangeWarning) -> Option<&'static str> {
     Some(match warning {
-        ChangeWarning::DeletesRecords => "Kafka deletes records that cannot be restored",
+        ChangeWarning::DeletesRecords | ChangeWarning::DeletesRemoteRecords => {
+            "Kafka deletes records that cannot be restored"
+        }
         ChangeWarning::UncleanElections | ChangeWarning::ForgetsCompleteCopies { .. } => {
             "records can be lost when a leader fails"
         }
