@@ -183,6 +183,42 @@ pub(crate) async fn recovery_follows_a_failover(testbed: &Testbed) {
     testbed.verified().await;
 }
 
+/// b1 has the only complete copy and answers, but is cut off from the controllers.
+pub(crate) async fn fenced_broker_that_answers_keeps_its_copy(testbed: &Testbed) {
+    let cluster = &testbed.cluster;
+    create_topic(cluster, ORDERS, &[B1, B2], 1).await;
+    await_known_topics(testbed).await;
+    kill(cluster, B2).await;
+    write(&producer(cluster, "all"), ORDERS, 0..1_000).await;
+
+    let cut: Fault = format!("controller-cut {B1}").parse().unwrap();
+    cluster.inject(&cut).unwrap();
+    testbed
+        .await_status("the fence of b1", |status| {
+            let mut impacts = status.impacts.iter();
+            impacts.any(|impact| impact.fenced_but_running.contains(&B1))
+        })
+        .await;
+    cluster.restart(B2).await.unwrap();
+
+    await_refusal(testbed, &["recover", "--all", "--dry-run"], |why| {
+        matches!(why, ChangeRefusal::CannotRecover(left)
+            if left[0].0 == RecoveryObstacle::FencedButRunning(B1))
+    })
+    .await;
+    testbed
+        .await_status("the advice in the alert", |status| {
+            format!("{:?}", status.alerts).contains("Repair the link from b1")
+        })
+        .await;
+    let status = show(testbed, &["status"]).await;
+    assert!(!status.contains("Start b1"), "{status}");
+
+    cluster.heal(&cut).unwrap();
+    cluster.await_in_sync(ORDERS, PATIENCE).await.unwrap();
+    assert_lost(cluster, ORDERS, 0..1_000, 0).await;
+}
+
 /// `unregistered` is what this release of Kafka reveals about an unregistered broker.
 async fn check_recoveries(testbed: &Testbed, unregistered: MissingCopy) {
     let cluster = &testbed.cluster;

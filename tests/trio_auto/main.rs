@@ -229,6 +229,12 @@ const LAST_COPY_AFTER_FAILOVER: Group = Group {
     ..LAST_COPY
 };
 
+const FENCED_LAST_COPY: Group = Group {
+    name: "fenced-last-copy",
+    cases: &[case!(last_copy::fenced_broker_that_answers_keeps_its_copy)],
+    ..LAST_COPY
+};
+
 const MANY_LAST_COPIES: Group = Group {
     name: "many-last-copies",
     cases: &[case!(last_copy::thousand_partitions_are_planned_in_time)],
@@ -263,6 +269,7 @@ fn main() -> ExitCode {
         LAST_COPY,
         LAST_COPY_KAFKA_3,
         LAST_COPY_AFTER_FAILOVER,
+        FENCED_LAST_COPY,
         MANY_LAST_COPIES,
     ] {
         runner.add_group(group);

@@ -25,6 +25,15 @@ pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
         .collect()
 }
 
+/// Returns the brokers that answer, although Kafka has fenced or unregistered them.
+pub(super) fn fenced_but_running(snapshot: &Snapshot) -> BTreeSet<BrokerId> {
+    observed_brokers(snapshot)
+        .into_iter()
+        .filter(BrokerView::is_fenced_but_running)
+        .map(|broker| broker.id)
+        .collect()
+}
+
 fn observed_broker(id: BrokerId, snapshot: &Snapshot) -> BrokerView {
     let registration = snapshot.topology.brokers.get(&id);
     let load = snapshot.loads.get(&id).copied().unwrap_or_default();

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::broker_views::fenced_but_running;
 use super::event::{Effect, OperationId, PauseFile};
 use super::observations::Observations;
 use super::planning::{NewPlan, PlanningJob, PlanningSubject, RequestSender};
@@ -193,13 +194,18 @@ impl StepContext<'_> {
         request: &OperatorRequest,
         subject: PlanningSubject,
     ) {
+        let mut work = self.state.planned_work(self.log_time, self.topology());
+        if matches!(&subject, PlanningSubject::Change(change) if change.is_recovery()) {
+            work.fenced_but_running = fenced_but_running(&self.assemble());
+        }
+
         let job = PlanningJob {
             sender,
             request: request.clone(),
             subject,
             readings: self.observations.tracker.readings().clone(),
             past: self.state.past_changes(),
-            work: self.state.planned_work(self.log_time, self.topology()),
+            work,
             queued: self.state.queued_plans(),
             policy: self.options.policy.clone(),
             replicas_min: self.options.replicas_min,

@@ -71,6 +71,8 @@ pub struct PlannedWork {
     pub recovering: BTreeSet<BrokerId>,
     /// They are down and may never return. Tanist advises to drain them.
     pub dead: BTreeSet<BrokerId>,
+    /// They answer, although Kafka has fenced them. No recovery discards their copies.
+    pub fenced_but_running: BTreeSet<BrokerId>,
     /// What a promotion restores.
     pub orders_before_demotion: ReplicaOrders,
     /// For each broker, the partitions that have lost their replica on it during an open incident.

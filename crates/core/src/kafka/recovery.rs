@@ -97,7 +97,8 @@ impl<N: Network> StepSender<N> {
     }
 
     /// Fails unless each running broker has the log that the plan shows, or still does not answer.
-    /// The metadata would not show a broker that has restarted with another disk.
+    /// The metadata would not show a broker that has restarted with another disk, or a fenced one
+    /// that answers again.
     async fn check_logs(
         &self,
         recoveries: &[PartitionRecovery],
@@ -109,9 +110,15 @@ impl<N: Network> StepSender<N> {
             let known = recovery
                 .copies()
                 .map(|known| (known.copy.broker, Some(known.copy.log_end)));
+            // Brokers that are down are asked only if they answer pings again. A lost host would
+            // use up the lease.
             let silent = recovery
-                .missing_because(MissingCopy::NoAnswer)
-                .map(|broker| (broker, None));
+                .missing
+                .iter()
+                .filter(|(broker, why)| {
+                    **why == MissingCopy::NoAnswer || self.client.known.answers(**broker)
+                })
+                .map(|(broker, _)| (*broker, None));
             for (broker, log_end) in known.chain(silent) {
                 planned
                     .entry(broker)

@@ -131,6 +131,13 @@ impl Monitor {
             .filter(|incident| incident.kind.hangs());
 
         let hung: BTreeSet<BrokerId> = hung.map(|incident| incident.broker).collect();
+        let fenced_but_running: BTreeSet<BrokerId> = status
+            .brokers
+            .iter()
+            .filter(|broker| broker.is_fenced_but_running())
+            .map(|broker| broker.id)
+            .collect();
+
         let mut impacts: BTreeMap<(Availability, Blame), Impact> = BTreeMap::new();
         for UnhealthyPartition {
             id,
@@ -152,6 +159,7 @@ impl Monitor {
                         effect: *effect,
                         down: blame.down.clone(),
                         hung: &blame.down & &hung,
+                        fenced_but_running: &blame.down & &fenced_but_running,
                         trouble: shared_trouble(&blame.down, &failures),
                         followers: blame.followers.clone(),
                         leaders: BTreeSet::new(),

@@ -207,6 +207,8 @@ pub enum RecoveryObstacle {
     EpochsDenied,
     /// This running broker has not described its copy yet. Tanist asks every 5 s.
     NotReadYet(BrokerId),
+    /// This broker answers and may have the best copy, but Kafka elects no fenced broker.
+    FencedButRunning(BrokerId),
     /// A reassignment is still adding the best copy, and Kafka deletes it if that is cancelled.
     BestCopyIsBeingAdded,
     /// Kafka accepts no new order of replicas that names a cordoned broker (KIP-1066).

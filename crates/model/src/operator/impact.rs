@@ -17,6 +17,9 @@ pub struct Impact {
     /// Those of them whose process may still exist, so that they need a restart.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub hung: BTreeSet<BrokerId>,
+    /// Those of them that answer, although Kafka has fenced them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub fenced_but_running: BTreeSet<BrokerId>,
     /// What is wrong with these brokers.
     pub trouble: BrokerTrouble,
     /// Followers that run but are not in sync. Empty if the leaders are the reason.

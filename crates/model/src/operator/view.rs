@@ -398,6 +398,11 @@ impl BrokerView {
         self.observed_by(Reachability::is_unreachable) < self.observed_by(answers)
     }
 
+    /// Returns whether the broker answers, although Kafka has fenced or unregistered it.
+    pub fn is_fenced_but_running(&self) -> bool {
+        !matches!(self.state, BrokerState::Active | BrokerState::ShuttingDown) && self.answers()
+    }
+
     /// Returns whether more nodes see the broker lag in the metadata log than not.
     pub fn is_lagging(&self) -> bool {
         let lagging = self

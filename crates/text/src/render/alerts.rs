@@ -145,6 +145,8 @@ pub struct AffectedPartitions {
     pub offline: PartitionSet,
     /// The brokers with a complete copy of the partitions without a leader.
     pub last_copies: BTreeSet<BrokerId>,
+    /// The brokers that answer, although Kafka has fenced them.
+    pub fenced_but_running: BTreeSet<BrokerId>,
     pub under_min_isr: PartitionSet,
     pub at_min_isr: PartitionSet,
     /// Kafka moves them, but cannot end that while a broker is down.
@@ -738,7 +740,11 @@ fn partition_details(partitions: &AffectedPartitions, hung: &BTreeSet<BrokerId>)
                  start with empty disks, all copies can be erased."
             ),
         });
-        details.push(sentences::start_or_recover(&partitions.last_copies, hung));
+        details.push(sentences::bring_back_or_recover(
+            &partitions.last_copies,
+            hung,
+            &partitions.fenced_but_running,
+        ));
     }
 
     if !partitions.under_min_isr.is_empty() {

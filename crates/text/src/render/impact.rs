@@ -11,7 +11,7 @@ use tanist_model::operator::{AnswerFound, Explanation};
 use super::Style;
 use super::formatting::{count_text, full_sentence, join_and, time_text, wrap};
 use super::risks::{have, partitions, refuse, total};
-use super::sentences::{start_or_recover, start_or_restart};
+use super::sentences::{bring_back_or_recover, repair_controller_link, start_or_restart};
 use crate::{Text, actions, text};
 
 /// Returns "4 partitions of orders refuse writes with acks=all since 02:46:44 UTC, because b2 is
@@ -170,6 +170,7 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
             ),
             " If this lasts, check their disks and the network between them.".into(),
         ),
+        (_, _) if !impact.fenced_but_running.is_empty() => fenced_reason_and_next(impact),
         (_, _) if *trouble == BrokerTrouble::CutOff => {
             let brokers = join_and(down);
             (
@@ -215,10 +216,31 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
 
     let is_gone = matches!(trouble, BrokerTrouble::Down | BrokerTrouble::Unresponsive);
     if impact.effect == Availability::NoLeader && is_gone && !down.is_empty() {
-        return (since + &cause, text!(" {}", start_or_recover(down, hung)));
+        let next = bring_back_or_recover(down, hung, &impact.fenced_but_running);
+        return (since + &cause, text!(" {}", next));
     }
 
     (since + &cause, next)
+}
+
+/// Says why and what to do, if some of the missing brokers still run.
+fn fenced_reason_and_next(impact: &Impact) -> (String, Text) {
+    let fenced = &impact.fenced_but_running;
+    let run = if fenced.len() == 1 { "runs" } else { "run" };
+    let mut cause = format!(
+        ", because Kafka has fenced {}, which still {run}",
+        join_and(fenced)
+    );
+    let mut next = text!(" {}", repair_controller_link(fenced));
+
+    let stopped = &impact.down - fenced;
+    if !stopped.is_empty() {
+        let is = if stopped.len() == 1 { "is" } else { "are" };
+        cause += &format!(", and {} {is} down", join_and(&stopped));
+        next += &text!(" {}.", start_or_restart(&stopped, &impact.hung));
+    }
+
+    (cause, next)
 }
 
 /// Says why a broker leads more or fewer partitions than the others, and what to do.

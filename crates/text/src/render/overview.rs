@@ -453,6 +453,7 @@ mod tests {
         );
 
         view.impacts.push(Impact {
+            fenced_but_running: [].into(),
             effect: Availability::RefusesWrites,
             down: BTreeSet::from([BrokerId(1), BrokerId(2)]),
             hung: BTreeSet::from([BrokerId(2)]),

@@ -8,6 +8,7 @@ use super::acls::recovery_right_hint;
 use super::formatting::{
     TopicNames, count_text, join_and, join_sentences, named_partitions, shell_word,
 };
+use super::sentences::repair_or_recover;
 use crate::{Text, actions, text};
 use tanist_model::change::recovery::{
     Loss, MissingCopy, PartitionRecovery, RecoveryObstacle, RecoveryScope, SurvivingCopy,
@@ -447,6 +448,11 @@ pub(super) fn unrecovered_lines(unrecovered: &Unrecovered) -> Vec<Text> {
             RecoveryObstacle::NotReadYet(broker) => text!(
                 "Tanist has not read the copy of {partitions} on {broker} yet. Try again in a few \
                  seconds. If this lasts, restart {broker}."
+            ),
+            RecoveryObstacle::FencedButRunning(broker) => text!(
+                "{broker} runs and may have the best copy of {partitions}, but Kafka has fenced \
+                 it. {}",
+                repair_or_recover(&[*broker].into())
             ),
             RecoveryObstacle::BestCopyIsBeingAdded => text!(
                 "A reassignment is still adding the best copy of {partitions}, so Tanist does not \

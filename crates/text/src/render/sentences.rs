@@ -126,6 +126,51 @@ pub(super) fn start_or_recover(awaited: &BTreeSet<BrokerId>, hung: &BTreeSet<Bro
     )
 }
 
+/// Says how to bring back brokers that run, although Kafka has fenced them.
+pub(super) fn repair_controller_link(fenced: &BTreeSet<BrokerId>) -> String {
+    let brokers = join_and(fenced);
+    format!(
+        "Repair the link from {brokers} to Kafka's controllers. If that link works, restart \
+         {brokers} with the same disks."
+    )
+}
+
+/// Says how partitions get a leader again if brokers with their copies run, but are fenced.
+pub(super) fn repair_or_recover(fenced: &BTreeSet<BrokerId>) -> Text {
+    let recover = match fenced.first() {
+        Some(broker) if fenced.len() == 1 => actions::recover_broker(*broker),
+        _ => actions::recover_all(),
+    };
+    text!(
+        "{} As a last resort, stop {} and recover (`{}`), which loses the records that no other \
+         broker has.",
+        repair_controller_link(fenced),
+        join_and(fenced),
+        recover
+    )
+}
+
+/// Like [`start_or_recover`], if those of the awaited brokers that are in `fenced` still run.
+pub(super) fn bring_back_or_recover(
+    awaited: &BTreeSet<BrokerId>,
+    hung: &BTreeSet<BrokerId>,
+    fenced: &BTreeSet<BrokerId>,
+) -> Text {
+    let running = awaited & fenced;
+    let stopped = awaited - fenced;
+    if running.is_empty() {
+        start_or_recover(awaited, hung)
+    } else if stopped.is_empty() {
+        repair_or_recover(&running)
+    } else {
+        text!(
+            "{} with the old disks if you can. {}",
+            start_or_restart(&stopped, hung),
+            repair_or_recover(&running)
+        )
+    }
+}
+
 /// Returns a sentence for each objection. Those about a broker that is not in sync become one,
 /// however many partitions it has.
 pub(super) fn objections<'a>(

@@ -8,6 +8,7 @@ use super::partitions::affected_partitions;
 use super::problem::{
     AlertProblem, KAFKA_CONTROLLERS, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation,
 };
+use crate::control::broker_views::fenced_but_running;
 use crate::control::state::{Incident, State};
 use crate::decide::detect::{
     answers, current_kind, detect_broker, has_lost_followers, has_paused, is_unreachable,
@@ -109,6 +110,7 @@ pub(super) fn outage_problem(
 
     let partitions = AffectedPartitions {
         reassigning: stuck_reassignments(&brokers, situation),
+        fenced_but_running: fenced_but_running(snapshot),
         ..affected_partitions(unhealthy)
     };
     let levels = outage_levels(situation, incidents, &brokers, &partitions);

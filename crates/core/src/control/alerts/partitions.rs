@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::problem::{
     AlertProblem, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation, has_login_failures,
 };
+use crate::control::broker_views::fenced_but_running;
 use crate::control::changes::lost_replicas::replica_requests;
 use crate::decide::detect::detect_broker;
 use crate::decide::forecast::topic_counts;
@@ -135,6 +136,7 @@ pub(super) fn affected_partitions(unhealthy: &[&UnhealthyPartition]) -> Affected
         under_min_isr: ids_with(unhealthy, Availability::RefusesWrites).collect(),
         at_min_isr: ids_with(unhealthy, Availability::AtMinIsr).collect(),
         reassigning: PartitionSet::default(),
+        fenced_but_running: BTreeSet::new(),
         leader_unreachable: ids_with(unhealthy, Availability::LeaderUnreachable).count(),
     }
 }
@@ -177,10 +179,11 @@ pub(super) fn cluster_problem(
         ));
     }
 
-    let partitions = affected_partitions(unexplained);
+    let mut partitions = affected_partitions(unexplained);
     let stuck = stuck_followers(unexplained, failures, situation);
     let mut levels = Vec::new();
     if !partitions.offline.is_empty() {
+        partitions.fenced_but_running = fenced_but_running(snapshot);
         levels.push((AlertLevel::Page, FENCED_WITHIN));
     }
 

@@ -56,6 +56,7 @@ impl State {
                 .unwrap_or_default(),
             orders_before_demotion,
             lost_replicas,
+            ..PlannedWork::default()
         }
     }
 

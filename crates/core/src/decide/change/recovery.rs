@@ -168,6 +168,11 @@ impl Planner<'_> {
         partition: &Partition,
         broker: BrokerId,
     ) -> Result<Replica<'_>, RecoveryObstacle> {
+        // Without the controllers, it does not know the present epoch, and may still take records.
+        if self.cluster.work.fenced_but_running.contains(&broker) {
+            return Err(RecoveryObstacle::FencedButRunning(broker));
+        }
+
         let registration = self.cluster.topology.brokers.get(&broker);
         let why = match registration.map(|known| known.state) {
             Some(BrokerState::Active) => match self.current_answer(id, partition, broker) {
