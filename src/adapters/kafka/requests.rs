@@ -666,7 +666,7 @@ fn quorum_reading(answer: &Answer<Quorum>) -> Option<QuorumReading> {
         controller_log_end: replicas()
             .find(|replica| replica.id == leader)
             .and_then(end)?,
-        log_ends: replicas()
+        log_ends: newest_entries(replicas())
             .filter_map(|replica| Some((BrokerId(replica.id), end(replica)?)))
             .collect(),
         voters: quorum
@@ -675,6 +675,21 @@ fn quorum_reading(answer: &Answer<Quorum>) -> Option<QuorumReading> {
             .map(|voter| (ControllerId(voter.id), fetched_ago(voter)))
             .collect(),
     })
+}
+
+/// Returns the entry of each node that has fetched last. After a node has returned with an empty
+/// disk, Kafka also lists its old directory for five minutes, in any order.
+fn newest_entries<'a>(
+    entries: impl Iterator<Item = &'a QuorumReplica>,
+) -> impl Iterator<Item = &'a QuorumReplica> {
+    let mut newest: BTreeMap<i32, &QuorumReplica> = BTreeMap::new();
+    for entry in entries {
+        let known = newest.entry(entry.id).or_insert(entry);
+        if entry.last_fetch_ms.unwrap_or(0) > known.last_fetch_ms.unwrap_or(0) {
+            *known = entry;
+        }
+    }
+    newest.into_values()
 }
 
 fn offset(raw: i64) -> Option<Offset> {
@@ -782,5 +797,37 @@ mod tests {
 
         assert_eq!(names_after(&[1, 2, 3]).len(), 4);
         assert_eq!(names_after(&[2]), ["t2"]);
+    }
+
+    #[test]
+    fn broker_with_a_new_disk_counts_with_its_newest_entry() {
+        let entry = |id, log_end, fetched_ms| QuorumReplica {
+            id,
+            log_end_offset: Some(log_end),
+            last_fetch_ms: Some(fetched_ms),
+            last_caught_up_ms: None,
+        };
+
+        // The new disk is behind the old one at first, and later ahead.
+        for new_end in [10, 90] {
+            let old = entry(2, 50, 1_000);
+            let new = entry(2, new_end, 9_000);
+            for observers in [vec![old.clone(), new.clone()], vec![new, old]] {
+                let answer = Answer {
+                    body: Quorum {
+                        leader: Some(101),
+                        high_watermark: Some(90),
+                        voters: vec![entry(101, 90, 9_100)],
+                        observers,
+                        ..Quorum::default()
+                    },
+                    throttled_for: None,
+                    asked_at: clock::now(),
+                    round_trip: Duration::ZERO,
+                };
+                let log_ends = quorum_reading(&answer).unwrap().log_ends;
+                assert_eq!(log_ends.get(&BrokerId(2)).copied(), offset(new_end));
+            }
+        }
     }
 }
