@@ -353,6 +353,15 @@ pub struct LogDirState {
     pub cordoned: Option<bool>,
 }
 
+impl LogDirState {
+    /// Returns how full its volume is, rounded down. `None` if the broker has not told.
+    pub fn used_percent(&self) -> Option<u8> {
+        let (total, free) = self.volume_bytes?;
+        let used = total.saturating_sub(free);
+        u8::try_from(used.saturating_mul(100).checked_div(total)?).ok()
+    }
+}
+
 /// The values of settings for each topic. An effective value can be a default of the brokers.
 pub type TopicSettings = Arc<BTreeMap<TopicId, BTreeMap<String, String>>>;
 

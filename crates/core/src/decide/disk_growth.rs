@@ -12,6 +12,9 @@ use tanist_model::topic_setting::{
     RETENTION_MS,
 };
 
+/// From this share of used space on, a disk is a risk and gets a ticket.
+pub const NEARLY_FULL_PERCENT: u8 = 85;
+
 /// How much Kafka keeps of a topic. `None` means that there is no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Retention {

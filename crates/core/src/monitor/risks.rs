@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{AnswerSettings, Monitor};
-use crate::decide::disk_growth::{disk_outlooks, tiered_topics};
+use crate::decide::disk_growth::{NEARLY_FULL_PERCENT, disk_outlooks, tiered_topics};
 use crate::decide::forecast::{Forecast, racks, single_brokers, topic_counts};
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::{CurrentTopology, Readings};
@@ -28,9 +28,6 @@ const STALLED_AFTER: Duration = Duration::from_secs(600);
 /// been renewed.
 const RENEW_WITHIN: Duration = Duration::from_secs(14 * 86_400);
 const RENEW_WITHIN_PART: u32 = 6;
-
-/// From this share of used space on, a volume counts as full.
-const FULL_VOLUME_PERCENT: u64 = 85;
 
 /// People need some days to enlarge a disk.
 const FILLS_WITHIN: Duration = Duration::from_hours(7 * 24);
@@ -276,20 +273,17 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
             let path = dir.path.clone();
             if dir.offline {
                 risks.push(Risk::LogDirOffline { broker, path });
-            } else if let Some((total, free_bytes)) =
-                dir.volume_bytes.filter(|(total, _)| *total != 0)
+            } else if let Some((_, free_bytes)) = dir.volume_bytes
+                && let Some(used_percent) = dir.used_percent()
+                && used_percent >= NEARLY_FULL_PERCENT
             {
-                let used_percent = total.saturating_sub(free_bytes).saturating_mul(100) / total;
-                if used_percent >= FULL_VOLUME_PERCENT {
-                    let used_percent = u8::try_from(used_percent).unwrap_or(100);
-                    risks.push(Risk::VolumeFull {
-                        broker,
-                        path,
-                        used_percent,
-                        free_bytes,
-                        tiered_topics: tiered_topics(readings, broker),
-                    });
-                }
+                risks.push(Risk::VolumeFull {
+                    broker,
+                    path,
+                    used_percent,
+                    free_bytes,
+                    tiered_topics: tiered_topics(readings, broker),
+                });
             }
         }
     }

@@ -113,6 +113,8 @@ pub struct FailedBroker<'a> {
     /// If Kafka has shrunk ISRs to this broker: how many records only it has, at least.
     pub unreplicated_records: Option<u64>,
     pub data: BrokerData,
+    /// The disk that may have stopped it.
+    pub full_disk: Option<log_dirs::FullDisk<'a>>,
     /// Whether only a proof or a person can end its failure, which shows no signs now.
     pub awaits_proof: bool,
 }
@@ -437,6 +439,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     };
 
     details.extend(outage.errors.iter().map(|error| error_text(*error).into()));
+    details.extend(down.iter().copied().filter_map(log_dirs::full_disk_cause));
     details.extend(next_step(&down, &hung, outage));
     details.extend(outage.drains.iter().map(drain_text));
     let subjects = if down.is_empty() {

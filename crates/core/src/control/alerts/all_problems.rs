@@ -10,7 +10,7 @@ use super::brokers::{
     recovered_problems, slow_answer_problem,
 };
 use super::changes::{broken_rules, harmful_changes, stopped_changes, throttle_problem};
-use super::log_dirs::FailedLogDirs;
+use super::log_dirs::{FailedLogDirs, full_disk_problems};
 use super::partitions::{
     broker_lost_replicas_problem, cluster_problem, lacks_only, lost_records_problem,
     lost_replicas_problem, responsible_alert, spare_copy_problem,
@@ -114,6 +114,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
     );
 
     problems.extend(lost_records_problem(situation));
+    problems.extend(full_disk_problems(situation));
     problems.extend(pause_problems(situation));
     problems.extend(slow_answer_problem(situation));
     problems.extend(tanist_problems(situation));

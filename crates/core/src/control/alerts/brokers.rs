@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::log_dirs::full_disk;
 use super::partitions::affected_partitions;
 use super::problem::{
     AlertProblem, KAFKA_CONTROLLERS, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation,
@@ -14,6 +15,7 @@ use crate::decide::detect::{
     answers, current_kind, detect_broker, has_lost_followers, has_paused, is_unreachable,
     keeps_pausing, led_alone, new_connection_error, slow_answers,
 };
+use crate::decide::disk_growth::NEARLY_FULL_PERCENT;
 use crate::decide::partition_health::{UnhealthyPartition, is_in_sync};
 use crate::decide::plan::is_all_restored;
 use crate::decide::policy::Policy;
@@ -267,6 +269,14 @@ fn failed_broker<'a>(
         recovery,
         isolation: record.and_then(|record| record.isolation),
         unreplicated_records,
+        full_disk: match kind {
+            FindingKind::BrokerCrashed
+            | FindingKind::BrokerUnresponsive
+            | FindingKind::LeaderUnreachable => {
+                full_disk(situation.readings, broker, NEARLY_FULL_PERCENT)
+            }
+            _ => None,
+        },
         data: if kind.has_stopped() || kind.hangs() {
             broker_data(broker, snapshot, policy)
         } else {

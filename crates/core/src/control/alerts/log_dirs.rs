@@ -1,16 +1,67 @@
-//! Alerts about failed log directories. Their broker keeps running, so it has no incident.
+//! Alerts about log directories that have failed or are nearly full. Their broker keeps running, so
+//! it has no incident.
 
 use std::collections::BTreeMap;
 
 use super::partitions::affected_partitions;
-use super::problem::{AlertProblem, REPORTED_AFTER};
+use super::problem::{AlertProblem, REPORTED_AFTER, Situation};
+use crate::decide::disk_growth::{NEARLY_FULL_PERCENT, tiered_topics};
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
 use crate::decide::readings::{BrokerLogDirs, Readings};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::notification::AlertLevel;
 use tanist_model::operator::impact::Availability;
 use tanist_model::topology::{PartitionSet, Topology};
-use tanist_text::render::alerts::log_dirs::log_dirs_failed;
+use tanist_text::render::alerts::log_dirs::{FullDisk, disk_nearly_full, log_dirs_failed};
+
+/// The ticket about a disk stays until it is below this share. Kafka deletes whole segments, so the
+/// used space crosses a single limit again and again.
+const FREED_PERCENT: u8 = NEARLY_FULL_PERCENT - 5;
+
+/// Returns a broker's fullest directory, if it had at least this share of used space.
+pub(super) fn full_disk(
+    readings: &Readings,
+    broker: BrokerId,
+    percent_min: u8,
+) -> Option<FullDisk<'_>> {
+    let dirs = readings.log_dirs.get(&broker)?.dirs();
+    let (used_percent, path) = dirs
+        .iter()
+        .filter_map(|dir| Some((dir.used_percent()?, dir.path.as_str())))
+        .max()?;
+    (used_percent >= percent_min).then_some(FullDisk { path, used_percent })
+}
+
+/// Returns a ticket for each broker with a disk that is nearly full.
+pub(super) fn full_disk_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
+    let Situation {
+        snapshot,
+        state,
+        readings,
+        ..
+    } = situation;
+
+    let mut problems = Vec::new();
+    for (&broker, load) in snapshot.loads.iter() {
+        // The last reading of a broker that was drained and stopped would never change.
+        if load.replicas == 0 && !snapshot.topology.is_active(broker) {
+            continue;
+        }
+
+        let key = format!("disk-{broker}");
+        let is_open = state.alerts.get(&key).is_some_and(|alert| !alert.is_over);
+        let percent_min = if is_open {
+            FREED_PERCENT
+        } else {
+            NEARLY_FULL_PERCENT
+        };
+        if let Some(disk) = full_disk(readings, broker, percent_min) {
+            let text = disk_nearly_full(broker, disk, &tiered_topics(readings, broker));
+            problems.push(AlertProblem::ticket(key, text, REPORTED_AFTER));
+        }
+    }
+    problems
+}
 
 /// The brokers that had a failed log directory when they last answered.
 pub(super) struct FailedLogDirs<'a> {

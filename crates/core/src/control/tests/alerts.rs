@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::fixtures::{FOLLOWER, GONE, auto, failing_over, fence};
 use super::world::{VICTIM, World};
 use crate::control::event::{Event, NodeRole, PauseFile};
+use crate::decide::fixture::{log_dir, log_dirs_reading};
 use crate::decide::policy::Policy;
 use tanist_model::ids::{BrokerId, NodeId, Term};
 use tanist_model::login::LoginProblems;
@@ -214,6 +215,42 @@ fn refused_logins_of_several_nodes_raise_one_ticket() {
     world.peers_say("");
     world.commit_for_seconds(90);
     assert_eq!(active(&world), [""; 0]);
+}
+
+fn fill_disk(world: &mut World, percent: u64) {
+    let dirs = vec![log_dir("/data", Some((100, 100 - percent)))];
+    let reading = log_dirs_reading(VICTIM.0, world.now().at, dirs, [].into());
+    world.fact(Fact::LogDirs(reading));
+}
+
+#[test]
+fn nearly_full_disk_is_a_ticket_until_it_has_room() {
+    let mut world = auto();
+    let ticket = format!("Ticket disk-{VICTIM}: the disk of {VICTIM} is nearly full");
+    for (percent, is_open) in [(84, false), (85, true), (80, true), (79, false)] {
+        fill_disk(&mut world, percent);
+        world.commit_for_seconds(10);
+        assert_eq!(active(&world).contains(&ticket), is_open, "{percent} %");
+    }
+}
+
+#[test]
+fn alert_of_a_crash_names_only_a_full_disk() {
+    for (percent, is_named) in [(50, false), (97, true)] {
+        let mut world = auto();
+        fill_disk(&mut world, percent);
+        world.kill_and_commit();
+        world.commit_for_seconds(10);
+
+        let mut alerts = world.controller.state().alerts.values();
+        let crash = alerts.find(|alert| alert.incident.is_some()).unwrap();
+        let details = crash.details.concat();
+        assert_eq!(
+            details.contains("/data was at least"),
+            is_named,
+            "{details}"
+        );
+    }
 }
 
 #[test]

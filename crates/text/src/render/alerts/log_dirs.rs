@@ -1,13 +1,62 @@
-//! The text of the alert about failed log directories.
+//! The texts of the alerts about log directories that have failed or are nearly full.
+
+use std::collections::BTreeSet;
 
 use tanist_model::change::ChangeRequest;
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::LogDirState;
 use tanist_model::topology::{PartitionSet, Topology};
 
-use super::{AffectedPartitions, AlertText, effect, names_of};
+use super::{AffectedPartitions, AlertText, FailedBroker, effect, names_of};
 use crate::render::formatting::{count_text, escape, join_and};
+use crate::render::risks::free_disk_space;
 use crate::{Text, actions, text};
+
+/// The fullest log directory of a broker, when it last answered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FullDisk<'a> {
+    pub path: &'a str,
+    pub used_percent: u8,
+}
+
+impl FullDisk<'_> {
+    /// Rounds down, because each new text of an alert is a record and a notification.
+    fn text(self) -> String {
+        format!(
+            "{} was at least {} % full",
+            escape(self.path),
+            self.used_percent / 5 * 5
+        )
+    }
+}
+
+/// Describes the disk of a broker that stores these topics with tiered storage.
+pub fn disk_nearly_full(
+    broker: BrokerId,
+    disk: FullDisk<'_>,
+    tiered_topics: &BTreeSet<String>,
+) -> AlertText {
+    let details = vec![
+        text!(
+            "At the last reading, {}. Kafka stops using a disk that is full, which can stop \
+             {broker}.",
+            disk.text()
+        ),
+        free_disk_space(tiered_topics),
+        text!("Details: {}", actions::risks()),
+    ];
+    AlertText::new(format!("the disk of {broker} is nearly full"), details)
+}
+
+/// Names a full disk as the possible cause of a broker's failure.
+pub(super) fn full_disk_cause(failed: &FailedBroker) -> Option<Text> {
+    let broker = failed.broker;
+    Some(text!(
+        "A full disk may be the cause: when {broker} last answered, {}. Enlarge the disk or remove \
+         other files before you start {broker}. Keep Kafka's own files.",
+        failed.full_disk?.text()
+    ))
+}
 
 /// Names the failed ones among a broker's directories, and says how to get their replicas back.
 pub fn log_dirs_failed(

@@ -95,6 +95,7 @@ const CRASHED: FailedBroker = FailedBroker {
     recovery: Recovery::Down,
     isolation: None,
     unreplicated_records: None,
+    full_disk: None,
     data: BrokerData::Copied,
     incident: IncidentId(4),
     response: Response::None,
