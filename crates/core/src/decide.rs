@@ -8,6 +8,7 @@
 //! brokers fail, and [`balance`] spreads leaders and replicas over the brokers. [`change`] plans
 //! what people request, and advises what would help.
 
+pub mod applications;
 pub mod assemble;
 pub mod balance;
 pub mod change;

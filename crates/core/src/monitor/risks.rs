@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{AnswerSettings, Monitor};
+use crate::decide::applications::Application;
 use crate::decide::disk_growth::{NEARLY_FULL_PERCENT, disk_outlooks, tiered_topics};
 use crate::decide::forecast::{Forecast, racks, single_brokers, topic_counts};
 use crate::decide::partition_health::FreshFailures;
@@ -19,6 +20,7 @@ use tanist_model::operator::risk::{
 };
 use tanist_model::operator::view::StatusView;
 use tanist_model::time::Timestamp;
+use tanist_model::topic_setting::CLEANUP_POLICY;
 use tanist_model::topology::{BrokerState, Topic, Topology};
 
 /// A copy that waits for a throttle or for a restarting broker continues within minutes.
@@ -66,6 +68,7 @@ impl Monitor {
             });
         }
 
+        risks.extend(state_not_compacted(&self.readings, topology));
         risks.extend(throttle_left_behind(&self.readings, topology));
         risks.extend(uneven_leaders(current));
         risks.sort();
@@ -331,6 +334,21 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
     }
 
     risks
+}
+
+fn state_not_compacted(readings: &Readings, topology: &Topology) -> Option<Risk> {
+    let mut topics = BTreeSet::new();
+    for (id, topic) in &topology.topics {
+        if Application::of_topic(&topic.name).is_some_and(Application::needs_compaction)
+            && let Some(settings) = readings.topic_settings.get(id)
+            && settings
+                .get(CLEANUP_POLICY)
+                .is_some_and(|policy| policy != "compact")
+        {
+            topics.insert(topic.name.clone());
+        }
+    }
+    (!topics.is_empty()).then_some(Risk::StateNotCompacted { topics })
 }
 
 fn throttle_left_behind(readings: &Readings, topology: &Topology) -> Option<Risk> {

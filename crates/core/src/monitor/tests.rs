@@ -476,3 +476,34 @@ fn reassignment_is_stalled_after_ten_minutes_without_progress() {
 
     assert!(!is_stalled(&monitor, at));
 }
+
+#[test]
+fn state_of_applications_without_compaction_is_a_risk() {
+    for (name, policy, is_risk) in [
+        ("_schemas", "delete", true),
+        ("_schemas", "compact", false),
+        ("connect-offsets", "compact,delete", true),
+        ("connect-cluster-configs", "delete", true),
+        ("my_connect_statuses", "delete", true),
+        ("connection-status", "delete", false),
+        ("counter-totals-repartition", "delete", false),
+    ] {
+        let cluster = format!("{THREE_RACKS}p0 led b1 of 1,2,3 isr 1,2,3 min 2\n");
+        let mut reading = topology_reading(&cluster, START);
+        let topics = &mut Arc::make_mut(&mut reading.topology).topics;
+        topics.get_mut(&topic(1)).unwrap().name = name.to_owned();
+        let values = [("cleanup.policy".to_owned(), policy.to_owned())].into();
+        let settings = Fact::TopicSettings {
+            effective: Arc::new([(topic(1), values)].into()),
+            own: Arc::default(),
+        };
+
+        let mut monitor = Monitor::default();
+        note(&mut monitor, START, Fact::Topology(reading));
+        note(&mut monitor, START, settings);
+        let view = OperatorResponse::Risks(Box::new(risks(&monitor, START, 3)));
+        let text = answer(&view, Style::plain(110));
+        let command = format!("tanist change config {name} cleanup.policy=compact");
+        assert_eq!(text.contains(&command), is_risk, "{name}: {text}");
+    }
+}

@@ -88,6 +88,11 @@ pub enum Risk {
         #[serde(default)]
         tiered_topics: BTreeSet<String>,
     },
+    /// Schema Registry or Kafka Connect seems to keep its state in these topics, but their
+    /// `cleanup.policy` is not just `compact`.
+    StateNotCompacted {
+        topics: BTreeSet<String>,
+    },
     /// Kafka's own topics with a single replica.
     InternalTopicOneReplica {
         topics: TopicCounts,
@@ -206,6 +211,7 @@ impl Risk {
             | Self::AtMinIsr { .. }
             | Self::VolumeFull { .. }
             | Self::VolumeFills { .. }
+            | Self::StateNotCompacted { .. }
             | Self::StalledReassignment { .. }
             | Self::ThrottleLeftBehind { .. } => true,
             Self::InternalTopicOneReplica { .. }

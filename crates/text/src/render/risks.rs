@@ -11,7 +11,7 @@ use tanist_model::operator::replication::PartitionProblem;
 use tanist_model::operator::risk::{
     FailureForecast, FailureTarget, LeaderRemedy, NoOffsetsTopic, Risk, RisksView, TopicCounts,
 };
-use tanist_model::topic_setting::{LOCAL_RETENTION_MS, RETENTION_MS};
+use tanist_model::topic_setting::{CLEANUP_POLICY, LOCAL_RETENTION_MS, RETENTION_MS};
 
 use super::Style;
 use super::changes::LOWER_LOCAL_RETENTION;
@@ -159,6 +159,11 @@ fn problem(risk: &Risk) -> String {
             partitions(topics),
             refuse(topics)
         ),
+        Risk::StateNotCompacted { topics } => format!(
+            "Schema Registry or Kafka Connect seems to keep its state in {}, where cleanup.policy \
+             lets Kafka delete old records. Schemas, connectors or their offsets are then lost.",
+            names(topics)
+        ),
         Risk::InternalTopicOneReplica { topics } => format!(
             "{} {} only one replica. If its broker fails, consumer groups and transactions stop.",
             partitions(topics),
@@ -299,6 +304,13 @@ fn remedy(risk: &Risk) -> Text {
         Risk::VolumeFull { tiered_topics, .. } | Risk::VolumeFills { tiered_topics, .. } => {
             free_disk_space(tiered_topics)
         }
+        Risk::StateNotCompacted { topics } => {
+            let commands = topics
+                .iter()
+                .take(TOPICS_MAX)
+                .filter_map(|name| compact(name));
+            text!("Use only compaction: {}", Text::join(commands, "; "))
+        }
         Risk::CertificateExpires { .. } => "Renew it now.".into(),
         Risk::AtMinIsr { .. } => {
             text!(
@@ -377,6 +389,17 @@ fn remedy(risk: &Risk) -> Text {
             text!("Spread the leaders: {}", actions::balance_leaders())
         }
     }
+}
+
+/// Returns the command after which Kafka only compacts a topic.
+fn compact(name: &str) -> Option<Text> {
+    let topic: TopicName = name.parse().ok()?;
+    Some(actions::change(&ChangeRequest::Setting {
+        internal: topic.looks_internal(),
+        topic,
+        name: CLEANUP_POLICY.to_owned(),
+        value: Some("compact".to_owned()),
+    }))
 }
 
 /// Says how to free the disk of a broker that stores these topics with tiered storage.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::ownership::OwnedField;
 use super::{Planner, count};
+use crate::decide::applications::Application;
 use crate::decide::balance::{PlacedPartition, Placement};
 use tanist_model::change::{
     ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, PartitionCount,
@@ -75,9 +76,9 @@ impl Planner<'_> {
             ChangeWarning::KeysMoveToOtherPartitions,
             ChangeWarning::ConsumersMissRecords,
         ];
-        if let Some(application) = application(topic.text()) {
+        if let Some(application) = Application::of_topic(topic.text()) {
             warnings.push(ChangeWarning::OwnedByApplication {
-                application: application.to_owned(),
+                application: application.name().to_owned(),
             });
         }
 
@@ -186,21 +187,6 @@ impl Planner<'_> {
             .map(|moved| (moved.partition, moved.new))
             .collect();
         Ok(by_number.into_values().collect())
-    }
-}
-
-/// Returns the application that has probably created a topic, by its name.
-fn application(topic: &str) -> Option<&'static str> {
-    let is_streams = topic.ends_with("-changelog") || topic.ends_with("-repartition");
-    let is_connect = ["-offsets", "-configs", "-status"]
-        .iter()
-        .any(|end| topic.ends_with(end))
-        && topic.contains("connect");
-    match topic {
-        "_schemas" => Some("Schema Registry"),
-        _ if is_streams => Some("Kafka Streams"),
-        _ if is_connect => Some("Kafka Connect"),
-        _ => None,
     }
 }
 
