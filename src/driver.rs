@@ -15,7 +15,7 @@ use tracing::{Instrument as _, Span};
 
 use crate::ports::{Actuator, Ledger, LedgerEvent, Probe, Reviewer};
 use tanist_core::control::event::{
-    AuditReport, CommittedRecord, Effect, Event, NodeRole, PauseFile, StepResult,
+    AuditReport, CommittedRecord, Effect, Event, GroupSummary, NodeRole, PauseFile, StepResult,
 };
 use tanist_core::control::planning::{PlanningJob, RequestSender};
 use tanist_core::control::requests::router::{Routed, Router};
@@ -35,7 +35,6 @@ use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestRefusal};
 use tanist_model::record::{Body, Record};
 use tanist_model::sent_alert::SentAlerts;
 use tanist_model::tanist_setting::ChangedSettings;
-use tanist_text::render::groups::GroupAlerts;
 
 /// How long the language model may take. A small one on a busy machine can need a minute. A late
 /// answer is recorded, too.
@@ -59,7 +58,7 @@ pub struct Inputs {
     pub audit_report: watch::Receiver<AuditReport>,
     /// Reports every change of the problems with logins to Kafka.
     pub login_problems: mpsc::Receiver<LoginProblems>,
-    pub group_alerts: mpsc::Receiver<GroupAlerts>,
+    pub group_summaries: mpsc::Receiver<GroupSummary>,
     /// The requests that the servers have refused. The newest sender is told when all of them
     /// are recorded.
     pub refusals: mpsc::Receiver<(Refusals, oneshot::Sender<()>)>,
@@ -244,8 +243,8 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 Some(problems) = self.inputs.login_problems.recv() => {
                     self.step(Event::LoginProblems(problems))
                 }
-                Some(alerts) = self.inputs.group_alerts.recv() => {
-                    self.step(Event::GroupAlerts(alerts))
+                Some(groups) = self.inputs.group_summaries.recv() => {
+                    self.step(Event::GroupsRead(groups))
                 }
                 Some((refusals, recorded)) = self.inputs.refusals.recv() => {
                     self.refusals_recorded = Some(recorded);

@@ -391,7 +391,7 @@ impl SharedParts<'_> {
         let (notifier, sent_alerts) =
             start_notifier(self.settings, alerts, maintained, self.ledger.clone()).await;
         let planners = Planners::start().context("cannot start the threads that plan changes")?;
-        let (groups, group_alerts) = watch_groups(
+        let (groups, group_summaries) = watch_groups(
             self.settings,
             Arc::clone(&self.client),
             self.kafka.connect.clone(),
@@ -410,7 +410,7 @@ impl SharedParts<'_> {
             history_rebuilt,
             audit_report: self.audit_report.subscribe(),
             login_problems,
-            group_alerts,
+            group_summaries,
             refusals,
             planned: planners.planned,
         };

@@ -559,6 +559,11 @@ pub enum ChangeWarning {
     ConsumersMissRecords,
     /// Kafka Streams or Kafka Connect seems to own the topic, and may not accept other partitions.
     OwnedByApplication { application: String },
+    /// These Kafka Streams applications read the topic, and their internal topics then have too few
+    /// partitions.
+    StopsStreams { applications: BTreeSet<String> },
+    /// It is not known whether the Kafka Streams applications that own these topics read the topic.
+    MayStopStreams { internal_topics: BTreeSet<String> },
     /// Partitions stop accepting acks=all writes as soon as one replica fails.
     NoCopyToSpare { replicas: u16, min_isr: u16 },
     /// The cluster has too few brokers for the replicas that the profile asks for.
@@ -624,6 +629,8 @@ impl ChangeWarning {
             Self::NoCopyToSpare { .. }
             | Self::DeletesRecords
             | Self::DeletesRemoteRecords
+            | Self::StopsStreams { .. }
+            | Self::MayStopStreams { .. }
             | Self::UncleanElections
             | Self::DiskFills { .. }
             | Self::RefusesLargeBatches

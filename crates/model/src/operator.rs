@@ -657,6 +657,11 @@ impl RequestBody {
                 (AnsweredBy::LeadersController, UserRole::Approver)
             }
             Self::Change(command) => match command {
+                // Only the leader knows which applications read the topic.
+                ChangeCommand::Preview {
+                    request: ChangeRequest::Partitions { .. },
+                    ..
+                } => (AnsweredBy::LeadersController, UserRole::Reader),
                 ChangeCommand::Advise
                 | ChangeCommand::List
                 | ChangeCommand::Show { .. }

@@ -17,11 +17,11 @@ use crate::adapters::kafka::{GroupReader, TcpNetwork};
 use crate::adapters::thread_priority::lower_priority;
 use crate::config::Settings;
 use crate::config::sections::TopicMetricNames;
+use tanist_core::control::event::GroupSummary;
 use tanist_core::kafka::Client;
 use tanist_core::monitor::SharedMonitor;
 use tanist_core::monitor::groups::{GroupContext, GroupMonitor, GroupReport};
 use tanist_model::trio::NodeRole;
-use tanist_text::render::groups::GroupAlerts;
 
 /// Consumers commit every 5 s by default, so more readings would show little news.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
@@ -50,20 +50,20 @@ struct GroupWatch {
     /// The metrics of kafka_exporter need the oldest offsets of partitions without consumers too.
     reads_all_partitions: bool,
     reports: watch::Sender<Option<Arc<GroupReport>>>,
-    alerts: mpsc::Sender<GroupAlerts>,
+    summaries: mpsc::Sender<GroupSummary>,
 }
 
-/// Starts the thread, which ends with the sender of `role`. Returns its reports, and the alerts for
-/// the controller.
+/// Starts the thread, which ends with the sender of `role`. Returns its reports, and their summaries
+/// for the controller.
 pub(crate) fn watch_groups(
     settings: &Settings,
     client: Arc<Client<TcpNetwork>>,
     connect: Options,
     monitor: SharedMonitor,
     role: watch::Receiver<NodeRole>,
-) -> io::Result<(GroupReports, mpsc::Receiver<GroupAlerts>)> {
+) -> io::Result<(GroupReports, mpsc::Receiver<GroupSummary>)> {
     let (reports, reported) = watch::channel(None);
-    let (alerts, raised) = mpsc::channel(1);
+    let (summaries, summarized) = mpsc::channel(1);
     let ignored = settings.alerts.ignored_groups.clone();
     let reads_all_partitions = settings.metrics.topics == TopicMetricNames::KafkaExporter;
     let watch = GroupWatch {
@@ -73,7 +73,7 @@ pub(crate) fn watch_groups(
         ignored,
         reads_all_partitions,
         reports,
-        alerts,
+        summaries,
     };
 
     std::thread::Builder::new()
@@ -91,7 +91,7 @@ pub(crate) fn watch_groups(
             }
         })?;
 
-    Ok((reported, raised))
+    Ok((reported, summarized))
 }
 
 impl GroupWatch {
@@ -103,7 +103,7 @@ impl GroupWatch {
                 _ = role.wait_for(|role| !leads(role)) => {}
             }
             self.reports.send_replace(None);
-            if self.alerts.send(GroupAlerts::new()).await.is_err() {
+            if self.summaries.send(GroupSummary::default()).await.is_err() {
                 return;
             }
         }
@@ -125,11 +125,14 @@ impl GroupWatch {
                 .busiest_broker
                 .saturating_mul(PAUSE_FACTOR)
                 .clamp(PAUSE_MIN, PAUSE_MAX);
-            let alerts = report.alerts(&self.ignored);
+            let summary = GroupSummary {
+                alerts: report.alerts(&self.ignored),
+                topics: Arc::new(report.topics_by_group()),
+            };
             self.reports.send_replace(Some(Arc::clone(&report)));
 
             // The controller is gone only while the node stops.
-            let _ = self.alerts.send(alerts).await;
+            let _ = self.summaries.send(summary).await;
             // A reading counts until the next one, so that the charts of a large cluster have no
             // gaps.
             let parts = u32::try_from(pause.as_secs() / PAUSE_MIN.as_secs()).unwrap_or(1);

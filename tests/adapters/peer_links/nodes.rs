@@ -140,7 +140,7 @@ impl Node {
             history_rebuilt: mpsc::channel(1).1,
             audit_report: watch::Sender::default().subscribe(),
             login_problems: mpsc::channel(1).1,
-            group_alerts: mpsc::channel(1).1,
+            group_summaries: mpsc::channel(1).1,
             refusals: mpsc::channel(1).1,
             planned: mpsc::channel(1).1,
         };

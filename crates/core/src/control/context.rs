@@ -195,6 +195,7 @@ impl StepContext<'_> {
         subject: PlanningSubject,
     ) {
         let mut work = self.state.planned_work(self.log_time, self.topology());
+        work.topics_by_group = Arc::clone(&self.observations.groups.topics);
         if matches!(&subject, PlanningSubject::Change(change) if change.is_recovery()) {
             work.fenced_but_running = fenced_but_running(&self.assemble());
         }

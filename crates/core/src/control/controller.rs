@@ -344,8 +344,8 @@ impl Controller {
                 self.observations.login_problems = problems;
                 Changed::Nothing
             }
-            Event::GroupAlerts(alerts) => {
-                self.observations.group_alerts = alerts;
+            Event::GroupsRead(groups) => {
+                self.observations.groups = groups;
                 Changed::Nothing
             }
             Event::Refused(refusals) => {

@@ -2,11 +2,13 @@
 //! simulator share them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::planning::{FinishedJob, Planned, PlanningJob, RequestSender};
+use crate::decide::applications::TopicsByGroup;
 use crate::kafka::{Applied, ApplyError};
 use tanist_model::access::{RefusalBatch, Refusals};
 use tanist_model::chain::ChainHead;
@@ -96,8 +98,15 @@ pub enum Event {
     OtherTrio(NodeId),
     /// Another node stops, because its Raft log contradicts that of the leader.
     PeerFaulted { from: NodeId, reason: String },
-    /// This node has read the consumer groups. Nothing but the alerts depends on it.
-    GroupAlerts(GroupAlerts),
+    /// This node has read the consumer groups. No failover depends on them.
+    GroupsRead(GroupSummary),
+}
+
+/// What the controller knows about the consumer groups.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct GroupSummary {
+    pub alerts: GroupAlerts,
+    pub topics: Arc<TopicsByGroup>,
 }
 
 impl From<FinishedJob> for Event {

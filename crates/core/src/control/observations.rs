@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::event::{AuditReport, Changed, PauseFile, PeerReport};
+use super::event::{AuditReport, Changed, GroupSummary, PauseFile, PeerReport};
 use super::node_records::NodeRecords;
 use super::state::State;
 use crate::decide::timing::ROUND_INTERVAL;
@@ -17,7 +17,6 @@ use tanist_model::login::LoginProblems;
 use tanist_model::observation::{ProbeKind, Report};
 use tanist_model::record::{ChangesDenied, RECORD_VERSION, StepRefusal, StepStatus};
 use tanist_model::time::Timestamp;
-use tanist_text::render::groups::GroupAlerts;
 use tanist_text::render::probe_error_line;
 
 /// How long `status` shows a report. For decisions, the policy sets a shorter limit.
@@ -66,7 +65,7 @@ pub(super) struct Observations {
     pub(super) leads: bool,
     pub(super) audit: Box<AuditReport>,
     pub(super) login_problems: LoginProblems,
-    pub(super) group_alerts: GroupAlerts,
+    pub(super) groups: GroupSummary,
     pub(super) node_records: NodeRecords,
     /// When Kafka last refused a change because of a missing right.
     denied_at: Option<Timestamp>,
@@ -94,7 +93,7 @@ impl Observations {
             leads: false,
             audit: Box::default(),
             login_problems: LoginProblems::default(),
-            group_alerts: GroupAlerts::new(),
+            groups: GroupSummary::default(),
             node_records: NodeRecords::default(),
             denied_at: None,
             report_due_at: Timestamp(0),

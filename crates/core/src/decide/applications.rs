@@ -1,5 +1,10 @@
 //! Recognises the topics of well-known applications by their names.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The topics that each consumer group reads.
+pub type TopicsByGroup = BTreeMap<String, BTreeSet<String>>;
+
 /// An application that keeps its own state in topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Application {

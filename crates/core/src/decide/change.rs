@@ -35,6 +35,7 @@ pub use self::recovery::recovery_stop;
 pub(super) use self::settings::{invalid_value, unknown_setting};
 pub use self::throttle::{ThrottleWatch, foreign_throttles, set_throttle};
 pub use self::undo::{check_undo, drains};
+use super::applications::TopicsByGroup;
 use super::balance::{Balance, Placement, PlacementRefusal, place_replicas};
 use super::count;
 use super::policy::Policy;
@@ -60,7 +61,7 @@ const MOVED_PARTITIONS_MAX: usize = 20_000;
 /// space.
 const SMALL_COPY_BYTES: u64 = 100_000_000;
 
-/// The brokers that are out of service for a while.
+/// What plans must spare: brokers that are out of service for a while, and applications.
 #[derive(Debug, Clone, Default)]
 pub struct PlannedWork {
     /// They get no replicas unless the request names them.
@@ -77,6 +78,8 @@ pub struct PlannedWork {
     pub orders_before_demotion: ReplicaOrders,
     /// For each broker, the partitions that have lost their replica on it during an open incident.
     pub lost_replicas: BTreeMap<BrokerId, PartitionSet>,
+    /// Only the leader knows the groups, and only those that it may describe.
+    pub topics_by_group: Arc<TopicsByGroup>,
 }
 
 /// Plans a request, or returns why that is not possible.

@@ -590,6 +590,17 @@ fn warning_text(warning: &ChangeWarning, names: &Topology) -> Text {
                 escape(application)
             )
         }
+        ChangeWarning::StopsStreams { applications } => text!(
+            "This will probably stop {}. A Kafka Streams application fails if its input gets more \
+             partitions than its internal topics have. It runs again only after a reset, which \
+             deletes its state. Ask its owners first, or create a new topic instead.",
+            join_and(applications.iter().map(|name| escape(name)))
+        ),
+        ChangeWarning::MayStopStreams { internal_topics } => text!(
+            "Kafka Streams seems to own {}, but Tanist does not know which topics that application \
+             reads. If it reads this one, more partitions stop it. Ask its owners first.",
+            super::risks::names(internal_topics)
+        ),
         ChangeWarning::NoCopyToSpare { replicas, min_isr } => text!(
             "With {} and min.insync.replicas={min_isr}, writes with acks=all stop whenever one \
              broker fails or restarts.",

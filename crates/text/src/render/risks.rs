@@ -484,7 +484,7 @@ pub(super) fn partitions(topics: &TopicCounts) -> String {
     format!("{partitions} of {} topics ({named}{rest})", topics.len())
 }
 
-fn names(topics: &BTreeSet<String>) -> String {
+pub(super) fn names(topics: &BTreeSet<String>) -> String {
     let named = topics.iter().take(TOPICS_MAX).map(|name| escape(name));
     match topics.len().saturating_sub(TOPICS_MAX) {
         0 => join_and(named),

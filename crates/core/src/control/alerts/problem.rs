@@ -92,7 +92,7 @@ impl<'a> Situation<'a> {
     ) -> Self {
         let reports = &step.observations.reports;
         let readings = step.observations.tracker.readings();
-        let group_alerts = &step.observations.group_alerts;
+        let group_alerts = &step.observations.groups.alerts;
         Self {
             snapshot,
             state: step.state,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::fixtures::{FOLLOWER, GONE, auto, failing_over, fence};
 use super::world::{VICTIM, World};
-use crate::control::event::{Event, NodeRole, PauseFile};
+use crate::control::event::{Event, GroupSummary, NodeRole, PauseFile};
 use crate::decide::fixture::{log_dir, log_dirs_reading};
 use crate::decide::policy::Policy;
 use tanist_model::ids::{BrokerId, NodeId, Term};
@@ -14,6 +14,14 @@ use tanist_model::observation::{Fact, ProbeError, ProbeKind};
 use tanist_model::record::Body;
 use tanist_model::topology::BrokerState;
 use tanist_text::render::alerts::AlertText;
+use tanist_text::render::groups::GroupAlerts;
+
+fn groups_read(alerts: GroupAlerts) -> Event {
+    Event::GroupsRead(GroupSummary {
+        alerts,
+        ..GroupSummary::default()
+    })
+}
 
 fn line(alert: &Notification) -> String {
     format!("{:?} {}: {}", alert.level, alert.key, alert.title)
@@ -257,13 +265,13 @@ fn alert_of_a_crash_names_only_a_full_disk() {
 fn stopped_consumer_group_raises_a_ticket_until_it_reads_again() {
     let mut world = auto();
     let text = AlertText::new("the consumer group billing has stopped", Vec::new());
-    world.event(Event::GroupAlerts([("groups-stopped", text)].into()));
+    world.event(groups_read([("groups-stopped", text)].into()));
     world.commit_for_seconds(2);
     assert_eq!(
         active(&world),
         ["Ticket groups-stopped: the consumer group billing has stopped"]
     );
-    world.event(Event::GroupAlerts([].into()));
+    world.event(groups_read([].into()));
     world.commit_for_seconds(70);
     assert_eq!(active(&world), [""; 0]);
 }
@@ -272,10 +280,10 @@ fn stopped_consumer_group_raises_a_ticket_until_it_reads_again() {
 fn new_leader_keeps_the_ticket_about_a_group_until_it_can_judge() {
     let mut world = auto();
     let text = AlertText::new("billing has stopped", Vec::new());
-    world.event(Event::GroupAlerts([("groups-stopped", text)].into()));
+    world.event(groups_read([("groups-stopped", text)].into()));
     world.commit_for_seconds(2);
     world.event(Event::Role(NodeRole::Leaderless(Term(4))));
-    world.event(Event::GroupAlerts([].into()));
+    world.event(groups_read([].into()));
     world.event(Event::Role(NodeRole::Leader(Term(5))));
     world.live(Duration::from_mins(5));
     assert_eq!(

@@ -1300,3 +1300,39 @@ fn drain_without_a_leader_names_the_awaited_broker() {
         assert!(awaited.iter().eq(&[BrokerId(1)]));
     }
 }
+
+#[test]
+fn more_partitions_warn_of_streams_applications() {
+    // t1 grows from 3 to 4 partitions.
+    let warnings = |changelog: &str, groups: &[(&str, &str)]| {
+        let mut cluster =
+            Cluster::parse(&format!("{SMALL}{changelog} led b1 of 1 isr 1 internal\n"));
+        let mut topology = cluster.topology().clone();
+        topology.topics.values_mut().last().unwrap().name = "app-v2-sums-changelog".to_owned();
+        cluster.set_topology(topology);
+        for (group, input) in groups {
+            Arc::make_mut(&mut cluster.work.topics_by_group)
+                .insert((*group).to_owned(), [(*input).to_owned()].into());
+        }
+
+        let request = ChangeRequest::Partitions {
+            topic: topic("t1"),
+            count: PartitionCount::To(4),
+        };
+        let mut warnings = cluster.plan(&request).unwrap().warnings;
+        warnings.retain(ChangeWarning::needs_approval);
+        warnings
+    };
+
+    let applications = ["app-v2".to_owned()].into();
+    assert_eq!(
+        warnings("p0..p2", &[("app-v2", "t1")]),
+        [ChangeWarning::StopsStreams { applications }]
+    );
+    assert_eq!(warnings("p0..p3", &[("app-v2", "t1")]), []);
+    assert_eq!(warnings("p0..p2", &[("app", "t1"), ("app-v2", "t2")]), []);
+    assert!(matches!(
+        warnings("p0..p2", &[])[..],
+        [ChangeWarning::MayStopStreams { .. }]
+    ));
+}

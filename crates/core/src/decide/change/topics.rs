@@ -1,6 +1,6 @@
 //! Requests for new topics and partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::ownership::OwnedField;
 use super::{Planner, count};
@@ -81,6 +81,7 @@ impl Planner<'_> {
                 application: application.name().to_owned(),
             });
         }
+        warnings.extend(self.streams_warnings(topic.text(), current..total));
 
         let step = ChangeStep::AddPartitions {
             topic: id,
@@ -88,6 +89,49 @@ impl Planner<'_> {
             replicas,
         };
         Ok(self.plan(Risk::Costly, vec![step], warnings))
+    }
+
+    /// Warns of the Kafka Streams applications that stop if their input gets these partitions.
+    ///
+    /// An internal topic needs as many partitions as its largest input, and Streams never adds any.
+    /// Its name begins with the application's ID, which is also the name of the consumer group.
+    fn streams_warnings(&self, input: &str, added: std::ops::Range<u32>) -> Vec<ChangeWarning> {
+        let groups = &self.cluster.work.topics_by_group;
+        let mut applications = BTreeSet::new();
+        let mut without_group = BTreeSet::new();
+        for (id, topic) in &self.cluster.topology.topics {
+            let name = topic.name.as_str();
+            if name == input || Application::of_topic(name) != Some(Application::Streams) {
+                continue;
+            }
+            if !added.contains(&count(self.cluster.partitions_of(*id).count())) {
+                continue;
+            }
+
+            let owner = name
+                .rmatch_indices('-')
+                .find_map(|(end, _)| groups.get_key_value(name.get(..end)?));
+            match owner {
+                Some((group, topics)) if topics.contains(input) => {
+                    applications.insert(group.clone());
+                }
+                Some((_, topics)) if !topics.is_empty() => {}
+                Some(_) | None => {
+                    without_group.insert(name.to_owned());
+                }
+            }
+        }
+
+        let mut warnings = Vec::new();
+        if !applications.is_empty() {
+            warnings.push(ChangeWarning::StopsStreams { applications });
+        }
+        if !without_group.is_empty() {
+            warnings.push(ChangeWarning::MayStopStreams {
+                internal_topics: without_group,
+            });
+        }
+        warnings
     }
 
     pub(super) fn create_topic(

@@ -232,6 +232,9 @@ fn concern(warning: &ChangeWarning) -> Option<&'static str> {
         ChangeWarning::KeysMoveToOtherPartitions => {
             "records with the same key go to another partition"
         }
+        ChangeWarning::StopsStreams { .. } | ChangeWarning::MayStopStreams { .. } => {
+            "a Kafka Streams application can stop"
+        }
         ChangeWarning::EndsFailover => "failed leaders are no longer replaced",
         _ => return None,
     })

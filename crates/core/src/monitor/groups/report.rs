@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::cause::{CoordinatorState, KafkaHealth};
 use super::position::Position;
 use super::{ABANDONED_AFTER, Group, wall_ms};
+use crate::decide::applications::TopicsByGroup;
 use crate::decide::disk_growth::Retention;
 use tanist_model::ids::{Offset, PartitionId, TopicId};
 use tanist_model::operator::group::{
@@ -88,6 +89,14 @@ impl GroupReport {
 
         view.groups.truncate(ROWS_MAX);
         OperatorResponse::Groups(Box::new(view))
+    }
+
+    /// Returns the topics that each group reads.
+    pub fn topics_by_group(&self) -> TopicsByGroup {
+        let groups = self.all.groups.iter();
+        groups
+            .map(|group| (group.name.clone(), group.topics.clone()))
+            .collect()
     }
 
     /// Returns one alert for all groups that have stopped, and one for all that lose records. In
