@@ -442,6 +442,11 @@ pub enum NotFound {
         /// The most similar one comes first.
         similar: Vec<String>,
     },
+    /// The group exists, but is no consumer group.
+    UnwatchedGroup {
+        name: String,
+        kind: group::UnwatchedGroup,
+    },
     /// The topic has fewer partitions.
     Partition {
         partition: NamedPartition,

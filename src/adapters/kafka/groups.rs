@@ -20,7 +20,7 @@ use tanist_core::monitor::groups::{
     Commit, DescribedGroup, GroupsReading, LogRange, TimeAnswers, TimeQuestions,
 };
 use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
-use tanist_model::operator::group::{GroupState, ReadingCost};
+use tanist_model::operator::group::{GroupState, ReadingCost, UnwatchedGroup};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::Topology;
 
@@ -65,6 +65,7 @@ struct PartitionNames<'a> {
 struct GroupsOfBroker {
     groups: BTreeMap<String, DescribedGroup>,
     denied: Vec<String>,
+    unwatched: BTreeMap<String, UnwatchedGroup>,
 }
 
 impl GroupReader {
@@ -108,11 +109,17 @@ impl GroupReader {
         let answers = join_all(answers).await;
         let mut reading = GroupsReading::default();
         for (broker, answer) in answers {
-            let Some(GroupsOfBroker { groups, denied }) = answer else {
+            let Some(GroupsOfBroker {
+                groups,
+                denied,
+                unwatched,
+            }) = answer
+            else {
                 reading.silent_brokers.insert(broker);
                 continue;
             };
             reading.groups.extend(groups);
+            reading.unwatched.extend(unwatched);
             self.denied
                 .extend(denied.into_iter().map(|name| (name, now)));
         }
@@ -295,7 +302,15 @@ impl Link {
         listed.retain(|group| {
             group.name.len() <= NAME_BYTES_MAX && !denied.contains_key(&group.name)
         });
+
         let mut found = GroupsOfBroker::default();
+        for group in &listed {
+            if let GroupProtocol::Unwatched(kind) = group.protocol {
+                found.unwatched.insert(group.name.clone(), kind);
+            }
+        }
+        listed.retain(|group| !found.unwatched.contains_key(&group.name));
+
         for some in listed.chunks(GROUPS_PER_REQUEST) {
             let all: Vec<String> = some.iter().map(|group| group.name.clone()).collect();
             let commits = self

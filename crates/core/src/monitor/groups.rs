@@ -31,7 +31,9 @@ pub(super) use report::ROWS_MAX;
 use tanist_model::broker_setting::AUTHORIZER;
 use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::observation::TopicSettings;
-use tanist_model::operator::group::{GroupState, GroupsView, JumpKind, Member, ReadingCost};
+use tanist_model::operator::group::{
+    GroupState, GroupsView, JumpKind, Member, ReadingCost, UnwatchedGroup,
+};
 use tanist_model::operator::risk::NoOffsetsTopic;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topology};
@@ -66,6 +68,7 @@ pub struct GroupsReading {
     /// When the logs were read, in milliseconds since 1970 UTC.
     pub wall_ms: u64,
     pub groups: BTreeMap<String, DescribedGroup>,
+    pub unwatched: BTreeMap<String, UnwatchedGroup>,
     /// The number of groups that Tanist may not describe.
     pub denied: usize,
     /// The brokers that have not listed their groups.
@@ -355,6 +358,11 @@ impl GroupMonitor {
         } = *context;
         let all = GroupsView {
             denied,
+            share_groups: reading
+                .unwatched
+                .values()
+                .filter(|kind| **kind == UnwatchedGroup::Share)
+                .count(),
             shows_all,
             no_offsets_topic,
             silent_brokers,
@@ -366,6 +374,7 @@ impl GroupMonitor {
         GroupReport {
             all: report::with_groups(all, views),
             log_starts,
+            unwatched: reading.unwatched,
         }
     }
 }

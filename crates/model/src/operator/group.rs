@@ -37,6 +37,9 @@ pub struct GroupsView {
     pub not_known: usize,
     /// The number of groups that Kafka lists, but that Tanist may not describe.
     pub denied: usize,
+    /// The number of share groups in the cluster. Their lag is not known.
+    #[serde(default)]
+    pub share_groups: usize,
     /// Whether Kafka is known to have no authorizer. Otherwise, it may hide groups from Tanist's
     /// user.
     pub shows_all: bool,
@@ -45,6 +48,16 @@ pub struct GroupsView {
     pub silent_brokers: BTreeSet<BrokerId>,
     pub read_wall_ms: u64,
     pub cost: ReadingCost,
+}
+
+/// A kind of group that commits no offsets, so that Tanist cannot follow it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum UnwatchedGroup {
+    /// KIP-932.
+    Share,
+    /// For example the workers of Kafka Connect.
+    NoConsumers,
 }
 
 /// What it has cost the brokers to answer once about all groups.

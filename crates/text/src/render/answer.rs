@@ -261,6 +261,7 @@ fn not_found_text(what: &NotFound) -> Text {
             text!("{broker} is not in maintenance: see `tanist maintenance list`")
         }
         NotFound::Group { name, similar } => groups::not_found(name, similar).into(),
+        NotFound::UnwatchedGroup { name, kind } => groups::unwatched(name, *kind),
         NotFound::Change(change) => {
             text!("{change} does not exist: see `{}`", actions::list_changes())
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tanist_model::operator::group::{
     CommitJump, Diagnosis, GroupPartition, GroupState, GroupView, GroupsView, JumpKind, LagCause,
-    Member, MissingEvidence, Pace, Progress, Rates, Standing,
+    Member, MissingEvidence, Pace, Progress, Rates, Standing, UnwatchedGroup,
 };
 use tanist_model::operator::risk::Risk;
 
@@ -179,6 +179,13 @@ pub fn blind_spots(view: &GroupsView) -> Vec<String> {
     } else if view.count == 0 && !view.shows_all {
         lines
             .push("Kafka hides groups from users that lack the right Describe on them.".to_owned());
+    }
+
+    if view.share_groups > 0 {
+        lines.push(format!(
+            "The cluster has {}, whose lag Tanist does not know.",
+            count_text(view.share_groups, "share group")
+        ));
     }
 
     if !view.silent_brokers.is_empty() {
@@ -619,6 +626,23 @@ fn chosen_name(name: &str) -> String {
         name.to_owned()
     } else {
         quoted(&name.replace('[', "(").replace(']', ")"))
+    }
+}
+
+pub(super) fn unwatched(name: &str, kind: UnwatchedGroup) -> Text {
+    let group = chosen_name(name);
+    match kind {
+        UnwatchedGroup::Share => text!(
+            "{group} is a share group, so Tanist does not know its lag. Ask Kafka: {}",
+            actions::command(format!(
+                "kafka-share-groups.sh --bootstrap-server KAFKA:9092 --describe --group {}",
+                shell_word(name)
+            ))
+        ),
+        UnwatchedGroup::NoConsumers => text!(
+            "{group} is not a consumer group, so it has no lag. Kafka Connect and Schema Registry \
+             use such groups to coordinate their workers."
+        ),
     }
 }
 

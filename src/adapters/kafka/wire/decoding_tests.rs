@@ -99,8 +99,8 @@ fn sample_of_each_answer_is_decoded_completely() {
         ListPartitionReassignments v0: [Reassigning { partition: TopicPartition { topic: "t", partition: 0 }, replicas: [1, 2, 3], adding: [3], removing: [1] }] throttle=0 error=None message=Some("")
         DescribeConfigs v4: Settings { found: [Setting { of: Topic("t"), name: "min.insync.replicas", value: Some("2"), is_own: true }], refused: [(Broker(3), ClusterAuthorizationFailed)] } throttle=0 error=None message=None
         DescribeAcls v3: {AclResource { kind: Cluster, is_prefix: false, name: "*" }, AclResource { kind: Topic, is_prefix: false, name: "*" }, AclResource { kind: Topic, is_prefix: true, name: "audit-" }, AclResource { kind: Group, is_prefix: false, name: "readers" }} throttle=0 error=None message=Some("")
-        ListGroups v4: [ListedGroup { name: "readers", state: Stable, protocol: Classic }] throttle=0 error=None message=None
-        ListGroups v5: [ListedGroup { name: "readers", state: Stable, protocol: Consumer }] throttle=0 error=None message=None
+        ListGroups v4: [ListedGroup { name: "readers", state: Stable, protocol: Classic }, ListedGroup { name: "workers", state: Stable, protocol: Unwatched(NoConsumers) }] throttle=0 error=None message=None
+        ListGroups v5: [ListedGroup { name: "readers", state: Stable, protocol: Consumer }, ListedGroup { name: "workers", state: Stable, protocol: Unwatched(NoConsumers) }] throttle=0 error=None message=None
         DescribeGroups v5: [("readers", Ok([(Member { id: "", name: "app", host: "10.0.0.7" }, [TopicPartition { topic: "t", partition: 3 }]), (Member { id: "", name: "app", host: "10.0.0.7" }, [])]))] throttle=0 error=None message=None
         ConsumerGroupDescribe v0: [("readers", Ok([(Member { id: "", name: "app-1", host: "" }, [TopicPartition { topic: "t", partition: 3 }])])), ("secret", Err(GroupAuthorizationFailed))] throttle=0 error=None message=None
         OffsetFetch v8: [("readers", Ok([(TopicPartition { topic: "orders", partition: 0 }, 7, None)]))] throttle=0 error=None message=None

@@ -14,7 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError};
-use tanist_model::operator::group::{GroupState, Member};
+use tanist_model::operator::group::{GroupState, Member, UnwatchedGroup};
 
 /// A group in a coordinator's answer to `ListGroups`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +34,7 @@ pub enum GroupProtocol {
     Consumer,
     /// KIP-1071.
     Streams,
+    Unwatched(UnwatchedGroup),
 }
 
 /// The answer or the error for each group, by its name.
@@ -46,7 +47,7 @@ pub type Members = Vec<(Member, Vec<TopicPartition>)>;
 pub type Commits = Vec<(TopicPartition, i64, Option<i32>)>;
 
 impl Connection {
-    /// Returns the groups of consumers that this broker coordinates. Without the right `Describe`
+    /// Returns the groups that this broker coordinates. Without the right `Describe`
     /// on the cluster, Kafka lists only those that the user may describe.
     pub async fn groups(&self, within: Duration) -> Result<Answer<Vec<ListedGroup>>, WireError> {
         self.call(
@@ -132,8 +133,8 @@ pub(super) fn decode_groups(
             ("streams", _) => GroupProtocol::Streams,
             ("classic" | "", "consumer") => GroupProtocol::Classic,
             ("classic" | "", "") => GroupProtocol::None,
-            // Share groups and the workers of Kafka Connect commit no offsets.
-            _ => return Ok(None),
+            ("share", _) => GroupProtocol::Unwatched(UnwatchedGroup::Share),
+            _ => GroupProtocol::Unwatched(UnwatchedGroup::NoConsumers),
         };
         let state = match state.as_str() {
             "Empty" | "Dead" => GroupState::Empty,
@@ -141,11 +142,11 @@ pub(super) fn decode_groups(
             _ => GroupState::Rebalancing,
         };
 
-        Ok(Some(ListedGroup {
+        Ok(ListedGroup {
             name,
             state,
             protocol,
-        }))
+        })
     })?;
 
     reader.tags()?;
@@ -153,7 +154,7 @@ pub(super) fn decode_groups(
         throttle_ms,
         error,
         message: None,
-        body: groups.into_iter().flatten().collect(),
+        body: groups,
     })
 }
 

@@ -12,7 +12,7 @@ use crate::decide::disk_growth::Retention;
 use tanist_model::ids::{Offset, PartitionId, TopicId};
 use tanist_model::operator::group::{
     CommitJump, GroupPartition, GroupQuery, GroupState, GroupView, GroupsView, JumpKind, LagCause,
-    MemberView, Pace, Progress, RetentionRisk, Standing,
+    MemberView, Pace, Progress, RetentionRisk, Standing, UnwatchedGroup,
 };
 use tanist_model::operator::{NotFound, OperatorResponse};
 use tanist_model::similar::similar;
@@ -40,6 +40,7 @@ const REPARTITION_SUFFIXES: [&str; 3] = [
 pub struct GroupReport {
     /// All groups with all their members and partitions.
     pub all: GroupsView,
+    pub unwatched: BTreeMap<String, UnwatchedGroup>,
     /// The oldest offset of each partition that was read.
     pub log_starts: BTreeMap<PartitionId, Offset>,
 }
@@ -47,6 +48,13 @@ pub struct GroupReport {
 impl GroupReport {
     /// Answers [`RequestBody::Groups`](tanist_model::operator::RequestBody::Groups).
     pub fn answer(&self, query: &GroupQuery) -> OperatorResponse {
+        if let Some(name) = &query.name
+            && let Some(&kind) = self.unwatched.get(name)
+        {
+            let name = name.clone();
+            return OperatorResponse::NotFound(NotFound::UnwatchedGroup { name, kind });
+        }
+
         let all = &self.all;
         let named = all
             .groups

@@ -558,6 +558,16 @@ fn start_of_the_log_warns_if_the_retention_is_not_known() {
     assert!(sentences(&world.watch(1).pop().unwrap()).contains("will soon delete records of t1"));
 }
 
+fn show(report: &GroupReport, name: Option<&str>) -> String {
+    answer(
+        &report.answer(&GroupQuery {
+            name: name.map(str::to_owned),
+            topics: [].into(),
+        }),
+        Style::plain(110),
+    )
+}
+
 #[test]
 fn answers_show_members_and_partitions_until_the_group_is_deleted() {
     let mut world = World::new();
@@ -565,15 +575,6 @@ fn answers_show_members_and_partitions_until_the_group_is_deleted() {
     world.reads[2..].fill(0);
     let mut report = world.watch(4).pop().unwrap();
     report.all.denied = 2;
-    let show = |report: &GroupReport, name: Option<&str>| {
-        answer(
-            &report.answer(&GroupQuery {
-                name: name.map(str::to_owned),
-                topics: [].into(),
-            }),
-            Style::plain(110),
-        )
-    };
 
     let before = show(&report, None) + "\n" + &show(&report, Some("billing"));
     world.is_deleted = true;
@@ -959,4 +960,29 @@ fn offsets_partition_follows_the_hash_code_of_java() {
         ["hello", "polygenelubricants"].map(|name| offsets_partition(name, 50)),
         [Some(22), Some(0)]
     );
+}
+
+#[test]
+fn other_kinds_of_groups_are_not_called_deleted() {
+    let reading = GroupsReading {
+        unwatched: [
+            ("workers".to_owned(), UnwatchedGroup::Share),
+            ("connect".to_owned(), UnwatchedGroup::NoConsumers),
+        ]
+        .into(),
+        ..GroupsReading::default()
+    };
+    let context = GroupContext::default();
+    let report = GroupMonitor::default().report(reading, &context, ReadingCost::default());
+
+    let answers = [Some("workers"), Some("connect"), None].map(|name| show(&report, name));
+    expect![[r#"
+        workers is a share group, so Tanist does not know its lag. Ask Kafka:
+          kafka-share-groups.sh --bootstrap-server KAFKA:9092 --describe --group workers
+        connect is not a consumer group, so it has no lag. Kafka Connect and Schema Registry use such groups to
+          coordinate their workers.
+        Tanist sees no consumer groups.
+        Kafka hides groups from users that lack the right Describe on them.
+        The cluster has 1 share group, whose lag Tanist does not know.
+    "#]].assert_eq(&answers.concat());
 }
