@@ -367,7 +367,7 @@ async fn printed_commands_abort_the_open_transaction(testbed: &Testbed) {
 async fn run_transactions_tool(cluster: &Cluster, printed: &str) -> String {
     let address = cluster.broker_address(B4, Listener::Clients).unwrap();
     let arguments = printed.replace("KAFKA:9092", &address.to_string());
-    let mut tool = cluster.transactions_tool();
+    let mut tool = cluster.tool("TransactionsCommand");
     tool.args(arguments.split_whitespace());
 
     let output = tokio::time::timeout(PATIENCE, tool.output())

@@ -12,6 +12,7 @@
 mod acls;
 #[path = "../common/alone.rs"]
 mod alone;
+mod applications;
 mod attacks;
 mod drain;
 mod dry_runs;
@@ -30,6 +31,7 @@ mod restarts;
 mod rolling;
 #[path = "../common/skip.rs"]
 mod skip;
+mod storage;
 mod testbed;
 
 mod runner;
@@ -118,6 +120,30 @@ const FAILED_DIRECTORY: Group = Group {
         log_dirs::failed_directory_is_named_until_it_is_repaired
     )],
     ..TWO_DISKS
+};
+
+/// Features and applications that the other clusters lack.
+const APPLICATIONS: Group = Group {
+    name: "applications",
+    cluster: storage::tiered_cluster,
+    trio: |_| mode_auto(),
+    cases: &[
+        case!(storage::only_the_local_retention_keeps_remote_records),
+        case!(applications::more_partitions_warn_of_the_streams_application),
+        case!(applications::state_without_compaction_is_a_risk),
+        case!(applications::share_group_is_called_one),
+    ],
+};
+
+/// Each broker has a small volume of its own.
+const SMALL_DISKS: Group = Group {
+    name: "small-disks",
+    cluster: || freezable_disks(3),
+    trio: |_| mode_auto(),
+    cases: &[
+        case!(storage::broker_with_an_empty_disk_is_healthy_once_in_sync),
+        case!(storage::full_disk_is_named_before_and_after_the_crash),
+    ],
 };
 
 /// The trio has an `isolate.command`.
@@ -255,6 +281,8 @@ fn main() -> ExitCode {
     for group in [
         TWO_DISKS,
         FAILED_DIRECTORY,
+        APPLICATIONS,
+        SMALL_DISKS,
         STALLED_DISK,
         LONG_HANG,
         HARMLESS,

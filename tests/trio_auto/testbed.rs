@@ -330,6 +330,33 @@ impl Testbed {
         );
     }
 
+    /// Repeats a command on each node until its answer has these words. Prints the last answer, and
+    /// returns it as one line.
+    pub(crate) async fn await_words(&self, command: &[&str], words: &str) -> String {
+        let mut shown = String::new();
+        let mut line = String::new();
+        for node in NODE_IDS {
+            until(
+                &format!("{words:?} in {command:?} on n{node}"),
+                async || {
+                    let output = self.trio.run_command(node, command).await.ok()?;
+                    shown = output.stdout + &output.stderr;
+                    line = shown.split_whitespace().collect::<Vec<_>>().join(" ");
+                    line.contains(words).then_some(())
+                },
+            )
+            .await;
+        }
+
+        println!("$ tanist {}\n{shown}", command.join(" "));
+        line
+    }
+
+    /// Returns the address of a broker for clients.
+    pub(crate) fn bootstrap(&self) -> String {
+        self.cluster.bootstrap(tanist_lab::Listener::Clients)[0].to_string()
+    }
+
     pub(crate) async fn status(&self, id: u8) -> Option<StatusView> {
         let answer = self.trio.status(id).await?;
         Some(serde_json::from_value(answer.get("status")?.clone()).expect("can parse the status"))

@@ -117,14 +117,14 @@ impl Cluster {
         self.folder.path()
     }
 
-    /// Returns the command that `kafka-transactions.sh` of this release runs. Maven has the tool,
-    /// but not the script.
-    pub fn transactions_tool(&self) -> tokio::process::Command {
+    /// Returns the command for a tool of this release, such as `TransactionsCommand`. Maven has the
+    /// tools, but not their scripts.
+    pub fn tool(&self, class: &str) -> tokio::process::Command {
         let mut command = tokio::process::Command::new("java");
         command
             .args(JVM_OPTIONS)
             .args(self.jars.java_arguments())
-            .arg("org.apache.kafka.tools.TransactionsCommand")
+            .arg(format!("org.apache.kafka.tools.{class}"))
             .kill_on_drop(true);
         command
     }

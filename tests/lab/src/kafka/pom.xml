@@ -39,6 +39,24 @@
     </plugins>
   </build>
   <profiles>
+    <!-- LocalTieredStorage, which keeps tiered storage in a folder. Other releases have it in another JAR. -->
+    <profile>
+      <id>tiered-storage</id>
+      <activation>
+        <property>
+          <name>kafka.version</name>
+          <value>4.4.0</value>
+        </property>
+      </activation>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>kafka-storage</artifactId>
+          <version>${kafka.version}</version>
+          <classifier>test-fixtures</classifier>
+        </dependency>
+      </dependencies>
+    </profile>
     <profile>
       <id>reload4j</id>
       <dependencies>
