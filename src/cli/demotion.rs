@@ -98,6 +98,11 @@ pub(super) async fn await_maintenance(
         {
             writeln!(out, "{}", text.plain())?;
         }
+        for change in &status.changes {
+            if is_demotion(change) && change.blocking_followers().is_some() {
+                writeln!(out, "{}", render::change_line(change).plain())?;
+            }
+        }
     }
 
     // Scripts must notice that the leaders have not moved.
@@ -110,6 +115,10 @@ pub(super) async fn await_maintenance(
 
 async fn await_leaders(node: &mut ApiEndpoint) -> anyhow::Result<Box<StatusView>> {
     let moves_leaders = |change: &ChangeSummary| {
+        if change.blocking_followers().is_some() {
+            return false;
+        }
+
         // The guard often holds a step back for a moment.
         let goes_on = matches!(
             change.waits,

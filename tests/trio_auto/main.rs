@@ -33,6 +33,7 @@ mod rolling;
 mod skip;
 mod storage;
 mod testbed;
+mod throttle;
 
 mod runner;
 
@@ -144,6 +145,15 @@ const SMALL_DISKS: Group = Group {
         case!(storage::broker_with_an_empty_disk_is_healthy_once_in_sync),
         case!(storage::full_disk_is_named_before_and_after_the_crash),
     ],
+};
+
+/// A group of its own, because the case leaves a throttle behind if it fails.
+const THROTTLE: Group = Group {
+    name: "throttle",
+    cases: &[case!(
+        throttle::demotion_waits_for_a_throttle_below_the_traffic
+    )],
+    ..THREE_BROKERS
 };
 
 /// The trio has an `isolate.command`.
@@ -283,6 +293,7 @@ fn main() -> ExitCode {
         FAILED_DIRECTORY,
         APPLICATIONS,
         SMALL_DISKS,
+        THROTTLE,
         STALLED_DISK,
         LONG_HANG,
         HARMLESS,

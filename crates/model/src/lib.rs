@@ -37,6 +37,7 @@ pub mod canonical_json;
 pub mod chain;
 pub mod change;
 pub mod checkup;
+pub mod copying;
 pub mod cost;
 pub mod demotion;
 pub mod exact;

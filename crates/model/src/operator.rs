@@ -37,6 +37,7 @@ use super::change::{
     ChangeCommand, ChangeId, ChangeRefusal, ChangeRequest, ChangeSummary, ChangeView,
 };
 use super::checkup::CheckupView;
+use super::copying::BlockingFollowers;
 use super::ids::{BrokerId, Digest, IncidentId, NodeId, Person, RecordIndex, RequestId, Term};
 use super::maintenance::Maintenances;
 use super::notification::AlertLevel;
@@ -324,6 +325,9 @@ pub enum OperatorResponse {
     PendingApproval {
         plan: PlanDigest,
         approvals_needed: u8,
+        /// The approval accepts that writes would wait for these brokers.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        blocking_followers: Option<BlockingFollowers>,
     },
     Superseded {
         plan: PlanDigest,

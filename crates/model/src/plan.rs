@@ -4,13 +4,14 @@
 
 mod choice;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::change::{ChangeId, ChangeStage, ChangeStep};
+use super::copying::CopyObstacle;
 use super::fast_failover::LeftInIsr;
 use super::finding::FindingKind;
 use super::ids::{Actor, BrokerId, Digest, IncidentId, LeaderEpoch, PartitionId, Person};
@@ -110,6 +111,9 @@ pub enum Origin {
         change: ChangeId,
         stage: ChangeStage,
         by: Actor,
+        /// See [`Change::accepted_obstacles`](crate::change::Change::accepted_obstacles).
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        despite: BTreeSet<CopyObstacle>,
     },
 }
 

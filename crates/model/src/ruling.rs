@@ -6,6 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::copying::BlockingFollowers;
 use super::ids::{BrokerId, IncidentId, PartitionId, Rack};
 use super::plan::Risk;
 use super::time::Millis;
@@ -24,11 +25,23 @@ pub enum GuardRuling {
         /// How long the plan waits for approval.
         #[serde(with = "Millis", rename = "expires_in_ms")]
         expires_in: Duration,
-        /// A leader that does not copy from others, and that the plan makes an in-sync follower.
+        /// The approval accepts that writes would wait for these brokers.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        blocking_follower: Option<BrokerId>,
+        blocking_followers: Option<BlockingFollowers>,
     },
     Held(Vec<Objection>),
+}
+
+impl GuardRuling {
+    /// Returns the brokers that would block writes as followers if a person approved the plan.
+    pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
+        match self {
+            Self::NeedsApproval {
+                blocking_followers, ..
+            } => blocking_followers.as_ref(),
+            Self::Allowed | Self::Held(_) => None,
+        }
+    }
 }
 
 /// One reason why the guard stops a plan.
@@ -84,6 +97,8 @@ pub enum Objection {
         partition: PartitionId,
         target: BrokerId,
     },
+    /// A new leader would wait for members of its ISR. A person can override this objection.
+    CannotCopy(BlockingFollowers),
     /// The new order would change the set of replicas, or elect another leader than the plan says.
     NotAPermutation {
         partition: PartitionId,

@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::broker_record::{BrokerOutage, BrokerRecord, EARLIER_OUTAGES_KEPT_FOR, Eligibility};
+use super::copying::{CopyObstacle, ExhaustedThrottle};
 use super::fast_failover::KafkaRelease;
 use super::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, TopicId};
 use super::json::is_default;
@@ -67,14 +68,16 @@ pub struct Snapshot {
     /// Topics whose settings name throttled replicas.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub throttled_topics: BTreeSet<TopicId>,
-    /// Brokers whose throttle as a follower is below their traffic, with the topics that it applies
-    /// to.
+    /// Brokers whose throttle as a follower is below their traffic.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub exhausted_throttles: BTreeMap<BrokerId, BTreeSet<TopicId>>,
+    pub exhausted_throttles: BTreeMap<BrokerId, ExhaustedThrottle>,
     /// In-sync followers that have lacked records for seconds, with the partitions whose writes
     /// wait for them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stalled_followers: BTreeMap<BrokerId, PartitionSet>,
+    /// Brokers that copy from no leader, with the signs of that in the whole cluster.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub not_copying: BTreeMap<BrokerId, BTreeSet<CopyObstacle>>,
     /// Constraints from Tanist's own replicated state.
     pub constraints: ActiveConstraints,
     pub missing: BTreeSet<MissingData>,
@@ -111,14 +114,6 @@ impl Snapshot {
         self.stalled_followers
             .get(&follower)
             .is_some_and(|partitions| partitions.contains(id))
-    }
-
-    /// Returns whether a throttle would keep this follower from fetching in a new leader epoch of
-    /// the partition.
-    pub fn throttle_would_stall(&self, follower: BrokerId, id: &PartitionId) -> bool {
-        self.exhausted_throttles
-            .get(&follower)
-            .is_some_and(|topics| topics.contains(&id.topic))
     }
 
     /// Returns the broker's recorded outage, or `None` if it has none.

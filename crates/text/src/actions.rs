@@ -281,6 +281,18 @@ pub fn approve_change(change: ChangeId) -> Text {
     )
 }
 
+/// Offers `tanist approve` for a change that the guard holds. The reader must fill in the reason.
+pub fn override_guard(change: ChangeId) -> Text {
+    let request = ChangeCommand::Approve {
+        change,
+        reason: Some(Reason::to_fill_in()),
+    };
+    tanist(
+        &format!("approve {change} --reason TEXT"),
+        RequestBody::Change(request),
+    )
+}
+
 /// Offers `tanist reject` for a change. The reader must fill in the reason.
 pub fn reject_change(change: ChangeId) -> Text {
     let request = ChangeCommand::Reject {

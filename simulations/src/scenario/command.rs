@@ -112,6 +112,8 @@ pub enum ChangeAction {
     /// Recovers the partitions without a leader: all, or those with a replica on this broker.
     Recover(Option<BrokerId>),
     Approve,
+    /// Approves with a reason, which lets leaders move although followers cannot copy.
+    Override,
     Reject,
     Pause,
     Resume,
@@ -135,6 +137,7 @@ impl fmt::Display for ChangeAction {
             Self::Recover(None) => f.write_str("recover all"),
             Self::Recover(Some(broker)) => write!(f, "recover {broker}"),
             Self::Approve => f.write_str("approve"),
+            Self::Override => f.write_str("override"),
             Self::Reject => f.write_str("reject"),
             Self::Pause => f.write_str("pause"),
             Self::Resume => f.write_str("resume"),

@@ -273,6 +273,7 @@ fn parse_change<'a>(
             rest,
         ),
         ["approve", rest @ ..] => (ChangeAction::Approve, rest),
+        ["override", rest @ ..] => (ChangeAction::Override, rest),
         ["reject", rest @ ..] => (ChangeAction::Reject, rest),
         ["pause", rest @ ..] => (ChangeAction::Pause, rest),
         ["resume", rest @ ..] => (ChangeAction::Resume, rest),

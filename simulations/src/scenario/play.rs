@@ -745,6 +745,12 @@ fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option
                 reason: None,
             });
         }
+        ChangeAction::Override => {
+            return Some(ChangeCommand::Approve {
+                change: newest()?,
+                reason: Some(reason),
+            });
+        }
         ChangeAction::Reject => {
             return Some(ChangeCommand::Reject {
                 change: newest()?,

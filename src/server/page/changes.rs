@@ -291,6 +291,18 @@ pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
                 a href="/sign-in" { "Sign in" } " as an approver to start it."
             }
         },
+        ChangeStatus::Running if summary.blocking_followers().is_some() => {
+            let anyway = RequestBody::Change(ChangeCommand::Approve {
+                change,
+                reason: Some(Reason::to_fill_in()),
+            });
+            html! {
+                @if !is_own {
+                    (with_reason(visitor, &anyway, "/change/approve/reason", "Move leaders anyway"))
+                }
+                (reject(visitor, change, "End"))
+            }
+        }
         ChangeStatus::Running => {
             let pause = RequestBody::Change(ChangeCommand::Pause {
                 change,

@@ -11,9 +11,9 @@ use crate::secrets;
 use crate::wait::Wait;
 use crate::{BrokerId, LabError, LabRequests, Listener};
 use tanist::adapters::kafka::wire::{
-    Connection, ElectionKind, Endpoint, Options, Order, PartitionOutcome, PartitionView,
-    Reassigning, ReplicationFactorChange, ResponseError, Rights, TopicFilter, TopicPartition,
-    TopicView, WireError,
+    Configured, Connection, ElectionKind, Endpoint, Options, Order, PartitionOutcome,
+    PartitionView, Reassigning, ReplicationFactorChange, ResponseError, Rights, TopicFilter,
+    TopicPartition, TopicView, WireError,
 };
 use tanist_model::change::TopicToCreate;
 use tanist_model::ids::BrokerEpoch;
@@ -368,6 +368,28 @@ impl AdminClient {
             .elect(ElectionKind::Preferred, &partitions, CALL_TIMEOUT)
             .await;
         check_outcomes("elect", answer.map(|answer| answer.body))
+    }
+
+    /// Gives all these settings the same value, or removes them, as another tool would.
+    pub async fn set_all(
+        &self,
+        owner: &Configured,
+        names: &[&str],
+        value: Option<&str>,
+    ) -> Result<(), LabError> {
+        let settings: Vec<_> = names.iter().map(|name| (*name, value)).collect();
+        let answer = match self.controller.alter(owner, &settings, CALL_TIMEOUT).await {
+            Ok(answer) => match answer.body.iter().find_map(|outcome| outcome.error) {
+                Some(error) => error.to_string(),
+                None => return Ok(()),
+            },
+            Err(error) => error_chain(&error),
+        };
+
+        Err(LabError::Kafka {
+            action: format!("change the settings of {owner:?}"),
+            answer,
+        })
     }
 
     /// Makes the first replica of each partition its leader. It is no error if it leads already.

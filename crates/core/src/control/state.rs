@@ -608,7 +608,7 @@ impl State {
                     plan: plan.clone(),
                     expires_at: *expires_at,
                     approvals_required: *approvals_needed,
-                    blocking_follower: decision.blocking_follower(),
+                    blocking_followers: decision.blocking_followers().cloned(),
                     approvals: BTreeSet::new(),
                     record: self.head.index,
                 };

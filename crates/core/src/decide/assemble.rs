@@ -7,9 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::detect::detect_broker;
 use super::policy::{METADATA_LAG_AGE_MAX, Policy};
 use super::readings::{BrokerLogEnds, Readings, per_replica};
 use super::votes;
+use tanist_model::copying::CopyObstacle;
 use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, NodeId, PartitionId};
@@ -84,6 +86,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         throttled_topics: readings.throttled_topics().copied().collect(),
         exhausted_throttles: readings.exhausted_throttles(),
         stalled_followers: stalled_followers(readings),
+        not_copying: BTreeMap::new(),
         known_directories: known_directories(readings),
         untested_releases: untested_releases(readings),
         constraints: inputs.constraints.clone(),
@@ -93,6 +96,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
     snapshot.just_unfenced = just_unfenced(&snapshot, readings, inputs.now, policy);
     snapshot.missing = missing(&snapshot, inputs, policy);
     drop_accepted_stops(&mut snapshot);
+    snapshot.not_copying = not_copying(&snapshot, policy);
     snapshot
 }
 
@@ -152,6 +156,79 @@ fn stalled_followers(readings: &Readings) -> BTreeMap<BrokerId, PartitionSet> {
         .into_iter()
         .map(|(follower, ids)| (follower, ids.into_iter().collect()))
         .collect()
+}
+
+/// This needs all partitions, which the snapshot in a record no longer has.
+fn not_copying(snapshot: &Snapshot, policy: &Policy) -> BTreeMap<BrokerId, BTreeSet<CopyObstacle>> {
+    let mut brokers = BTreeMap::new();
+    for (&broker, load) in &snapshot.loads {
+        let mut causes = BTreeSet::new();
+        if let Some(kind) = failure_as_follower(broker, snapshot, policy) {
+            causes.insert(CopyObstacle::Finding(kind));
+        }
+
+        let gets_writes =
+            load.partitions_led > 0 && load.bytes_in_per_sec.is_some_and(|rate| rate > 0);
+        if gets_writes && has_left_isrs(broker, load, snapshot) {
+            causes.insert(CopyObstacle::LeftIsrs);
+        }
+
+        if !causes.is_empty() {
+            brokers.insert(broker, causes);
+        }
+    }
+    brokers
+}
+
+fn failure_as_follower(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<FindingKind> {
+    // Snapshots are taken all the time, so healthy brokers get no diagnosis here.
+    let has_sign = snapshot
+        .reports
+        .values()
+        .filter_map(|received| received.report.brokers.get(&broker))
+        .any(|seen| seen.gray_failure.is_some() || seen.metadata_lag.state.is_lagging());
+    if !has_sign {
+        return None;
+    }
+
+    let kind = detect_broker(broker, snapshot, policy)?.kind;
+    matches!(
+        kind,
+        FindingKind::MetadataLagging | FindingKind::DiskStalled | FindingKind::SlowFollower
+    )
+    .then_some(kind)
+}
+
+/// Returns whether a broker has dropped out of ISRs, and is an in-sync follower only of idle
+/// partitions, from which Kafka never drops it.
+fn has_left_isrs(broker: BrokerId, load: &BrokerLoad, snapshot: &Snapshot) -> bool {
+    // If Tanist has taken it out for another reason, the ISRs do not show whether it can copy.
+    let was_taken_out = snapshot.outage(broker).is_some_and(|outage| {
+        outage.cause != FindingKind::SlowFollower && !outage.removed_from_isr.is_empty()
+    });
+    if was_taken_out || load.shared_isrs == load.replicas {
+        return false;
+    }
+
+    let mut in_sync: u32 = 0;
+    for (id, partition) in &snapshot.topology.partitions {
+        if !partition.isr.contains(&broker) {
+            continue;
+        }
+        if let Some(leader) = partition.leader
+            && leader != broker
+            && snapshot.records_in_per_sec.get(id, leader).is_some()
+        {
+            return false;
+        }
+        in_sync = in_sync.saturating_add(1);
+    }
+
+    in_sync < load.replicas
 }
 
 fn loads(readings: &Readings) -> BTreeMap<BrokerId, BrokerLoad> {

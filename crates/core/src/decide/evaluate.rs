@@ -305,6 +305,14 @@ pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
         needed.extend(partitions_of(&[broker].into(), &snapshot.topology));
     }
 
+    // The guard asks which leaders wait for a follower.
+    needed.extend(
+        snapshot
+            .stalled_followers
+            .values()
+            .flat_map(PartitionSet::iter),
+    );
+
     // One partition of each topic that a change moves puts the topic's name into the audit log.
     let mut topics = BTreeSet::new();
     for step in &plan.steps {
@@ -393,6 +401,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         throttled_topics: snapshot.throttled_topics.clone(),
         exhausted_throttles: snapshot.exhausted_throttles.clone(),
         stalled_followers: snapshot.stalled_followers.clone(),
+        not_copying: snapshot.not_copying.clone(),
         known_directories,
         untested_releases: snapshot.untested_releases.clone(),
         constraints: snapshot.constraints.clone(),

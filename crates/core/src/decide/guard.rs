@@ -5,6 +5,7 @@
 //! [`Objection`].
 
 mod context;
+mod copying;
 mod moves;
 mod steps;
 
@@ -42,6 +43,7 @@ type Objections = BTreeSet<Objection>;
 ///   other plan,
 /// - the reason for a failover or failback still holds, and not too many brokers are unreachable,
 /// - no unanswered request could conflict with the plan,
+/// - no partition gets a new leader while a member of its ISR cannot copy,
 /// - each step matches the metadata, elects only replicas that may lead, and stays within the
 ///   limits for its size and for the replicas and records at risk.
 ///
@@ -69,6 +71,7 @@ pub fn guard(
     check_open_requests(plan, &context, &mut objections);
     check_origin(plan, finding, &context, &mut objections);
     moves::check_moves(plan, &context, &mut objections);
+    objections.extend(copying::objection(&plan.steps, plan, &context));
     for step in &plan.steps {
         steps::check_broker_step(step, &context, &mut objections);
         steps::check_change_step(step, &context, &mut objections);
@@ -107,6 +110,11 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
     }
 
     moves::recheck_moves(step, &context, &mut objections);
+    objections.extend(copying::objection(
+        std::slice::from_ref(step),
+        plan,
+        &context,
+    ));
     steps::check_broker_step(step, &context, &mut objections);
     steps::check_change_step(step, &context, &mut objections);
     objections.into_iter().collect()
@@ -129,13 +137,16 @@ fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> GuardRuling {
         .map(|step| step.action.risk())
         .fold(plan.risk, Risk::max);
 
-    match approvals_needed(plan, risk, context) {
+    let blocking_followers = copying::left_to_person(plan, context);
+    let approvals_min = u8::from(blocking_followers.is_some());
+
+    match approvals_needed(plan, risk, context).max(approvals_min) {
         0 => GuardRuling::Allowed,
         approvals_needed => GuardRuling::NeedsApproval {
             risk,
             approvals_needed,
             expires_in: policy.act.approval_expires,
-            blocking_follower: blocking_follower(plan, context),
+            blocking_followers,
         },
     }
 }
@@ -231,87 +242,12 @@ fn shows_any_failure(broker: BrokerId, context: &GuardContext<'_>) -> bool {
 /// Returns whether a person must decide about a plan, also in mode `auto`.
 fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
     match plan.origin {
-        Origin::Finding { .. } => {
-            blocking_follower(plan, context).is_some()
-                || plan.failed_brokers().any(|(broker, kind)| {
-                    kind.is_gray() && is_gray_failover_doubtful(kind, broker, context)
-                })
-        }
+        Origin::Finding { .. } => plan.failed_brokers().any(|(broker, kind)| {
+            kind.is_gray() && is_gray_failover_doubtful(kind, broker, context)
+        }),
         Origin::Failback { broker, .. } => is_trial_doubtful(plan, broker, context),
         Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
     }
-}
-
-/// Returns the first failed leader that would block writes as a follower after this failover.
-fn blocking_follower(plan: &Plan, context: &GuardContext<'_>) -> Option<BrokerId> {
-    plan.failed_brokers()
-        .find(|&(broker, kind)| {
-            !kind.is_gray() && is_election_doubtful(plan, kind, broker, context)
-        })
-        .map(|(broker, _)| broker)
-}
-
-/// A leader that does not copy from others blocks writes once it is an in-sync follower.
-///
-/// Kafka then waits 30 to 45 s for it, even if its clients reach it again a second later. So the
-/// election helps only if the failure lasts, which Tanist cannot know. A broker that may have
-/// crashed is always replaced.
-fn is_election_doubtful(
-    plan: &Plan,
-    kind: FindingKind,
-    broker: BrokerId,
-    context: &GuardContext<'_>,
-) -> bool {
-    if context.mostly_refused(broker) && kind != FindingKind::ClientListenerUnreachable {
-        return false;
-    }
-
-    let snapshot = context.snapshot;
-    let had_writes = snapshot
-        .loads
-        .get(&broker)
-        .and_then(|load| load.bytes_in_per_sec)
-        .is_some_and(|rate| rate > 0);
-    let becomes_in_sync_follower = plan
-        .steps
-        .iter()
-        .filter(|step| !matches!(step.action, Action::RemoveFromIsr { .. }))
-        .flat_map(|step| step.action.moves())
-        .any(|moved| moved.leader == Some(broker));
-
-    had_writes && becomes_in_sync_follower && has_stopped_copying(broker, snapshot)
-}
-
-/// Returns whether a broker has dropped out of ISRs, and is an in-sync follower only of idle
-/// partitions, from which Kafka never drops it.
-fn has_stopped_copying(broker: BrokerId, snapshot: &Snapshot) -> bool {
-    // If Tanist has taken it out for another reason, the ISRs do not show whether it can copy.
-    let was_taken_out = snapshot.outage(broker).is_some_and(|outage| {
-        outage.cause != FindingKind::SlowFollower && !outage.removed_from_isr.is_empty()
-    });
-    if was_taken_out {
-        return false;
-    }
-
-    let mut in_sync: u32 = 0;
-    for (id, partition) in &snapshot.topology.partitions {
-        if !partition.isr.contains(&broker) {
-            continue;
-        }
-        if let Some(leader) = partition.leader
-            && leader != broker
-            && snapshot.records_in_per_sec.get(id, leader).is_some()
-        {
-            return false;
-        }
-        in_sync = in_sync.saturating_add(1);
-    }
-
-    // The snapshot in a record lacks the partitions whose ISR the broker has left.
-    snapshot
-        .loads
-        .get(&broker)
-        .is_some_and(|load| in_sync < load.replicas)
 }
 
 /// A broker with a gray failure works in part, so a wrong plan takes away something that clients

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::effect::{ChangeEffect, Measurement};
 use super::{ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, SettingChange};
+use crate::copying::{BlockingFollowers, CopyObstacle};
 use crate::ids::{Actor, BrokerId, Person, RequestId, TopicId};
 use crate::operator::Reason;
 use crate::record::{Inaction, StepRefusal};
@@ -39,6 +40,9 @@ pub struct Change {
     /// The texts of the house rules against which people have approved it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub waived_rules: BTreeSet<String>,
+    /// The causes despite which a person lets it move leaders, although followers cannot copy.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub accepted_obstacles: BTreeSet<CopyObstacle>,
     /// How many steps Kafka has accepted.
     pub steps_done: u16,
     /// Whether something remains to be removed at the end, such as a throttle.
@@ -168,6 +172,9 @@ pub enum ChangeRecord {
         /// Whether the language model had said that the change breaks a house rule.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         against_rule: bool,
+        /// The objection of the guard that this approval overrides.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        despite: Option<BlockingFollowers>,
     },
     /// `by` and `request` are missing if Tanist changed the status itself.
     StatusChanged {
@@ -379,6 +386,16 @@ pub enum ChangeWait {
     Review,
 }
 
+impl ChangeSummary {
+    /// See [`Change::blocking_followers`].
+    pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
+        match &self.waits {
+            Some(ChangeWait::Held(why)) => why.blocking_followers(),
+            _ => None,
+        }
+    }
+}
+
 /// One change with its plan, as `tanist change show` prints it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangeView {
@@ -418,6 +435,7 @@ impl Change {
             approved_at: None,
             reviewed_at: None,
             waived_rules: BTreeSet::new(),
+            accepted_obstacles: BTreeSet::new(),
             steps_done: 0,
             needs_cleanup: false,
             rates_left_on: BTreeSet::new(),
@@ -440,6 +458,14 @@ impl Change {
         }
 
         change
+    }
+
+    /// Returns the brokers because of which the running change may move no leader.
+    pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
+        if self.status != ChangeStatus::Running {
+            return None;
+        }
+        self.held.as_ref()?.blocking_followers()
     }
 
     /// Starts the change. It is done at once if Kafka has nothing to do.

@@ -147,4 +147,7 @@ pub enum Ineligible {
     /// A follower does not copy, and an election would restart Kafka's wait for it. The old
     /// leader may only be pausing.
     FollowerStalled,
+    /// A replication throttle would keep a follower from copying from a new leader. The old leader
+    /// may only be pausing.
+    FollowerThrottled,
 }

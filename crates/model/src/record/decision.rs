@@ -5,6 +5,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::copying::BlockingFollowers;
 use crate::fast_failover::LeftInIsr;
 use crate::finding::{Finding, FindingKind};
 use crate::ids::BrokerId;
@@ -31,14 +32,9 @@ pub struct Decision {
 }
 
 impl Decision {
-    /// Returns the broker that would block writes as a follower if a person approved the plan.
-    pub fn blocking_follower(&self) -> Option<BrokerId> {
-        match self.ruling.as_ref()? {
-            GuardRuling::NeedsApproval {
-                blocking_follower, ..
-            } => *blocking_follower,
-            GuardRuling::Allowed | GuardRuling::Held(_) => None,
-        }
+    /// See [`GuardRuling::blocking_followers`].
+    pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
+        self.ruling.as_ref()?.blocking_followers()
     }
 }
 
@@ -91,6 +87,7 @@ impl Inaction {
         match (self, other) {
             (Self::Held(left), Self::Held(right)) => {
                 left.len() == right.len()
+                    && self.blocking_followers() == other.blocking_followers()
                     && left
                         .iter()
                         .zip(right)
@@ -101,6 +98,18 @@ impl Inaction {
             }
             _ => self == other,
         }
+    }
+
+    /// Returns the brokers because of which the guard allows no new leader.
+    pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
+        let Self::Held(objections) = self else {
+            return None;
+        };
+
+        objections.iter().find_map(|objection| match objection {
+            Objection::CannotCopy(followers) => Some(followers),
+            _ => None,
+        })
     }
 
     /// Returns whether an operator must be told that Tanist does not act for this reason.
@@ -127,8 +136,6 @@ impl Inaction {
                 | NoPlan::LeftInIsr(_)
                 | NoPlan::ReplicaUnregistered(..)
                 | NoPlan::NotProven
-                | NoPlan::ReplicaDoesNotCopy(_)
-                | NoPlan::ThrottleExhausted(_)
                 | NoPlan::NotCopied,
             )
             | Self::RetriesExhausted => true,
@@ -160,11 +167,6 @@ pub enum NoPlan {
     NotCopied,
     /// The broker is suspected, and no trial can show whether it is repaired.
     NotProven,
-    /// This broker is in the ISR of partitions that a failback would move, but does not copy.
-    ReplicaDoesNotCopy(BrokerId),
-    /// The replication throttle of this broker would stall partitions after a change of their
-    /// leader.
-    ThrottleExhausted(BrokerId),
     /// These partitions cannot get their original leader back yet, mostly because a replica is not
     /// in sync.
     NotReadyToRestore(PartitionSet),

@@ -14,6 +14,7 @@ use tanist_model::broker_record::Isolation;
 use tanist_model::chain::gap::AuditGap;
 use tanist_model::change::effect::ChangeEffect;
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStatus};
+use tanist_model::copying::BlockingFollowers;
 use tanist_model::cost::WriteStop;
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::fast_failover::FAST_FAILOVER;
@@ -178,8 +179,8 @@ pub enum Response<'a> {
     },
     /// With the number of acks=1 records that the plan is known to delete.
     AwaitsApproval(PlanDigest, u64),
-    /// The failover waits for an approval, because the broker would block writes as a follower.
-    WouldBlockWrites(PlanDigest),
+    /// The plan waits for an approval, because these followers would block writes.
+    WouldBlockWrites(PlanDigest, &'a BlockingFollowers),
     /// The failover waits for an approval because of the language model.
     Doubted {
         plan: PlanDigest,
@@ -280,6 +281,24 @@ pub fn harmful_change(
     let details = vec![next, text!("Details: {}", actions::show_change(change))];
     AlertText::new(
         format!("{change} has made things worse: {}", worse_text(effect)),
+        details,
+    )
+}
+
+/// Describes a change that may move no leader, because followers cannot copy.
+pub fn held_change(change: ChangeId, followers: &BlockingFollowers) -> AlertText {
+    let details = vec![
+        text!(
+            "{}. The change continues by itself when the cause is gone.",
+            capitalized(&sentences::blocking_followers(followers))
+        ),
+        text!(
+            "To end it, or to move the leaders anyway: {}",
+            actions::show_change(change)
+        ),
+    ];
+    AlertText::new(
+        text!("{change} waits, because new leaders could stop writes"),
         details,
     )
 }
@@ -486,10 +505,12 @@ fn cause_or_recovery(outage: &Outage<'_>, down: &[&FailedBroker], affects_client
         .iter()
         .find(|failed| failed.response == Response::FailbackFailed);
 
-    let awaits_approval = outage
-        .brokers
-        .iter()
-        .any(|failed| matches!(failed.response, Response::AwaitsApproval(..)));
+    let awaits_approval = outage.brokers.iter().any(|failed| {
+        matches!(
+            failed.response,
+            Response::AwaitsApproval(..) | Response::WouldBlockWrites(..)
+        )
+    });
     let pausing: Vec<&FailedBroker> = outage
         .brokers
         .iter()
@@ -829,9 +850,9 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
             super::formatting::utc_seconds(*deadline_wall_ms),
             actions::show_plan(plan)
         ),
-        Response::WouldBlockWrites(plan) => text!(
+        Response::WouldBlockWrites(plan, followers) => text!(
             "{}. A plan waits for your approval: {}",
-            sentences::blocking_follower(failed.broker),
+            capitalized(&sentences::blocking_followers(followers)),
             actions::show_plan(plan)
         ),
         Response::AwaitsApproval(plan, _) => {
@@ -852,6 +873,11 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
             let why_text = sentences::inaction(why, &names);
             match why {
                 Inaction::NothingToDo(_) | Inaction::WarningOnly(_) => as_sentence(&why_text),
+                _ if why.blocking_followers().is_some() => text!(
+                    "Tanist does not act: {}. To return the leadership anyway: {}",
+                    why_text,
+                    actions::undo(failed.incident)
+                ),
                 _ => text!("Tanist does not act: {}.", why_text),
             }
         }

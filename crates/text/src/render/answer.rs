@@ -136,12 +136,22 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
         OperatorResponse::PendingApproval {
             plan,
             approvals_needed,
-        } => line(text!(
-            "{} waits for the approval of {}: {}",
-            plan_name(plan),
-            sentences::people(*approvals_needed),
-            actions::show_plan(plan)
-        )),
+            blocking_followers,
+        } => {
+            let mut text = line(text!(
+                "{} waits for the approval of {}: {}",
+                plan_name(plan),
+                sentences::people(*approvals_needed),
+                actions::show_plan(plan)
+            ));
+            if let Some(followers) = blocking_followers {
+                text.push(&line(text!(
+                    "Warning: {}",
+                    sentences::blocking_followers(followers)
+                )));
+            }
+            text
+        }
         OperatorResponse::Superseded {
             plan,
             by,

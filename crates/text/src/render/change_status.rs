@@ -332,6 +332,14 @@ fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<Text> {
                 text!("Reject it: {}", actions::reject_change(id)),
             ]
         }
+        ChangeStatus::Running if view.summary.blocking_followers().is_some() => vec![
+            text!(
+                "It continues by itself when the cause is gone: {}",
+                actions::show_change(id)
+            ),
+            text!("Move the leaders anyway: {}", actions::override_guard(id)),
+            end(),
+        ],
         ChangeStatus::Running if view.plan.request.is_recovery() => {
             vec![text!("Progress: {}", actions::show_change(id)), end()]
         }
@@ -383,6 +391,17 @@ pub fn change_record(record: &ChangeRecord) -> Text {
                 request_text(&plan.request)
             )
         }
+        ChangeRecord::Approved {
+            by,
+            reason,
+            despite: Some(followers),
+            ..
+        } => text!(
+            "{} let the change move leaders although {}{}",
+            escape(&by.0),
+            sentences::copy_obstacle(followers),
+            reason_suffix(reason.as_ref())
+        ),
         ChangeRecord::Approved {
             by,
             reason,

@@ -9,6 +9,7 @@ use kafka_protocol::ResponseError;
 use tanist_model::broker_record::{Proof, Transition};
 use tanist_model::change::ChangeRequest;
 use tanist_model::change::ChangeStep;
+use tanist_model::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, GrayFailure, Vote};
 use tanist_model::ids::{Actor, BrokerId, NodeId, PartitionId, Rack};
 use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
@@ -234,6 +235,7 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
         }
         Objection::Maintenance(broker) => format!("{broker} is in maintenance"),
         Objection::Paused => "Tanist is paused".to_owned(),
+        Objection::CannotCopy(followers) => blocking_followers(followers),
         Objection::Suspected(broker) => {
             format!("{broker} has failed as a leader, and nothing has shown that it is repaired")
         }
@@ -393,13 +395,6 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
             names.partitions(set),
             actions::change(&ChangeRequest::Drain { broker: *broker })
         ),
-        Inaction::NoPlan(NoPlan::ReplicaDoesNotCopy(broker)) => {
-            text!("a new leader would wait for {broker}, which does not copy: repair {broker}")
-        }
-        Inaction::NoPlan(NoPlan::ThrottleExhausted(broker)) => text!(
-            "a new leader would wait for {broker}, whose follower.replication.throttled.rate is \
-             below its traffic: raise or remove it"
-        ),
         Inaction::NoPlan(NoPlan::NotProven) => {
             "nothing has shown yet that the broker is repaired: see the alert".into()
         }
@@ -490,6 +485,9 @@ pub fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::Cordoned => "its log directories were cordoned",
         Ineligible::FollowerStalled => {
             "an election would have restarted the wait for a follower that did not copy"
+        }
+        Ineligible::FollowerThrottled => {
+            "a replication throttle would have kept a follower from copying after an election"
         }
         Ineligible::Reassigning => "a reassignment of the partition was in progress",
         Ineligible::StaleMetadata => "the metadata of the partition was too old",
@@ -920,13 +918,45 @@ fn change_step(step: &ChangeStep) -> String {
     }
 }
 
-/// Says why a person decides about replacing a leader that does not copy. Has no final full stop.
-pub(super) fn blocking_follower(broker: BrokerId) -> String {
+/// Says why new leaders would stop writes, and what helps. Has no final full stop.
+pub(super) fn blocking_followers(followers: &BlockingFollowers) -> String {
+    let brokers = join_and(&followers.brokers);
+    let advice = match followers.cause {
+        CopyObstacle::Throttle => "raise or remove that throttle".to_owned(),
+        CopyObstacle::Finding(_) | CopyObstacle::Stalled => format!("repair {brokers}"),
+        CopyObstacle::LeftIsrs => {
+            format!("an election helps only while clients cannot use {brokers}")
+        }
+    };
+
     format!(
-        "{broker} does not seem to copy from other brokers. As a follower, it would block acks=all \
-         writes until Kafka removes it from the ISR (by default up to 45 s). So an election helps \
-         only if {broker} stays unreachable"
+        "after an election, acks=all writes could stop, because {}: {advice}",
+        copy_obstacle(followers)
     )
+}
+
+/// Says why followers cannot copy.
+pub(super) fn copy_obstacle(followers: &BlockingFollowers) -> String {
+    let brokers = join_and(&followers.brokers);
+    let does = if followers.brokers.len() == 1 {
+        "does"
+    } else {
+        "do"
+    };
+
+    match followers.cause {
+        CopyObstacle::Throttle => {
+            format!("follower.replication.throttled.rate of {brokers} is below the traffic")
+        }
+        CopyObstacle::Finding(kind) => join_and(
+            followers
+                .brokers
+                .iter()
+                .map(|broker| problem(kind, *broker)),
+        ),
+        CopyObstacle::Stalled => format!("{brokers} {does} not copy from several leaders"),
+        CopyObstacle::LeftIsrs => format!("{brokers} {does} not seem to copy from other brokers"),
+    }
 }
 
 pub(super) fn ruling(ruling: &GuardRuling) -> String {
@@ -936,10 +966,10 @@ pub(super) fn ruling(ruling: &GuardRuling) -> String {
             risk,
             approvals_needed,
             expires_in,
-            blocking_follower: follower,
+            blocking_followers: followers,
         } => {
-            let reason = match follower {
-                Some(broker) => format!(". {}", blocking_follower(*broker)),
+            let reason = match followers {
+                Some(followers) => format!(". {}", capitalized(&blocking_followers(followers))),
                 None => String::new(),
             };
             format!(

@@ -384,15 +384,9 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
             "{broker} is back; the plan that returns its leadership waits for your approval: {}",
             actions::show_plan(plan)
         ),
-        (
-            Some(IncidentState::NoAction(
-                why @ (Inaction::Held(_)
-                | Inaction::NoPlan(
-                    NoPlan::ReplicaDoesNotCopy(_) | NoPlan::ThrottleExhausted(_),
-                )),
-            )),
-            Some(failback),
-        ) if failback.remaining.is_zero() => {
+        (Some(IncidentState::NoAction(why @ Inaction::Held(_))), Some(failback))
+            if failback.remaining.is_zero() =>
+        {
             let why = sentences::inaction(why, &TopicNames::default());
             text!(
                 "{broker} is back; Tanist does not return its leadership yet: {}",

@@ -9,7 +9,9 @@ use super::brokers::{
     connection_problem, is_still_slow_follower, outage_problem, pause_problems, probe_errors,
     recovered_problems, slow_answer_problem,
 };
-use super::changes::{broken_rules, harmful_changes, stopped_changes, throttle_problem};
+use super::changes::{
+    broken_rules, harmful_changes, held_changes, stopped_changes, throttle_problem,
+};
 use super::log_dirs::{FailedLogDirs, full_disk_problems};
 use super::partitions::{
     broker_lost_replicas_problem, cluster_problem, lacks_only, lost_records_problem,
@@ -127,6 +129,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
 
     problems.extend(harmful_changes(situation));
     problems.extend(stopped_changes(situation));
+    problems.extend(held_changes(situation));
     problems.extend(broken_rules(situation));
     if let Some(RestartStatus::Stopped(why)) = state.restart.as_ref().map(|restart| &restart.status)
     {

@@ -22,6 +22,7 @@ use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
 use crate::decide::timing::{DOWN_MAX, FENCED_WITHIN, PERSISTENT_AFTER, SHUT_DOWN_MAX};
 use tanist_model::broker_record::{Phase, Suspicion};
+use tanist_model::copying::CopyObstacle;
 use tanist_model::exact::Minus;
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
@@ -496,16 +497,14 @@ fn response<'a>(
                 deadline_wall_ms: drops_followers.then_some(deadline),
             };
         }
-        if is_down && pending.blocking_follower == Some(broker) {
-            return Response::WouldBlockWrites(*plan);
+        if let Some(followers) = &pending.blocking_followers {
+            return Response::WouldBlockWrites(*plan, followers);
         }
         return Response::AwaitsApproval(*plan, acks_one_records);
     }
 
     if let Some(why) = &incident.inaction
-        && (is_down
-            || (has_open_requests && holds_back_plan(why))
-            || matches!(why, Inaction::NoPlan(NoPlan::ThrottleExhausted(_))))
+        && (is_down || (has_open_requests && holds_back_plan(why)) || waits_for_throttle(why))
         && why.needs_alert()
     {
         return Response::DoesNotAct(why);
@@ -544,11 +543,17 @@ fn response<'a>(
     }
 }
 
+/// A follower that does not copy for another cause has an alert of its own.
+fn waits_for_throttle(why: &Inaction) -> bool {
+    why.blocking_followers()
+        .is_some_and(|followers| followers.cause == CopyObstacle::Throttle)
+}
+
 /// Returns when people must know what Tanist does about a broker.
 fn response_level(response: Response<'_>, state: &State) -> Option<(AlertLevel, Duration)> {
     Some(match response {
         Response::AwaitsApproval(plan, _)
-        | Response::WouldBlockWrites(plan)
+        | Response::WouldBlockWrites(plan, _)
         | Response::Doubted { plan, .. } => {
             let origin = state
                 .pending_approvals

@@ -10,7 +10,9 @@ use tanist_model::change::effect::Worsening;
 use tanist_model::change::{Change, ChangeRequest, ChangeStatus};
 use tanist_model::ids::{Actor, PartitionId};
 use tanist_model::notification::AlertLevel;
-use tanist_text::render::alerts::{broken_rule, harmful_change, slow_copies, stopped_change};
+use tanist_text::render::alerts::{
+    broken_rule, harmful_change, held_change, slow_copies, stopped_change,
+};
 
 /// How long a throttle may be too low. Sizes are read every 30 s, and a peak of the traffic passes.
 const THROTTLED_MAX: Duration = Duration::from_mins(3);
@@ -107,6 +109,15 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
             level,
             Duration::ZERO,
         ))
+    })
+}
+
+/// Returns the changes that wait for followers that cannot copy. No person may be watching, for
+/// example after a maintenance, and other changes wait behind them.
+pub(super) fn held_changes(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
+    situation.state.changes.iter().filter_map(|(id, change)| {
+        let text = held_change(*id, change.blocking_followers()?);
+        Some(AlertProblem::ticket(id.to_string(), text, THROTTLED_MAX))
     })
 }
 

@@ -28,6 +28,7 @@ use tanist_model::change::{
     Change, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStage, ChangeStatus,
     ChangeStep, ReplicaChange,
 };
+use tanist_model::copying::CopyObstacle;
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Origin, OriginalAssignment, Plan};
 use tanist_model::record::{Body, Inaction, NoPlan, StepRefusal};
@@ -463,6 +464,12 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
         &snapshot.reassigning,
     );
     match next {
+        NextStep::Send { index, .. } if waits_for_own_throttle(change, index) => {
+            match cleanup(change, round) {
+                Some(step) => NextPart::Send(ChangeStage::Cleanup, step),
+                None => NextPart::Wait,
+            }
+        }
         NextStep::Send { index, step } => NextPart::Send(
             ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX)),
             step,
@@ -474,6 +481,20 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
             None => NextPart::End,
         },
     }
+}
+
+/// Returns whether the elections after the last copy wait for a throttle, while the change's own
+/// one is still set. It must then go first, or the change would never end.
+fn waits_for_own_throttle(change: &Change, next_step: usize) -> bool {
+    let is_throttled = change
+        .blocking_followers()
+        .is_some_and(|followers| followers.cause == CopyObstacle::Throttle);
+    let mut remaining = change.plan.steps.iter().skip(next_step);
+
+    is_throttled
+        && change.needs_cleanup
+        && change.plan.preview.throttle_bytes_per_s.is_some()
+        && remaining.all(|step| matches!(step, ChangeStep::MoveLeaders { .. }))
 }
 
 /// Returns how many steps need not be sent again.
@@ -638,6 +659,7 @@ fn send(
         change: id,
         stage,
         by: change.by.clone(),
+        despite: change.accepted_obstacles.clone(),
     };
     let plan = match plan_of(step, origin, round) {
         Ok(plan) => plan,
@@ -810,6 +832,7 @@ fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: 
         change: id,
         stage,
         by: change.by.clone(),
+        despite: change.accepted_obstacles.clone(),
     };
     let Ok(plan) = plan_of(step, origin, round) else {
         return;

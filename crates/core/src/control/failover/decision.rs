@@ -16,7 +16,7 @@ use crate::decide::guard::guard;
 use crate::decide::plan::plan_digest;
 use crate::decide::policy::{ATTEMPTS_MAX, Mode, PLAN_VALID_FOR, Policy};
 use crate::decide::timing::PERSISTENT_AFTER;
-use tanist_model::change::{ChangeStep, ReplicaChange};
+use tanist_model::change::{ChangeId, ChangeStep, ReplicaChange};
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::observation::Reachability;
@@ -778,7 +778,10 @@ pub(crate) fn record_waiting(round: &mut DecisionContext<'_, '_>, id: IncidentId
     let log = memory
         .inaction
         .get_or_insert_with(|| InactionLog::new(now, &why));
-    let is_recorded = log.last_wrote(&why);
+    // A step of a change has run since, or a person has overridden the reason.
+    let change = state.changes.get(&ChangeId(id));
+    let is_outdated = change.is_some_and(|change| change.held.is_none());
+    let is_recorded = log.last_wrote(&why) && !is_outdated;
     let (rounds, duration) = match log.record_round(now, &why, is_recorded) {
         InactionUpdate::New => (1, Duration::ZERO),
         InactionUpdate::Ongoing { rounds, lasted } => (rounds, lasted),

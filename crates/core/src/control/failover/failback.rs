@@ -1,18 +1,15 @@
 //! Returns leadership to a recovered broker, and closes its incident.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::decision::{DecisionContext, Proposal, record_waiting};
 use crate::control::records::IncidentRef;
 use crate::control::state::{Incident, Restored};
-use crate::decide::detect::{detect_broker, has_lost_followers, keeps_pausing};
+use crate::decide::detect::{has_lost_followers, keeps_pausing};
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::{healthy_for, is_all_restored, is_stable, plan_failback};
 use tanist_model::broker_record::{BrokerRecord, Phase};
-use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::plan::Plan;
 use tanist_model::record::{Inaction, NoPlan, Resolution};
 use tanist_model::ruling::Objection;
 
@@ -84,13 +81,10 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
         // A failover waits for new metadata too. A failback that did not would always get the next
         // turn.
         Ok(_) if round.predates_last_plan() => {}
-        Ok(plan) => match stalling_follower(&plan, round) {
-            Some(why) => record_waiting(round, id, Inaction::NoPlan(why)),
-            None => round.decide(
-                IncidentRef::Open(id),
-                &Proposal::guarded(plan, snapshot, policy),
-            ),
-        },
+        Ok(plan) => round.decide(
+            IncidentRef::Open(id),
+            &Proposal::guarded(plan, snapshot, policy),
+        ),
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected)
             if !is_in_sync || awaits_lost_replicas(round, broker) => {}
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) => {
@@ -126,42 +120,6 @@ fn awaits_only_open_requests(why: &Inaction, record: &BrokerRecord) -> bool {
             .any(|request| request.partitions == *partitions),
         _ => false,
     })
-}
-
-/// Returns why a follower would not copy from the new leaders of a plan.
-///
-/// A new leader gives each follower the whole `replica.lag.time.max.ms` again, so writes would wait
-/// for longer than with Kafka alone. A trial would also blame the wrong broker.
-fn stalling_follower(plan: &Plan, round: &DecisionContext<'_, '_>) -> Option<NoPlan> {
-    let snapshot = round.snapshot;
-    let policy = &round.step.options.policy;
-
-    let mut members = BTreeSet::new();
-    for id in plan.partitions_in_undo() {
-        let Some(partition) = snapshot.topology.partitions.get(&id) else {
-            continue;
-        };
-        for member in &partition.isr {
-            if snapshot.throttle_would_stall(*member, &id) {
-                return Some(NoPlan::ThrottleExhausted(*member));
-            }
-            members.insert(*member);
-        }
-    }
-
-    for member in members {
-        let Some(finding) = detect_broker(member, snapshot, policy) else {
-            continue;
-        };
-        if matches!(
-            finding.kind,
-            FindingKind::MetadataLagging | FindingKind::DiskStalled | FindingKind::SlowFollower
-        ) {
-            return Some(NoPlan::ReplicaDoesNotCopy(member));
-        }
-    }
-
-    None
 }
 
 /// A failure that Tanist cannot judge is not over. Its incident and its alert stay until there is a

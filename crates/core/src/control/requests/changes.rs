@@ -21,6 +21,7 @@ use tanist_model::change::{
     Change, ChangeCommand, ChangeId, ChangePlan, ChangeRecord, ChangeRefusal, ChangeRequest,
     ChangeStatus, ChangeStep, ChangeView, ChangeWarning,
 };
+use tanist_model::copying::BlockingFollowers;
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::{Actor, BrokerId, PartitionId, TopicId};
 use tanist_model::operator::{
@@ -623,12 +624,55 @@ impl RequestContext<'_, '_> {
         self.record_new_change(new)
     }
 
+    /// Returns whether the sender has requested the change, and must not approve it too.
+    fn needs_other_person(&self, change: &Change) -> bool {
+        self.step.options.policy.approval.second_person
+            && change.by.person() == Some(&self.request.by)
+            && !change.by_assistant
+    }
+
+    /// Lets a running change move leaders, although these followers cannot copy.
+    fn override_guard(
+        &mut self,
+        id: ChangeId,
+        change: &Change,
+        followers: &BlockingFollowers,
+        reason: Option<Reason>,
+    ) -> Answered {
+        let by = self.request.by.clone();
+        if self.needs_other_person(change) {
+            return Answered::Now(OperatorResponse::Refused(RequestRefusal::OwnRequest { by }));
+        }
+
+        let released = Change {
+            held: None,
+            ..change.clone()
+        };
+        let answer = show(self.step, Some(id), released);
+        let record = ChangeRecord::Approved {
+            by,
+            reason,
+            request: self.request.id,
+            against_rule: false,
+            despite: Some(followers.clone()),
+        };
+        self.record_and_answer(IncidentRef::Open(id.0), Body::Change(record), answer)
+    }
+
     fn approve_change(&mut self, id: ChangeId, reason: Option<Reason>) -> Answered {
         let by = self.request.by.clone();
         let state = self.step.state;
         let Some(change) = state.changes.get(&id) else {
             return Answered::Now(not_found(id));
         };
+
+        // Without a reason, this may be the late approval of a person who has not seen the cause.
+        if let Some(followers) = change.blocking_followers()
+            && reason.is_some()
+        {
+            return self.override_guard(id, change, followers, reason);
+        }
+
         let ChangeStatus::AwaitingApproval { expires_at, .. } = change.status else {
             return Answered::Now(show(self.step, Some(id), change.clone()));
         };
@@ -639,10 +683,7 @@ impl RequestContext<'_, '_> {
             }));
         }
 
-        if self.step.options.policy.approval.second_person
-            && change.by.person() == Some(&by)
-            && !change.by_assistant
-        {
+        if self.needs_other_person(change) {
             return Answered::Now(OperatorResponse::Refused(RequestRefusal::OwnRequest { by }));
         }
 
@@ -685,6 +726,7 @@ impl RequestContext<'_, '_> {
             reason,
             request: self.request.id,
             against_rule,
+            despite: None,
         };
         self.record_and_answer(IncidentRef::Open(id.0), Body::Change(record), answer)
     }

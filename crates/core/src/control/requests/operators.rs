@@ -31,7 +31,7 @@ use tanist_model::operator::{
 use tanist_model::plan::{Origin, PlanDigest, Risk};
 use tanist_model::record::{Body, DecidedAction, NoPlan, Withdrawal};
 use tanist_model::review::{NoReview, ProceedReason, ReviewOutcome};
-use tanist_model::ruling::GuardRuling;
+use tanist_model::ruling::{GuardRuling, Objection};
 use tanist_model::snapshot::Snapshot;
 
 /// An operator's request, and what it reads and changes.
@@ -319,6 +319,15 @@ impl<'b> RequestContext<'_, 'b> {
             return refused(RequestRefusal::Held(objections.clone()));
         }
 
+        // An approval accepts only the cause that the plan has shown. A new undo shows this one.
+        if matches!(pending.plan.origin, Origin::Undo { .. })
+            && let Some(followers) = proposal.ruling().and_then(GuardRuling::blocking_followers)
+            && pending.blocking_followers.as_ref() != Some(followers)
+        {
+            let objection = Objection::CannotCopy(followers.clone());
+            return refused(RequestRefusal::Held(vec![objection]));
+        }
+
         let incident = IncidentRef::Open(pending.incident);
         let approved = Body::Approved {
             plan,
@@ -521,6 +530,7 @@ impl<'b> RequestContext<'_, 'b> {
                 OperatorResponse::PendingApproval {
                     plan,
                     approvals_needed,
+                    blocking_followers: ruling.blocking_followers().cloned(),
                 },
             ),
         };

@@ -195,29 +195,20 @@ impl State {
                 self.forget_old_changes();
                 self.remember_request(&Person(by.name().to_owned()), *request);
             }
-            ChangeRecord::Approved { by, request, .. } => {
-                let mut has_started = false;
+            ChangeRecord::Approved {
+                by,
+                request,
+                despite: Some(followers),
+                ..
+            } => {
                 self.update_change(record, |change| {
-                    change.approvals.insert(by.clone());
-                    if let Some(review) = &change.review {
-                        let broken = review.broken().map(|(_, rule)| rule.to_owned());
-                        change.waived_rules.extend(broken);
-                    }
-
-                    let is_waiting = matches!(change.status, ChangeStatus::AwaitingApproval { .. });
-                    if is_waiting && change.approvals.len() >= usize::from(change.approvals_needed)
-                    {
-                        change.start();
-                        change.approved_at = Some(record.at);
-                        change.ended_at = change.has_ended().then_some(record.at);
-                        has_started = true;
-                    }
+                    change.accepted_obstacles.insert(followers.cause);
+                    change.held = None;
                 });
-
-                if has_started && let Some(id) = record.incident {
-                    self.use_tanist_setting(ChangeId(id), record.wall_ms);
-                }
-
+                self.remember_request(by, *request);
+            }
+            ChangeRecord::Approved { by, request, .. } => {
+                self.count_approval(record, by);
                 self.remember_request(by, *request);
             }
             ChangeRecord::StatusChanged {
@@ -269,6 +260,30 @@ impl State {
                     change.measured_at = Some(record.at);
                 });
             }
+        }
+    }
+
+    /// Notes an approval, and starts the change if it was the last one that is needed.
+    fn count_approval(&mut self, record: &Record, by: &Person) {
+        let mut has_started = false;
+        self.update_change(record, |change| {
+            change.approvals.insert(by.clone());
+            if let Some(review) = &change.review {
+                let broken = review.broken().map(|(_, rule)| rule.to_owned());
+                change.waived_rules.extend(broken);
+            }
+
+            let is_waiting = matches!(change.status, ChangeStatus::AwaitingApproval { .. });
+            if is_waiting && change.approvals.len() >= usize::from(change.approvals_needed) {
+                change.start();
+                change.approved_at = Some(record.at);
+                change.ended_at = change.has_ended().then_some(record.at);
+                has_started = true;
+            }
+        });
+
+        if has_started && let Some(id) = record.incident {
+            self.use_tanist_setting(ChangeId(id), record.wall_ms);
         }
     }
 

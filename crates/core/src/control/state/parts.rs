@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use tanist_model::canonical_json::CanonicalError;
 use tanist_model::chain::chunk::ChunkError;
+use tanist_model::copying::BlockingFollowers;
 use tanist_model::cost::CostMeter;
 
 use tanist_model::finding::{Finding, FindingKind};
@@ -225,9 +226,9 @@ pub struct PendingApproval {
     pub expires_at: LogTime,
     /// How many different people have to approve it.
     pub approvals_required: u8,
-    /// The broker that would block writes as a follower, according to the guard.
+    /// The brokers that would block writes as followers, according to the guard.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub blocking_follower: Option<BrokerId>,
+    pub blocking_followers: Option<BlockingFollowers>,
     /// Who has approved it.
     pub approvals: BTreeSet<Person>,
     /// The record of the decision.

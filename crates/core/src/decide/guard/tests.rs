@@ -6,11 +6,12 @@ use super::{guard, recheck};
 use crate::decide::detect::detect;
 use crate::decide::fixture::{crashed, parse, partition, refused};
 use crate::decide::plan::plan_isolation;
-use crate::decide::plan::{plan_failback, plan_for};
+use crate::decide::plan::{plan_failback, plan_for, plan_leader_moves, plan_undo};
 use crate::decide::policy::{Mode, Policy};
-use tanist_model::change::{ChangeStep, ReplicaChange};
+use tanist_model::change::{ChangeId, ChangeStage, ChangeStep, ReplicaChange};
+use tanist_model::copying::{BlockingFollowers, CopyObstacle, ExhaustedThrottle};
 use tanist_model::finding::Finding;
-use tanist_model::ids::{BrokerId, IncidentId, Person};
+use tanist_model::ids::{Actor, BrokerId, IncidentId, Person};
 use tanist_model::observation::ClientTraffic;
 use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan, Risk};
 use tanist_model::ruling::{GuardRuling, Objection};
@@ -524,6 +525,7 @@ fn test_of(objection: &Objection) -> fn() {
         Objection::BlastRadius { .. } => blast_radius,
         Objection::ClientTraffic { .. } => client_traffic,
         Objection::TargetNotInSync { .. } => target_not_in_sync,
+        Objection::CannotCopy(_) => throttle_holds_plans_that_can_wait,
         Objection::NotAPermutation { .. } => not_a_permutation,
         Objection::MayHaltControllers(_) => may_halt_controllers,
         Objection::MayLoseReplicas(_) => may_lose_replicas,
@@ -643,13 +645,13 @@ fn mode_and_risk_decide_who_must_approve() {
     };
     assert_eq!(ruling(&refused(""), None), "Allowed");
     assert_eq!(ruling(&refused("policy observe\n"), None), "Allowed");
-    expect!["NeedsApproval { risk: Reversible, approvals_needed: 1, expires_in: 600s, blocking_follower: None }"]
+    expect!["NeedsApproval { risk: Reversible, approvals_needed: 1, expires_in: 600s, blocking_followers: None }"]
         .assert_eq(&ruling(&refused("policy approve\n"), None));
     let alone = format!("{}broker b4\n", cut_off_from_clients())
         .replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
-    expect!["NeedsApproval { risk: Costly, approvals_needed: 1, expires_in: 600s, blocking_follower: None }"]
+    expect!["NeedsApproval { risk: Costly, approvals_needed: 1, expires_in: 600s, blocking_followers: None }"]
         .assert_eq(&ruling(&alone, None));
-    expect!["NeedsApproval { risk: DataLoss, approvals_needed: 2, expires_in: 600s, blocking_follower: None }"]
+    expect!["NeedsApproval { risk: DataLoss, approvals_needed: 2, expires_in: 600s, blocking_followers: None }"]
         .assert_eq(&ruling(&refused(""), Some(Risk::DataLoss)));
 }
 
@@ -809,4 +811,122 @@ fn broker_is_not_removed_while_another_one_may_have_failed() {
         !held(&long_ago, &b2_may_have_failed.replace("500ms", "7s")),
         "b2 would count as unreachable by now"
     );
+}
+
+const LED_BY_B2: &str = "broker b1\nbroker b2\nbroker b3\n\
+                         p0 led b2 of 2,3,1 isr 1,2,3\np1 led b1 of 1,2,3 isr 1,2,3\n";
+
+fn p0_to_b1() -> [OriginalAssignment; 1] {
+    [OriginalAssignment {
+        partitions: [partition(0)].into_iter().collect(),
+        replicas: [1, 2, 3].map(BrokerId).to_vec(),
+        leader: Some(BrokerId(1)),
+    }]
+}
+
+fn throttled(broker: i32, is_used_up_now: bool) -> (Snapshot, Policy) {
+    let (mut snapshot, policy) = parse(LED_BY_B2);
+    let partitions: PartitionSet = [partition(0)].into_iter().collect();
+    let throttle = ExhaustedThrottle {
+        partitions: partitions.into(),
+        is_used_up_now,
+    };
+    snapshot
+        .exhausted_throttles
+        .insert(BrokerId(broker), throttle);
+    (snapshot, policy)
+}
+
+fn cannot_copy(broker: i32, cause: CopyObstacle) -> [Objection; 1] {
+    let brokers = [BrokerId(broker)].into();
+    [Objection::CannotCopy(BlockingFollowers { cause, brokers })]
+}
+
+/// The objections to a change that gives p0 to b1. They are the same just before the step.
+fn objections_to_change(
+    (snapshot, policy): &(Snapshot, Policy),
+    despite: Option<CopyObstacle>,
+) -> Vec<Objection> {
+    let origin = Origin::Change {
+        change: ChangeId(IncidentId(5)),
+        stage: ChangeStage::Step(0),
+        by: Person("ann".to_owned()).into(),
+        despite: despite.into_iter().collect(),
+    };
+    let plan = plan_leader_moves(origin, &p0_to_b1(), snapshot, policy).unwrap();
+
+    let objections = held(guard(&plan, None, snapshot, policy));
+    assert_eq!(objections, recheck(&plan.steps[0], &plan, snapshot, policy));
+    objections
+}
+
+#[test]
+fn throttle_holds_plans_that_can_wait() {
+    let expected = cannot_copy(3, CopyObstacle::Throttle);
+    assert_eq!(objections_to_change(&throttled(3, true), None), expected);
+
+    let (snapshot, policy) = throttled(3, true);
+    let plan = plan_failback(BrokerId(1), IncidentId(5), &p0_to_b1(), &snapshot, &policy).unwrap();
+    assert_eq!(held(guard(&plan, None, &snapshot, &policy)), expected);
+}
+
+#[test]
+fn throttle_counts_the_traffic_after_the_election() {
+    assert_eq!(objections_to_change(&throttled(1, true), None), []);
+    assert_eq!(objections_to_change(&throttled(3, false), None), []);
+    assert_eq!(
+        objections_to_change(&throttled(2, false), None),
+        cannot_copy(2, CopyObstacle::Throttle)
+    );
+}
+
+#[test]
+fn override_covers_only_its_cause() {
+    let mut cluster = throttled(3, true);
+    let despite = Some(CopyObstacle::Throttle);
+    assert_eq!(objections_to_change(&cluster, despite), []);
+
+    cluster
+        .0
+        .not_copying
+        .insert(BrokerId(2), [CopyObstacle::LeftIsrs].into());
+    assert_eq!(
+        objections_to_change(&cluster, despite),
+        cannot_copy(2, CopyObstacle::LeftIsrs)
+    );
+}
+
+#[test]
+fn leader_that_alone_waits_for_a_follower_may_be_replaced() {
+    let mut cluster = parse(LED_BY_B2);
+    cluster
+        .0
+        .stalled_followers
+        .insert(BrokerId(3), (0..1).map(partition).collect());
+    assert_eq!(objections_to_change(&cluster, None), []);
+
+    cluster
+        .0
+        .stalled_followers
+        .insert(BrokerId(3), (0..2).map(partition).collect());
+    assert_eq!(
+        objections_to_change(&cluster, None),
+        cannot_copy(3, CopyObstacle::Stalled)
+    );
+}
+
+#[test]
+fn throttle_delays_an_undo_but_not_the_end_of_a_trial() {
+    let (snapshot, policy) = throttled(3, true);
+    let ruling = |by: Actor| {
+        let plan = plan_undo(IncidentId(5), &by, &p0_to_b1(), &snapshot, &policy).unwrap();
+        guard(&plan, None, &snapshot, &policy)
+    };
+
+    assert!(
+        ruling(Person("ann".to_owned()).into())
+            .blocking_followers()
+            .is_some()
+    );
+    assert_eq!(ruling(Actor::Tanist), GuardRuling::Allowed);
 }

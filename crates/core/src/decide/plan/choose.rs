@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::decide::detect::follows_metadata;
 use crate::decide::policy::Policy;
 use crate::decide::score::{LeaderScorer, PartitionLoad, larger_lag};
 use crate::decide::votes::{count_votes, is_lagging};
+use tanist_model::copying::{CopyCheck, CopyObstacle};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::LogEnd;
 use tanist_model::per_replica::SortedLookup;
@@ -59,6 +61,7 @@ pub(super) fn choose_leaders<'a>(
     let mut chosen = LeaderChoices::default();
     let mut groups = ChoiceGroups::default();
     let not_copying = followers_to_wait_out(failed, snapshot, policy);
+    let copy_check = CopyCheck::new(snapshot, failed);
 
     // Lookups in sorted order are much faster: a separate search per partition would take longer
     // than scoring it.
@@ -92,14 +95,10 @@ pub(super) fn choose_leaders<'a>(
         candidates.extend(scorer.candidates(id, partition, &ends, load));
         let kafka_choice = scorer.kafka_choice(partition);
         let mut leader = best_candidate(&candidates);
-        let would_wait_again = not_copying.iter().any(|follower| {
-            Some(*follower) != leader
-                && partition.isr.contains(follower)
-                && snapshot.writes_wait_for(*follower, id)
-        });
-        if would_wait_again {
+        let obstacles = copy_check.obstacles(id, partition, leader);
+        if let Some(why) = obstacles.iter().find_map(|found| not_copying.get(found)) {
             leader = None;
-            rule_out(&mut candidates, Ineligible::FollowerStalled);
+            rule_out(&mut candidates, *why);
         }
 
         groups.add((leader, kafka_choice), &candidates, *id);
@@ -125,40 +124,52 @@ pub(super) fn choose_leaders<'a>(
     chosen
 }
 
-/// Returns the followers whose stalled partitions are better left with their silent leader.
+/// Returns the followers and causes for which a partition is better left with its silent leader,
+/// each with the reason for the record.
 ///
-/// They run, but do not copy from other leaders either, so a new leader would wait for them too. It
-/// would also restart `replica.lag.time.max.ms`, while the old one may only pause. A leader that
-/// refuses connections is always replaced.
+/// A new leader would wait for these followers for the whole `replica.lag.time.max.ms`, while the
+/// old one may only pause. A leader that refuses connections is always replaced.
 fn followers_to_wait_out(
     failed: &BTreeSet<BrokerId>,
     snapshot: &Snapshot,
     policy: &Policy,
-) -> Vec<BrokerId> {
+) -> BTreeMap<(BrokerId, CopyObstacle), Ineligible> {
+    let mut followers = BTreeMap::new();
     let may_only_pause = failed.iter().all(|broker| {
         let votes = count_votes(*broker, snapshot, policy);
         votes.is_unreachable_for_majority() && !votes.mostly_refused()
     });
     if !may_only_pause {
-        return Vec::new();
+        return followers;
     }
 
-    // The snapshot in a record may lack the partitions of other leaders.
-    let has_other_leader = |id: PartitionId| {
-        let partition = snapshot.topology.partitions.get(&id);
-        partition
-            .and_then(|partition| partition.leader)
-            .is_none_or(|leader| !failed.contains(&leader))
-    };
+    // Kafka soon fences a follower that has failed altogether, which ends the wait for it.
+    for &follower in snapshot.stalled_followers.keys() {
+        if count_votes(follower, snapshot, policy).is_reachable_for_majority()
+            && !is_lagging(follower, snapshot, policy)
+        {
+            followers.insert(
+                (follower, CopyObstacle::Stalled),
+                Ineligible::FollowerStalled,
+            );
+        }
+    }
 
-    snapshot
-        .stalled_followers
-        .iter()
-        .filter(|(_, stalled)| stalled.iter().any(has_other_leader))
-        .map(|(follower, _)| *follower)
-        .filter(|follower| count_votes(*follower, snapshot, policy).is_reachable_for_majority())
-        .filter(|follower| !is_lagging(*follower, snapshot, policy))
-        .collect()
+    // A throttle does not pass, so the wait needs another end: Kafka fences a leader that hangs.
+    // It never fences one that has only lost its clients.
+    for &follower in snapshot.exhausted_throttles.keys() {
+        if !failed
+            .iter()
+            .any(|broker| follows_metadata(*broker, snapshot, policy))
+        {
+            followers.insert(
+                (follower, CopyObstacle::Throttle),
+                Ineligible::FollowerThrottled,
+            );
+        }
+    }
+
+    followers
 }
 
 /// Returns the highest rate among the replicas of a partition, or 0 if none is known.

@@ -12,6 +12,7 @@ use super::steps::PartitionMove;
 use crate::decide::detect::{follows_metadata, is_unreachable};
 use crate::decide::policy::Policy;
 use crate::decide::votes::{count_votes, is_lagging};
+use tanist_model::copying::{CopyCheck, CopyObstacle};
 use tanist_model::exact::Minus;
 use tanist_model::fast_failover::{FastFailover, LeftInIsr, NoFastFailover};
 use tanist_model::ids::{BrokerId, PartitionId};
@@ -68,6 +69,7 @@ pub(super) fn removals<'a>(
         })
         .collect();
 
+    let copy_check = CopyCheck::new(snapshot, failed);
     let mut removals = Vec::new();
     let mut left = BTreeMap::<NoFastFailover, Vec<PartitionId>>::new();
     for row @ (id, partition, _) in snapshot.topology.partitions_with_topics() {
@@ -89,13 +91,19 @@ pub(super) fn removals<'a>(
             .or(partition.leader)
             .filter(|leader| *leader != broker);
 
+        // The request begins a new leader epoch, also if the leader stays.
+        let obstacles: BTreeSet<CopyObstacle> = copy_check
+            .obstacles(id, partition, leader)
+            .into_iter()
+            .filter(|(member, _)| *member != broker)
+            .map(|(_, cause)| cause)
+            .collect();
+        let is_throttled = obstacles.contains(&CopyObstacle::Throttle);
+
         // Under a new leader, a stalled follower may copy again. Under the same one, it would only
         // stay in the ISR for longer: a new leader epoch restarts `replica.lag.time.max.ms`.
-        let waits_for_another = leader == partition.leader
-            && partition
-                .isr
-                .iter()
-                .any(|member| *member != broker && snapshot.writes_wait_for(*member, id));
+        let waits_for_another =
+            leader == partition.leader && obstacles.contains(&CopyObstacle::Stalled);
 
         // The first list of the request would name a broker that is about to leave the ISR (see
         // `objection_to`).
@@ -116,7 +124,7 @@ pub(super) fn removals<'a>(
             Some(NoFastFailover::OtherReplicaFailed)
         } else {
             objection_to(broker, row, snapshot)
-                .or_else(|| throttle_objection(broker, leader, row, snapshot))
+                .or(is_throttled.then_some(NoFastFailover::ThrottleExhausted))
                 .or(delays_return.then_some(NoFastFailover::ThrottledReturn))
         };
         if objection.is_none()
@@ -334,22 +342,6 @@ fn objection_to(
     } else {
         None
     }
-}
-
-/// Objects if a throttle would keep a remaining follower from fetching in the new leader epoch.
-fn throttle_objection(
-    failed: BrokerId,
-    leader: Option<BrokerId>,
-    (id, partition, _): PartitionWithTopic<'_>,
-    snapshot: &Snapshot,
-) -> Option<NoFastFailover> {
-    let would_stall = partition
-        .isr
-        .iter()
-        .copied()
-        .filter(|member| *member != failed && Some(*member) != leader)
-        .any(|follower| snapshot.throttle_would_stall(follower, id));
-    would_stall.then_some(NoFastFailover::ThrottleExhausted)
 }
 
 /// Returns whether the failed broker stays in the ISR of a throttled partition that `leader` leads

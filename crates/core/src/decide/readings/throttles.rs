@@ -5,28 +5,36 @@
 //! then wait until the follower leaves the ISR.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::Readings;
-use tanist_model::ids::{BrokerId, TopicId};
+use tanist_model::copying::ExhaustedThrottle;
+use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
+use tanist_model::topology::PartitionSet;
 
 /// What counts towards the throttle of one follower.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct ThrottledFetches {
     bytes_per_s: u64,
-    topics: BTreeSet<TopicId>,
+    /// What it would also have to fetch if it led nothing.
+    led_bytes_per_s: u64,
+    partitions: Arc<PartitionSet>,
 }
 
 impl Readings {
-    /// Returns the brokers whose throttle is used up, with the topics in which they have throttled
-    /// in-sync replicas.
-    pub fn exhausted_throttles(&self) -> BTreeMap<BrokerId, BTreeSet<TopicId>> {
+    /// Returns the brokers whose throttle is used up, or would be if they lost their leadership.
+    pub fn exhausted_throttles(&self) -> BTreeMap<BrokerId, ExhaustedThrottle> {
         let mut exhausted = BTreeMap::new();
         for (broker, fetches) in &self.throttled_fetches {
             if let Some(limit) = self.follower_throttle(*broker)
-                && fetches.bytes_per_s >= limit
+                && fetches.bytes_per_s.saturating_add(fetches.led_bytes_per_s) >= limit
             {
-                exhausted.insert(*broker, fetches.topics.clone());
+                let throttle = ExhaustedThrottle {
+                    partitions: Arc::clone(&fetches.partitions),
+                    is_used_up_now: fetches.bytes_per_s >= limit,
+                };
+                exhausted.insert(*broker, throttle);
             }
         }
 
@@ -49,6 +57,7 @@ impl Readings {
         };
 
         let [_, setting] = THROTTLED_REPLICAS;
+        let mut throttled: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
 
         for (topic, settings) in self.topic_settings.iter() {
             let Some(named) = settings.get(setting).filter(|named| !named.is_empty()) else {
@@ -62,7 +71,8 @@ impl Readings {
                     .and_then(|leader| self.log_dirs.get(&leader)?.rate(&id))
                     .unwrap_or(0);
 
-                for &broker in &partition.isr {
+                // A replica outside of the ISR fetches too, and may join before the next reading.
+                for &broker in &partition.replicas {
                     let is_named = named.contains("*")
                         || named.contains(format!("{}:{}", id.number, broker.0).as_str());
                     if !is_named {
@@ -70,12 +80,18 @@ impl Readings {
                     }
 
                     let sum = sums.entry(broker).or_default();
-                    sum.topics.insert(*topic);
-                    if partition.leader != Some(broker) {
+                    throttled.entry(broker).or_default().push(id);
+                    if partition.leader == Some(broker) {
+                        sum.led_bytes_per_s = sum.led_bytes_per_s.saturating_add(growth);
+                    } else {
                         sum.bytes_per_s = sum.bytes_per_s.saturating_add(growth);
                     }
                 }
             }
+        }
+
+        for (broker, ids) in throttled {
+            sums.entry(broker).or_default().partitions = Arc::new(ids.into_iter().collect());
         }
 
         sums

@@ -9,7 +9,7 @@ use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::{IncidentReport, IncidentResponse, failures_in, finding_of};
 use tanist_model::record::{Body, DecidedAction, Decision, Record};
 
-use super::super::change_status::why_stopped;
+use super::super::change_status::{change_record, why_stopped};
 use super::super::cost::{cost_notes, kafka_alone_with_source, writes_text};
 use super::super::formatting::{
     TopicNames, count_text, escape, join_and, quoted, reason_suffix, utc_seconds,
@@ -86,6 +86,11 @@ fn change_story(
             Body::Review(review) => {
                 lines.extend(review_lines(review).iter().map(|line| text!("  {line}")))
             }
+            Body::Change(
+                approval @ ChangeRecord::Approved {
+                    despite: Some(_), ..
+                },
+            ) => lines.push(text!("  {}", change_record(approval))),
             Body::Change(ChangeRecord::Approved {
                 by,
                 against_rule,
@@ -287,10 +292,10 @@ fn now(decision: &Decision, names: &TopicNames) -> Option<Text> {
     match &decision.verdict {
         DecidedAction::DoNothing(why) => Some(sentences::inaction(why, names)),
         DecidedAction::WouldAct => Some("Tanist did not act, because the mode is observe".into()),
-        DecidedAction::AwaitApproval { .. } => Some(match decision.blocking_follower() {
-            Some(broker) => text!(
+        DecidedAction::AwaitApproval { .. } => Some(match decision.blocking_followers() {
+            Some(followers) => text!(
                 "{}. A plan waits for approval: {}",
-                sentences::blocking_follower(broker),
+                sentences::blocking_followers(followers),
                 actions::list_plans()
             ),
             None => text!("a plan waits for approval: {}", actions::list_plans()),

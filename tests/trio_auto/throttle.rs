@@ -1,0 +1,103 @@
+//! Elections under a replication throttle that another tool has left below the traffic.
+
+use tanist::adapters::clock;
+use tanist::adapters::kafka::wire::Configured;
+use tanist_lab::{Acks, BrokerId, TopicPlan};
+use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
+
+use crate::testbed::{Testbed, VICTIM, until};
+
+const MOVED: &str = "moved";
+
+/// Its own producer keeps the throttles of all brokers used up, while that of [`MOVED`] waits.
+const STAYS: &str = "stays";
+
+/// The override shows that the guard is right, and that Kafka does what
+/// `simulations/operators/person-overrides-a-throttle.scn` shows.
+pub(crate) async fn demotion_waits_for_a_throttle_below_the_traffic(testbed: &Testbed) {
+    let loaded = testbed.load_topic(MOVED).await;
+    let stays = TopicPlan {
+        replicas: [[2, 3, 1], [3, 2, 1]]
+            .map(|ids| ids.map(BrokerId).to_vec())
+            .to_vec(),
+        ..TopicPlan::spread(STAYS, 2, &testbed.cluster.brokers())
+    };
+    let stays = testbed.load_topic_as_planned(stays).await;
+    set_throttle(testbed, Some("500")).await;
+    until("Tanist to know the throttle", async || {
+        let leader = u8::try_from(testbed.status(1).await?.leader?.0).unwrap();
+        let forecast = testbed
+            .trio
+            .run_command(leader, &["whatif", "b1", "-o", "json"])
+            .await
+            .unwrap();
+        forecast.stdout.contains("throttle_exhausted").then_some(())
+    })
+    .await;
+
+    let held = testbed
+        .trio
+        .run_command(1, &["demote", "b1"])
+        .await
+        .unwrap();
+    println!("{}", held.stdout);
+    assert_ne!(held.exit_code, 0);
+    assert!(held.stdout.contains("follower.replication.throttled.rate"));
+    testbed.serves(&loaded, Acks::All, clock::now()).await;
+    let topic = testbed.cluster.topic(MOVED).await.unwrap();
+    assert!(
+        topic
+            .partitions
+            .iter()
+            .all(|partition| partition.leader == Some(VICTIM.0)),
+        "{topic:?}"
+    );
+
+    let change = testbed.status(1).await.unwrap().changes[0].id.unwrap();
+    testbed
+        .says(&["approve", &change.to_string(), "--reason", "a test"])
+        .await;
+    let began = clock::now();
+    until("the new leaders to drop both followers", async || {
+        let topic = testbed.cluster.topic(MOVED).await.unwrap();
+        topic
+            .partitions
+            .iter()
+            .any(|partition| partition.isr.len() == 1)
+            .then_some(())
+    })
+    .await;
+    println!("a leader is alone in its ISR after {:?}", began.elapsed());
+    let status = testbed
+        .await_status("an alert about the writes", |status| {
+            status
+                .alerts
+                .iter()
+                .any(|alert| alert.title.contains("acks=all"))
+        })
+        .await;
+    println!("{:?}", status.alerts);
+
+    set_throttle(testbed, None).await;
+    testbed.serves(&loaded, Acks::All, clock::now()).await;
+    testbed.nothing_is_lost(STAYS, stays.load).await;
+    testbed.end(loaded).await;
+}
+
+async fn set_throttle(testbed: &Testbed, bytes_per_s: Option<&str>) {
+    let admin = testbed.cluster.admin_client().await.unwrap();
+    for broker in testbed.cluster.brokers() {
+        let owner = Configured::Broker(broker.0);
+        admin
+            .set_all(&owner, &THROTTLE_RATES, bytes_per_s)
+            .await
+            .unwrap();
+    }
+    for topic in [MOVED, STAYS] {
+        let owner = Configured::Topic(topic.to_owned());
+        admin
+            .set_all(&owner, &THROTTLED_REPLICAS, bytes_per_s.and(Some("*")))
+            .await
+            .unwrap();
+    }
+}
