@@ -4,8 +4,10 @@
 //! the quotas apply. As in `ReplicationQuotaManager`, a response is sent in full and counted
 //! afterwards, for the length of a window.
 //!
-//! The model is simpler than Kafka in two ways. Changed settings apply at once, and of the traffic
-//! to ISR members, only the writes of [`WriteRate`](super::spec::WriteRate) count.
+//! The model is simpler than Kafka in three ways. Changed settings apply at once. Of the traffic to
+//! ISR members, only the writes of [`WriteRate`](super::spec::WriteRate) count. And these writes
+//! free the quota as soon as they stop, not within a window. `docs/kafka-behaviour.md` compares
+//! elections under a throttle with real brokers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
