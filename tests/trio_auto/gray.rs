@@ -4,8 +4,11 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use tanist::adapters::kafka::wire::TopicPartition;
+use tanist_lab::client::RawProducer;
 use tanist_lab::trio::TrioOptions;
-use tanist_lab::{Acks, Cluster, Fault, TopicPlan};
+use tanist_lab::{Acks, Cluster, Fault, Listener, TopicPlan};
+use tanist_model::broker_record::Transition;
 use tanist_model::finding::FindingKind;
 use tanist_model::notification::Notification;
 use tanist_model::record::Body;
@@ -135,6 +138,48 @@ pub(crate) async fn leader_without_followers_is_replaced(testbed: &Testbed) {
     is_handled(testbed, &loaded, at).await;
     fails_back_only_when_healed(testbed, &fault).await;
     has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
+    end(testbed, loaded).await;
+}
+
+/// The producers with acks=1 write only to the victim, so Tanist first sees them in its trial.
+pub(crate) async fn failed_trial_ends_early_and_reports_its_loss(testbed: &Testbed) {
+    let loaded = testbed.load_topic("acks-one").await;
+    let address = testbed.cluster.bootstrap(Listener::Clients)[0];
+    let (kill, at) = inject(testbed, "kill b1");
+    is_handled(testbed, &loaded, at).await;
+
+    let mut producers = tokio::task::JoinSet::new();
+    for number in 0..PARTITIONS {
+        let partition = TopicPartition::new("acks-one", number);
+        producers.spawn(RawProducer::LIGHT.run(address, partition));
+    }
+    let (cut, _) = inject(testbed, "replication-freeze b1");
+    testbed.cluster.heal(&kill).unwrap();
+
+    let reports_loss = |alert: &Notification| {
+        alert
+            .details
+            .iter()
+            .any(|line| line.contains("records at the last reading"))
+    };
+    let status = testbed
+        .await_status("the ticket about the loss", |status| {
+            status.alerts.iter().any(reports_loss)
+        })
+        .await;
+    println!("{:?}", status.alerts);
+    let records = testbed.records(1, &loaded).await;
+    assert!(records.iter().any(|entry| matches!(
+        entry.record.body,
+        Body::BrokerChanged {
+            transition: Transition::TrialFailedWithAcksOne,
+            ..
+        }
+    )));
+
+    // The same producers do not end the trial of a broker that works.
+    fails_back_only_when_healed(testbed, &cut).await;
+    drop(producers);
     end(testbed, loaded).await;
 }
 

@@ -66,6 +66,7 @@ const THREE_BROKERS: Group = Group {
         case!(gray::leader_without_clients_needs_a_person),
         case!(gray::ticket_about_a_slow_broker_demotes_it),
         case!(gray::next_failover_spares_the_cut_off_broker),
+        case!(gray::failed_trial_ends_early_and_reports_its_loss),
         case!(faults::killed_leader_is_replaced_until_it_returns).quick(),
         case!(faults::frozen_leader_is_replaced_until_it_returns),
         case!(faults::broker_without_clients_is_replaced),

@@ -14,6 +14,7 @@ use crate::fast_failover::OpenRequest;
 use crate::finding::{Finding, FindingKind};
 use crate::ids::{BrokerId, IncidentId, PartitionId, Person};
 use crate::json::is_default;
+use crate::plan::RecordsAtRisk;
 use crate::time::LogTime;
 use crate::topology::PartitionSet;
 
@@ -65,6 +66,10 @@ pub struct BrokerOutage {
     pub removed_from_isr: PartitionSet,
     /// Whether Kafka has neither answered nor carried out a fast failover.
     pub has_unanswered_failover: bool,
+    /// The partition of the trial that people were last asked to approve. Later plans keep it,
+    /// because an answer counts only for the same plan.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proposed_trial: Option<PartitionId>,
 }
 
 /// How far Tanist is with a failed broker, from the confirmed failure to the failback.
@@ -97,6 +102,9 @@ pub struct Trial {
     /// Tanist takes the partition back only once. If the broker leads it again, somebody wanted
     /// that.
     pub is_taken_back: bool,
+    /// What taking it back has deleted. `None` if that is nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<RecordsAtRisk>,
 }
 
 /// A failure that may last although nothing shows it.
@@ -130,6 +138,9 @@ pub enum Transition {
     /// The broker does not lead the partition of its trial, so the trial shows nothing.
     TrialAbandoned,
     TrialFailed,
+    /// The trial has failed early, because its log kept growing although no follower copied. That
+    /// is the sign of producers with acks=1.
+    TrialFailedWithAcksOne,
     /// Ends its trial and all suspicions.
     Cleared(Proof),
 }
@@ -218,6 +229,7 @@ impl BrokerOutage {
             attempts: 0,
             removed_from_isr: PartitionSet::default(),
             has_unanswered_failover: false,
+            proposed_trial: None,
         }
     }
 

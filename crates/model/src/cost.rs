@@ -482,7 +482,7 @@ impl CostMeter {
     fn note_transition(&mut self, transition: &Transition, at: LogTime) {
         match transition {
             Transition::Recovered => self.note_return(at),
-            Transition::TrialFailed => {
+            Transition::TrialFailed | Transition::TrialFailedWithAcksOne => {
                 self.is_incomplete |= self.failback_at.is_none();
                 self.has_hurt = true;
                 let since = self.failback_at.take().unwrap_or(at);

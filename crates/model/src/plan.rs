@@ -67,6 +67,23 @@ impl Plan {
         }
     }
 
+    /// Returns the records that only the broker on trial had, if this plan takes its partition back.
+    /// `None` if there were none.
+    pub fn trial_loss(&self) -> Option<&RecordsAtRisk> {
+        if !matches!(
+            self.origin,
+            Origin::Undo {
+                by: Actor::Tanist,
+                ..
+            }
+        ) {
+            return None;
+        }
+        self.records_at_risk
+            .iter()
+            .find(|risk| risk.records != Some(0))
+    }
+
     /// Returns the partitions whose original replica order the plan records.
     pub fn partitions_in_undo(&self) -> impl Iterator<Item = PartitionId> {
         self.undo

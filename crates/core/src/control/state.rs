@@ -613,6 +613,7 @@ impl State {
                     record: self.head.index,
                 };
                 self.pending_approvals.insert(digest, pending);
+                self.note_proposed_trial(incident, plan, &decision.snapshot);
                 self.update_incident(Some(incident), |incident| incident.inaction = None);
             }
             DecidedAction::WouldAct => self.update_incident(record.incident, |incident| {

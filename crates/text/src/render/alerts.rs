@@ -27,7 +27,7 @@ use tanist_model::observation::ProbeError;
 use tanist_model::operator::replication::PartitionProblem;
 use tanist_model::operator::risk::TopicCounts;
 use tanist_model::operator::view::{Mode, StatusView};
-use tanist_model::plan::PlanDigest;
+use tanist_model::plan::{PlanDigest, RecordsAtRisk};
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::restart::RestartStop;
 use tanist_model::review::{HoldReason, Review};
@@ -113,6 +113,8 @@ pub struct FailedBroker<'a> {
     pub isolation: Option<Isolation>,
     /// If Kafka has shrunk ISRs to this broker: how many records only it has, at least.
     pub unreplicated_records: Option<u64>,
+    /// What the end of its failed trial has deleted.
+    pub trial_loss: Option<&'a RecordsAtRisk>,
     pub data: BrokerData,
     /// The disk that may have stopped it.
     pub full_disk: Option<log_dirs::FullDisk<'a>>,
@@ -181,6 +183,8 @@ pub enum Response<'a> {
     AwaitsApproval(PlanDigest, u64),
     /// The plan waits for an approval, because these followers would block writes.
     WouldBlockWrites(PlanDigest, &'a BlockingFollowers),
+    /// The failback waits for an approval, because producers write with acks=1.
+    TrialMayDeleteRecords(PlanDigest),
     /// The failover waits for an approval because of the language model.
     Doubted {
         plan: PlanDigest,
@@ -419,6 +423,15 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     let hung: BTreeSet<BrokerId> = hung.map(|failed| failed.broker).collect();
     let mut details = partition_details(&outage.partitions, &hung);
     details.extend(responses(outage, effect.is_some()));
+    for failed in &outage.brokers {
+        if let Some(loss) = failed.trial_loss {
+            let names = names_of(&loss.partitions, outage.topology);
+            details.push(text!(
+                "{}.",
+                capitalized(&sentences::trial_loss(failed.broker, loss, &names))
+            ));
+        }
+    }
 
     let cause = cause_or_recovery(outage, &down, effect.is_some());
     let stuck = &outage.partitions.reassigning;
@@ -508,7 +521,9 @@ fn cause_or_recovery(outage: &Outage<'_>, down: &[&FailedBroker], affects_client
     let awaits_approval = outage.brokers.iter().any(|failed| {
         matches!(
             failed.response,
-            Response::AwaitsApproval(..) | Response::WouldBlockWrites(..)
+            Response::AwaitsApproval(..)
+                | Response::WouldBlockWrites(..)
+                | Response::TrialMayDeleteRecords(_)
         )
     });
     let pausing: Vec<&FailedBroker> = outage
@@ -853,6 +868,12 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
         Response::WouldBlockWrites(plan, followers) => text!(
             "{}. A plan waits for your approval: {}",
             capitalized(&sentences::blocking_followers(followers)),
+            actions::show_plan(plan)
+        ),
+        Response::TrialMayDeleteRecords(plan) => text!(
+            "Producers seem to write with acks=1. If followers still cannot copy from {}, its \
+             trial deletes some seconds of their records. A plan waits for your approval: {}",
+            failed.broker,
             actions::show_plan(plan)
         ),
         Response::AwaitsApproval(plan, _) => {

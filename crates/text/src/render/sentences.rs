@@ -14,7 +14,8 @@ use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, GrayFai
 use tanist_model::ids::{Actor, BrokerId, NodeId, PartitionId, Rack};
 use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::plan::{
-    Action, FailedRack, Ineligible, Origin, Plan, Promotion, Risk, Score, StepCondition,
+    Action, FailedRack, Ineligible, Origin, Plan, Promotion, RecordsAtRisk, Risk, Score,
+    StepCondition,
 };
 use tanist_model::record::{
     Inaction, NoPlan, NotSentReason, OutcomeStatus, PauseFile, Resolution, StepRefusal, StepStatus,
@@ -456,6 +457,9 @@ pub fn transition_text(broker: BrokerId, transition: &Transition) -> String {
         Transition::TrialFailed => {
             format!("{broker} has failed its trial: its followers did not all copy a new record")
         }
+        Transition::TrialFailedWithAcksOne => {
+            format!("{broker} has failed its trial: its log kept growing, and no follower copied")
+        }
         Transition::Cleared(Proof::FollowersCopied) => {
             format!("{broker} may lead: its followers copy new records")
         }
@@ -466,6 +470,23 @@ pub fn transition_text(broker: BrokerId, transition: &Transition) -> String {
             format!("{broker} may lead: {} says that it works", escape(&by.0))
         }
     }
+}
+
+/// Says what taking back the partition of a failed trial has cost. Has no final full stop.
+pub(super) fn trial_loss(broker: BrokerId, loss: &RecordsAtRisk, names: &TopicNames) -> String {
+    let amount = match loss.records {
+        Some(records) => format!(
+            "{} at the last reading, and any later ones",
+            count_text(records, "record")
+        ),
+        None => "an unknown number of records".to_owned(),
+    };
+
+    format!(
+        "taking {} back after the trial deleted what only {broker} had: {amount}. Records with \
+         acks=1 among them are lost; those with acks=all were not acknowledged",
+        names.partitions(&loss.partitions)
+    )
 }
 
 pub fn ineligible(why: Ineligible) -> &'static str {

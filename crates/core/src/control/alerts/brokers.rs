@@ -269,6 +269,7 @@ fn failed_broker<'a>(
         awaits_proof: awaits_proof && unreplicated_records.is_none(),
         recovery,
         isolation: record.and_then(|record| record.isolation),
+        trial_loss: record.and_then(|record| record.failed_trial()?.loss.as_ref()),
         unreplicated_records,
         full_disk: match kind {
             FindingKind::BrokerCrashed
@@ -500,6 +501,14 @@ fn response<'a>(
         if let Some(followers) = &pending.blocking_followers {
             return Response::WouldBlockWrites(*plan, followers);
         }
+        let has_acks_one = record.is_some_and(|record| {
+            record
+                .suspicions
+                .contains_key(&Suspicion::FollowersCutOffWithAcksOne)
+        });
+        if has_acks_one && matches!(pending.plan.origin, Origin::Failback { .. }) {
+            return Response::TrialMayDeleteRecords(*plan);
+        }
         return Response::AwaitsApproval(*plan, acks_one_records);
     }
 
@@ -554,6 +563,7 @@ fn response_level(response: Response<'_>, state: &State) -> Option<(AlertLevel, 
     Some(match response {
         Response::AwaitsApproval(plan, _)
         | Response::WouldBlockWrites(plan, _)
+        | Response::TrialMayDeleteRecords(plan)
         | Response::Doubted { plan, .. } => {
             let origin = state
                 .pending_approvals

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::control::state::is_attempt;
 use crate::decide::change::ThrottleWatch;
 use crate::decide::timing::PERSISTENT_AFTER;
-use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::ids::{BrokerId, IncidentId, Offset};
 use tanist_model::plan::{Origin, Plan, PlanDigest, Risk};
 use tanist_model::record::{Body, Inaction, Outcome, OutcomeStatus};
 use tanist_model::review::Review;
@@ -52,6 +52,8 @@ pub(crate) struct IncidentMemory {
     pub(super) would_act_at: Option<Timestamp>,
     /// Since when this leader has seen the broker lead the partition of its trial.
     pub(super) trial_watched_since: Option<Timestamp>,
+    /// A log end of that broker that no follower has reached yet, and when it was read.
+    pub(super) trial_uncopied: Option<(Offset, Timestamp)>,
     /// When it next reads the log ends of that partition. Each answer can cause a decision round.
     pub(super) trial_probe_due_at: Timestamp,
     /// Reviews by the language model. They are kept until the answer is recorded, even if the

@@ -4,6 +4,7 @@
 //! A trial is part of the broker's replicated record, and not of the plan that began it. So it goes
 //! on if that plan gives way to a failover, or if another node becomes Tanist's leader.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::decision::{DecisionContext, Proposal};
@@ -14,7 +15,7 @@ use crate::decide::detect::{has_lost_followers, is_reachable};
 use crate::decide::plan::plan_undo;
 use crate::decide::readings::{IDLE_AFTER, Readings};
 use crate::decide::score::ineligible_broker;
-use crate::decide::timing::TRIAL_TIMEOUT;
+use crate::decide::timing::{GROWING_TRIAL_TIMEOUT, STILL_MIN, TRIAL_TIMEOUT};
 use tanist_model::broker_record::{BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial};
 use tanist_model::ids::{Actor, BrokerId, IncidentId, Offset, PartitionId};
 use tanist_model::observation::ProbeRequest;
@@ -35,6 +36,7 @@ pub(crate) fn judge_brokers(round: &mut DecisionContext<'_, '_>, failing: &[Brok
             && let Some(memory) = round.incidents.get_mut(&outage.incident)
         {
             memory.trial_watched_since = None;
+            memory.trial_uncopied = None;
         }
 
         if let Some(transition) = next_transition(round, *broker, record, outage, failing) {
@@ -115,6 +117,27 @@ fn judge_trial(
         return Some(Transition::Cleared(Proof::FollowersCopied));
     }
 
+    let is_any_copying = followers
+        .iter()
+        .any(|follower| has_copied(readings, *follower, id, since));
+    if !is_any_copying {
+        let is_reached = memory.trial_uncopied.is_none_or(|(offset, _)| {
+            followers
+                .iter()
+                .filter_map(|follower| log_end(readings, *follower, id))
+                .any(|end| end >= offset)
+        });
+        if is_reached {
+            memory.trial_uncopied = reading(readings, broker, id).filter(|(_, at)| *at >= since);
+        }
+
+        if let Some(uncopied) = memory.trial_uncopied
+            && grows_alone(readings, broker, &followers, id, uncopied)
+        {
+            return Some(Transition::TrialFailedWithAcksOne);
+        }
+    }
+
     let still_for = readings
         .log_ends
         .get(&broker)
@@ -142,6 +165,31 @@ fn judge_trial(
     }
 }
 
+/// Returns whether the leader's log still grows, although no follower has reached an earlier end of
+/// it in time. A follower without a new reading may have copied.
+fn grows_alone(
+    readings: &Readings,
+    leader: BrokerId,
+    followers: &[BrokerId],
+    id: PartitionId,
+    (uncopied, read_at): (Offset, Timestamp),
+) -> bool {
+    let due_at = read_at.plus(GROWING_TRIAL_TIMEOUT);
+    let are_all_late = followers.iter().all(|follower| {
+        reading(readings, *follower, id).is_some_and(|(end, at)| end < uncopied && at >= due_at)
+    });
+
+    // Each producer with acks=all adds one request when it finds the new leader, and then waits.
+    let still_for = readings
+        .log_ends
+        .get(&leader)
+        .and_then(|own| own.still_for(&id));
+    let still_grows = log_end(readings, leader, id).is_some_and(|end| end > uncopied)
+        && still_for.is_some_and(|still_for| still_for < STILL_MIN);
+
+    !followers.is_empty() && are_all_late && still_grows
+}
+
 fn has_copied(readings: &Readings, follower: BrokerId, id: PartitionId, since: Timestamp) -> bool {
     readings
         .copied_by(follower, since)
@@ -159,8 +207,13 @@ fn is_behind(readings: &Readings, follower: BrokerId, leader: BrokerId, id: Part
 }
 
 fn log_end(readings: &Readings, replica: BrokerId, id: PartitionId) -> Option<Offset> {
-    let (end, _) = readings.log_ends.get(&replica)?.get(&id)?;
-    Some(end.offset)
+    reading(readings, replica, id).map(|(end, _)| end)
+}
+
+/// Returns the log end of a replica, and when it was requested.
+fn reading(readings: &Readings, replica: BrokerId, id: PartitionId) -> Option<(Offset, Timestamp)> {
+    let (end, at) = readings.log_ends.get(&replica)?.get(&id)?;
+    Some((end.offset, at))
 }
 
 /// A follower that has failed itself says nothing about its leader.
@@ -208,7 +261,7 @@ fn is_copied_from(
 }
 
 /// Gives the partition of a failed trial to the broker that led it before, or to another one if
-/// that has failed since.
+/// that has failed since or has copied less.
 fn take_back(
     round: &mut DecisionContext<'_, '_>,
     broker: BrokerId,
@@ -244,7 +297,17 @@ fn take_back(
             .iter()
             .position(|before| before == replica)
             .unwrap_or(usize::MAX);
-        (!candidates.contains(replica), is_unfit, place_before)
+        // An unknown log end counts as the shortest.
+        let copied = match snapshot.log_ends.get(&trial.partition, *replica) {
+            Some(end) if candidates.contains(replica) => end.offset,
+            _ => Offset(0),
+        };
+        (
+            !candidates.contains(replica),
+            is_unfit,
+            Reverse(copied),
+            place_before,
+        )
     });
 
     let Some(&leader) = replicas.first().filter(|first| candidates.contains(first)) else {

@@ -193,6 +193,11 @@ impl State {
             Transition::TrialFailed if record.suspicions.is_empty() => {
                 record.suspicions.insert(Suspicion::FollowersCutOff, at);
             }
+            Transition::TrialFailedWithAcksOne => {
+                record
+                    .suspicions
+                    .insert(Suspicion::FollowersCutOffWithAcksOne, at);
+            }
             Transition::TrialFailed | Transition::TrialAbandoned => {}
             Transition::Cleared(proof) => {
                 if *proof != Proof::FollowersCopied
@@ -209,7 +214,10 @@ impl State {
         };
 
         outage.phase = match (&outage.phase, transition) {
-            (Phase::OnTrial(trial), Transition::TrialFailed) => Phase::TrialFailed(trial.clone()),
+            (
+                Phase::OnTrial(trial),
+                Transition::TrialFailed | Transition::TrialFailedWithAcksOne,
+            ) => Phase::TrialFailed(trial.clone()),
             (Phase::Evacuated | Phase::Isolated, Transition::Recovered)
             | (Phase::OnTrial(_), Transition::TrialAbandoned)
             | (Phase::OnTrial(_) | Phase::TrialFailed(_), Transition::Cleared(_)) => {
@@ -231,6 +239,22 @@ impl State {
             .any(|vote| vote.gray_failure.is_some());
         if has_gray_evidence && let Some(record) = self.brokers.get_mut(&finding.broker) {
             suspect(record, finding, at);
+        }
+    }
+
+    /// Notes the trial of a plan that waits for approval, if it has one.
+    pub(super) fn note_proposed_trial(
+        &mut self,
+        incident: IncidentId,
+        plan: &Plan,
+        snapshot: &Snapshot,
+    ) {
+        if let Some(broker) = self.broker_of(incident)
+            && let Some(trial) = trial_of(plan, broker, snapshot)
+            && let Some(record) = self.brokers.get_mut(&broker)
+            && let Some(outage) = &mut record.outage
+        {
+            outage.proposed_trial = Some(trial.partition);
         }
     }
 
@@ -318,9 +342,15 @@ impl State {
 
         if let Phase::TrialFailed(trial) = &mut outage.phase
             && !returns_leadership(&plan.origin)
+            && plan.partitions_in_undo().eq([trial.partition])
         {
-            trial.is_taken_back |=
-                outcome.changed_something() && plan.partitions_in_undo().eq([trial.partition]);
+            trial.is_taken_back |= outcome.changed_something();
+            // An election without an answer may have deleted them too.
+            if !outcome.changed_nothing()
+                && let Some(loss) = plan.trial_loss()
+            {
+                trial.loss = Some(loss.clone());
+            }
         }
 
         // If the outcome is unknown, the original orders stay. The next failback finds out which
@@ -455,6 +485,7 @@ fn trial_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Trial>
         replicas_before: moved.leader.into_iter().chain(followers).collect(),
         needs_copy,
         is_taken_back: false,
+        loss: None,
     })
 }
 

@@ -5,7 +5,6 @@
 mod tests;
 
 use std::borrow::Cow;
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -21,6 +20,13 @@ use tanist_model::plan::{
 use tanist_model::record::NoPlan;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{Partition, has_same_brokers};
+
+/// Partitions with up to this many times the lowest traffic are equally good for a trial. Otherwise,
+/// each new reading would give another plan, which needs another review.
+const QUIET_FACTOR: u64 = 3;
+
+/// Less traffic than this is no better. Such a partition may get no record during its trial.
+const QUIET_RECORDS_PER_S: u64 = 30;
 
 /// Which replicas must be in sync before the order is restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,16 +46,14 @@ pub(super) fn restore(
     let (changes, waiting) = partition_moves(&origin, condition, undo, snapshot, policy);
     let mut changes = without_maintenance(changes, snapshot);
 
-    // The first step is the trial, which needs the recovered broker as a new leader, and new
-    // records. All busy partitions count alike, because each new rate would otherwise make it
-    // another plan, and an approval would be lost.
+    // The first step is the trial.
     let recovered = recovered_broker(&origin, snapshot);
-    changes.sort_by_cached_key(|change| {
-        let rate = write_rate(&change.id, change.leader, snapshot).min(2);
+    let trial = recovered.and_then(|broker| trial_partition(broker, &changes, snapshot));
+    changes.sort_by_key(|change| {
         (
+            trial != Some(change.id),
             change.leader == Some(change.new_leader),
             recovered != Some(change.new_leader),
-            Reverse(rate),
         )
     });
 
@@ -80,6 +84,47 @@ pub(super) fn restore(
         left_in_isr: Vec::new(),
         choices: choices(&changes),
     })
+}
+
+/// Chooses the partition that a recovered broker leads first. It needs new records, but few: if the
+/// trial fails, those with acks=1 are deleted. `None` if all partitions are idle.
+fn trial_partition(
+    broker: BrokerId,
+    changes: &[PartitionMove<'_>],
+    snapshot: &Snapshot,
+) -> Option<PartitionId> {
+    let mut written: Vec<(&PartitionMove<'_>, u64)> = changes
+        .iter()
+        .filter(|change| change.new_leader == broker && change.leader != Some(broker))
+        .map(|change| (change, write_rate(&change.id, change.leader, snapshot)))
+        .filter(|(_, rate)| *rate > 0)
+        .collect();
+
+    let proposed = snapshot
+        .outage(broker)
+        .and_then(|outage| outage.proposed_trial);
+    if written
+        .iter()
+        .any(|(change, _)| Some(change.id) == proposed)
+    {
+        return proposed;
+    }
+
+    // A rate of 1 also stands for a record now and then.
+    if written.iter().any(|(_, rate)| *rate > 1) {
+        written.retain(|(_, rate)| *rate > 1);
+    }
+
+    // Internal topics come last, because whole consumer groups wait for their partitions.
+    let (kind, lowest) = written
+        .iter()
+        .map(|(change, rate)| (change.topic_kind, *rate))
+        .min()?;
+    let rate_max = lowest.saturating_mul(QUIET_FACTOR).max(QUIET_RECORDS_PER_S);
+    written
+        .iter()
+        .find(|(change, rate)| change.topic_kind == kind && *rate <= rate_max)
+        .map(|(change, _)| change.id)
 }
 
 /// Returns how many records a partition gets per second: at least 1, unless it is idle or its rate

@@ -96,6 +96,7 @@ const CRASHED: FailedBroker = FailedBroker {
     isolation: None,
     unreplicated_records: None,
     full_disk: None,
+    trial_loss: None,
     data: BrokerData::Copied,
     incident: IncidentId(4),
     response: Response::None,

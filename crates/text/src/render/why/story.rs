@@ -7,6 +7,7 @@ use std::time::Duration;
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRecord, ChangeStatus};
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::{IncidentReport, IncidentResponse, failures_in, finding_of};
+use tanist_model::plan::RecordsAtRisk;
 use tanist_model::record::{Body, DecidedAction, Decision, Record};
 
 use super::super::change_status::{change_record, why_stopped};
@@ -190,6 +191,7 @@ fn incident_story(
 ) -> Vec<Text> {
     let names = TopicNames::from_records(own.iter().copied());
     let failures = failures_in(own).count();
+    let losses = trial_losses(own);
     let Some(own) = failures_in(own).next_back() else {
         return Vec::new();
     };
@@ -236,6 +238,12 @@ fn incident_story(
             count_text(first.partitions_led, "partition")
         ));
         lines.extend(cost_notes(cost).iter().map(|note| text!("    {note}")));
+    }
+    for loss in losses {
+        lines.push(text!(
+            "  loss: {}",
+            sentences::trial_loss(last.broker, loss, &names)
+        ));
     }
     if let Some(IncidentResponse::MovedLeadership { new_leaders, .. }) = response
         && !new_leaders.is_empty()
@@ -285,6 +293,22 @@ fn incident_story(
         actions::status()
     ));
     lines
+}
+
+/// Returns what each failed trial of an incident has deleted.
+fn trial_losses<'a>(records: &[&'a Record]) -> Vec<&'a RecordsAtRisk> {
+    let mut losses = Vec::new();
+    let mut planned = None;
+    for record in records {
+        match &record.body {
+            Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }) => {
+                planned = decision.plan.as_ref().and_then(|plan| plan.trial_loss());
+            }
+            Body::Outcome(outcome) if !outcome.changed_nothing() => losses.extend(planned.take()),
+            _ => {}
+        }
+    }
+    losses
 }
 
 /// Says what Tanist last decided, if that still matters.

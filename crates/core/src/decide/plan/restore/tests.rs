@@ -5,6 +5,8 @@ use expect_test::expect;
 use crate::decide::fixture::{parse, partition, show_plan};
 use crate::decide::guard::guard;
 use crate::decide::plan::{plan_failback, plan_undo};
+use tanist_model::broker_record::BrokerOutage;
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, Person};
 use tanist_model::plan::{OriginalAssignment, Plan};
 use tanist_model::record::NoPlan;
@@ -208,4 +210,36 @@ fn failback_waits_until_the_first_replica_is_stable() {
         )
         .is_ok()
     );
+}
+
+/// Checks with which partition the failback begins if p0, p1 and so on have these rates.
+fn check_trial(rates: &[u64], proposed: Option<i32>, expected: i32) {
+    let lines: Vec<String> = rates
+        .iter()
+        .enumerate()
+        .map(|(number, rate)| format!("grows p{number} {rate} 1000\n"))
+        .collect();
+    let (mut snapshot, policy) = parse(&format!("{UNDONE}{}", lines.concat()));
+    let record = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
+    record.outage = Some(BrokerOutage {
+        proposed_trial: proposed.map(partition),
+        ..BrokerOutage::new(IncidentId(5), FindingKind::BrokerCrashed, snapshot.taken_at)
+    });
+
+    let plan = plan_failback(BrokerId(1), IncidentId(5), &undo(), &snapshot, &policy).unwrap();
+    let first: Vec<_> = plan.steps[0].action.moves()[0].partitions.iter().collect();
+    assert_eq!(first, [partition(expected)], "{rates:?}");
+}
+
+#[test]
+fn trial_gets_a_partition_with_little_steady_traffic() {
+    check_trial(&[5000, 1, 900, 40], None, 3);
+    check_trial(&[1, 5000], None, 1);
+    check_trial(&[110, 100], None, 0);
+}
+
+#[test]
+fn proposed_trial_stays_until_its_partition_is_idle() {
+    check_trial(&[40, 5000], Some(1), 1);
+    check_trial(&[40, 5000], Some(2), 0);
 }
