@@ -22,7 +22,7 @@ use super::failover::incident::IncidentMemories;
 use super::failover::open_requests::{OpenRequests, add_answers};
 use super::failover::probe_requests::ProbeRequests;
 use super::failover::review::{PlanContext, request_review_once};
-use super::failover::trial::judge_brokers;
+use super::failover::trial::{judge_brokers, take_back_awaits_metadata};
 use super::leadership_transfer::LeadershipTransfer;
 use super::node_records::missing_records;
 use super::planning::{NewPlan, RequestSender};
@@ -644,6 +644,10 @@ impl Leader {
 
         self.open_requests.watch(&mut round);
         judge_brokers(&mut round, &found);
+        if take_back_awaits_metadata(&round) {
+            // A whole round would cost more acks=1 records, so decide again at the next tick.
+            self.decision_due_at = round.step.now.at;
+        }
         fail_back(&mut round, &found);
         run_changes(&mut round);
         promote_due_brokers(&mut round);

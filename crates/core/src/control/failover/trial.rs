@@ -55,6 +55,13 @@ pub(crate) fn judge_brokers(round: &mut DecisionContext<'_, '_>, failing: &[Brok
     }
 }
 
+/// Returns whether a failed trial is taken back as soon as the requested metadata arrives.
+pub(crate) fn take_back_awaits_metadata(round: &DecisionContext<'_, '_>) -> bool {
+    let records = round.step.state.brokers.values();
+    let mut failed = records.filter_map(BrokerRecord::failed_trial);
+    round.predates_last_plan() && failed.any(|trial| !trial.is_taken_back)
+}
+
 fn next_transition(
     round: &mut DecisionContext<'_, '_>,
     broker: BrokerId,
