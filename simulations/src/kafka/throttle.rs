@@ -205,7 +205,15 @@ impl Kafka {
         } else {
             None
         };
-        let follower_opens = if throttled.follower.contains(partition.id, follower) {
+
+        // A follower throttles itself only while it is behind the high watermark, or does not know
+        // that yet in a new epoch (`RemoteLeaderEndPoint.shouldFollowerThrottle`).
+        let epoch = leader.applied_state.leader_epoch;
+        let has_fetched = partition
+            .replica(follower)
+            .is_some_and(|replica| replica.log.epoch_end(epoch).is_some());
+        let may_lag = !in_sync || !has_fetched;
+        let follower_opens = if may_lag && throttled.follower.contains(partition.id, follower) {
             quotas(follower).and_then(|quotas| quotas.follower.next_copy_at(self.now))
         } else {
             None
