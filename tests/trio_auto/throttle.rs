@@ -24,16 +24,10 @@ pub(crate) async fn demotion_waits_for_a_throttle_below_the_traffic(testbed: &Te
     };
     let stays = testbed.load_topic_as_planned(stays).await;
     set_throttle(testbed, Some("500")).await;
-    until("Tanist to know the throttle", async || {
-        let leader = u8::try_from(testbed.status(1).await?.leader?.0).unwrap();
-        let forecast = testbed
-            .trio
-            .run_command(leader, &["whatif", "b1", "-o", "json"])
-            .await
-            .unwrap();
-        forecast.stdout.contains("throttle_exhausted").then_some(())
-    })
-    .await;
+
+    // Tanist needs two readings of the new topics' sizes, and then one of their settings.
+    await_forecast(testbed, "kB/s").await;
+    await_forecast(testbed, "throttle").await;
 
     let held = testbed
         .trio
@@ -82,6 +76,20 @@ pub(crate) async fn demotion_waits_for_a_throttle_below_the_traffic(testbed: &Te
     testbed.serves(&loaded, Acks::All, clock::now()).await;
     testbed.nothing_is_lost(STAYS, stays.load).await;
     testbed.end(loaded).await;
+}
+
+/// Waits until the leader's forecast for a crash of the victim contains a word.
+async fn await_forecast(testbed: &Testbed, word: &str) {
+    until(&format!("a forecast with \"{word}\""), async || {
+        let leader = u8::try_from(testbed.status(1).await?.leader?.0).unwrap();
+        let forecast = testbed
+            .trio
+            .run_command(leader, &["whatif", "b1"])
+            .await
+            .unwrap();
+        forecast.stdout.contains(word).then_some(())
+    })
+    .await;
 }
 
 async fn set_throttle(testbed: &Testbed, bytes_per_s: Option<&str>) {
