@@ -202,7 +202,6 @@ pub enum ProbeError {
     Denied,
     /// This node could not log in. The broker itself may work.
     LoginFailed(LoginFailure),
-    Throttled,
     /// The broker accepted the connection and closed it before the first answer: it probably has
     /// too many connections.
     ConnectionLimit,
@@ -226,7 +225,7 @@ impl ProbeError {
     /// Returns whether the broker has answered, and would answer the same if it were asked again at
     /// once.
     pub fn is_refusal(self) -> bool {
-        matches!(self, Self::Denied | Self::Throttled | Self::Unsupported)
+        matches!(self, Self::Denied | Self::Unsupported)
     }
 }
 
@@ -235,6 +234,11 @@ impl ProbeError {
 pub enum PingOutcome {
     Answered {
         rtt: Duration,
+    },
+    /// The broker has answered, but reads no further ping for some time, because of a quota.
+    Throttled {
+        rtt: Duration,
+        muted_for: Duration,
     },
     /// The ping got no answer within `after`. The connection is closed.
     TimedOut {

@@ -245,6 +245,10 @@ impl BrokerTracker {
             PingOutcome::Answered { .. } => {
                 connection.answered(at, Some(sent_at), local_health, &self.policy)
             }
+            PingOutcome::Throttled { muted_for, .. } => {
+                connection.answered(at, Some(sent_at), local_health, &self.policy);
+                connection.throttled(muted_for);
+            }
             PingOutcome::TimedOut { .. } => connection.unanswered(at, &self.policy),
         }
     }

@@ -103,10 +103,6 @@ pub(super) fn remedy(why: ProbeError, cluster: Option<&ClusterId>) -> String {
         ProbeError::LoginFailed(_) => {
             "this node cannot log in; \"Problems of this node\" says what to do".to_owned()
         }
-        ProbeError::Throttled => {
-            "raise the request quota for the client ID of this node (setting kafka.\"client.id\")"
-                .to_owned()
-        }
         ProbeError::ConnectionLimit => {
             "the broker closes new connections immediately: raise its max.connections.per.ip or \
              max.connections, or correct the security protocol of this node"
@@ -145,7 +141,6 @@ pub(super) fn probe_error_name(why: ProbeError) -> &'static str {
         ProbeError::NotTried => "not tried yet",
         ProbeError::Denied => "access denied",
         ProbeError::LoginFailed(failure) => failure.name(),
-        ProbeError::Throttled => "throttled",
         ProbeError::ConnectionLimit => "connection limit reached",
         ProbeError::NoRoute => "no route",
         ProbeError::Local => "local error",

@@ -417,22 +417,22 @@ async fn closed_new_connections_are_reported_as_connection_limit() {
 }
 
 #[tokio::test]
-async fn throttled_ping_is_not_reported_as_answered() {
+async fn throttled_ping_is_reported_with_its_throttle_time() {
     let fakes = Fakes::start(1).await;
     let mut watch = fakes.probe();
     watch.warm_up(1).await;
     fakes.set(1, Mode::Throttle);
-    assert_eq!(
-        watch
-            .until(|observation| probe_error(observation, ProbeError::Throttled))
-            .await,
-        ProbeKind::Ping
-    );
+    let muted_for = watch
+        .until(|observation| match observation.fact {
+            Fact::Ping {
+                outcome: PingOutcome::Throttled { muted_for, .. },
+                ..
+            } => Some(muted_for),
+            _ => None,
+        })
+        .await;
 
-    assert!(
-        !watch.any(|observation| answered(observation, 1)),
-        "the broker would briefly count as reachable"
-    );
+    assert!(!muted_for.is_zero());
 }
 
 #[tokio::test]

@@ -45,11 +45,13 @@ pub(super) struct BrokerConnection {
     since: Timestamp,
     /// When the broker last became reachable, other than after a late answer.
     recovered_at: Timestamp,
-    /// Silence counts from here: the last answer, or the last time that a probe failed for a known
-    /// reason.
+    /// Silence counts from here: the last answer, the end of its throttle, or the last time that a
+    /// probe failed for a known reason.
     silent_since: Timestamp,
     answered_at: Option<Timestamp>,
     answer_sent_at: Option<Timestamp>,
+    /// For how long a quota has delayed the ping after the last answer.
+    muted_for: Duration,
     /// From here on, the broker has answered without a gap of [`LONG_PAUSE_MIN`].
     steady_since: Timestamp,
     usual_gap: Duration,
@@ -82,6 +84,7 @@ impl BrokerConnection {
             silent_since: now,
             answered_at: None,
             answer_sent_at: None,
+            muted_for: Duration::ZERO,
             steady_since: now,
             usual_gap: PING_INTERVAL,
             usual_response_time: Duration::ZERO,
@@ -114,7 +117,7 @@ impl BrokerConnection {
     pub(super) fn steady_since(&self, now: Timestamp) -> Option<Timestamp> {
         let answers = self
             .answered_at
-            .is_some_and(|at| now.since(at) < LONG_PAUSE_MIN / 2);
+            .is_some_and(|at| now.since(at.plus(self.muted_for)) < LONG_PAUSE_MIN / 2);
         let is_reachable = matches!(
             self.reachability,
             Reachability::Reachable | Reachability::Late
@@ -260,12 +263,13 @@ impl BrokerConnection {
         self.is_catching_up |= self.reachability.is_unreachable();
         if self
             .answered_at
-            .is_none_or(|before| at.since(before) >= LONG_PAUSE_MIN)
+            .is_none_or(|before| at.since(before.plus(self.muted_for)) >= LONG_PAUSE_MIN)
         {
             self.steady_since = at;
         }
 
         self.answered_at = Some(at);
+        self.muted_for = Duration::ZERO;
         if let Some(sent_at) = sent_at
             && self.answer_sent_at.is_none_or(|newest| sent_at > newest)
         {
@@ -291,6 +295,12 @@ impl BrokerConnection {
         } else {
             self.set_reachability(Reachability::Recovering, at);
         }
+    }
+
+    /// Records the throttle time of the last answer. No ping is sent meanwhile, so it is no silence.
+    pub(super) fn throttled(&mut self, muted_for: Duration) {
+        self.muted_for = muted_for;
+        self.silent_since = self.silent_since.plus(muted_for);
     }
 
     pub(super) fn closed(&mut self, at: Timestamp) {

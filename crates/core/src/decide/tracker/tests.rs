@@ -287,11 +287,7 @@ fn gap_in_the_answers_restarts_the_recovery_time() {
 
 #[test]
 fn broker_with_a_failed_probe_is_unknown_not_unreachable() {
-    for error in [
-        ProbeError::Denied,
-        ProbeError::Throttled,
-        ProbeError::ConnectionLimit,
-    ] {
+    for error in [ProbeError::Denied, ProbeError::ConnectionLimit] {
         let mut story = Story::healthy();
         story.fact(
             at(100),
@@ -304,6 +300,28 @@ fn broker_with_a_failed_probe_is_unknown_not_unreachable() {
         story.tick(60_000);
         assert_eq!(story.reachability(), Reachability::Unknown(error));
     }
+}
+
+#[test]
+fn silence_begins_when_a_throttle_ends() {
+    let mut story = Story::healthy();
+    let throttled = Fact::Ping {
+        broker: BrokerId(1),
+        listener: path(),
+        sent_at: at(0),
+        outcome: PingOutcome::Throttled {
+            rtt: Duration::ZERO,
+            muted_for: Duration::from_secs(4),
+        },
+    };
+    story.fact(at(0), throttled);
+
+    story.tick(4100);
+    assert_eq!(story.reachability(), Reachability::Reachable);
+    assert!(story.sees(4100).healthy_for.is_some());
+
+    story.tick(7100);
+    assert_eq!(story.reachability(), Reachability::TimedOut);
 }
 
 #[test]

@@ -31,7 +31,7 @@ struct Pinger<'a, N: Network> {
 }
 
 enum AfterPing<C> {
-    Keep,
+    Keep(Pong),
     /// The broker has closed the connection or does not answer.
     Reconnect,
     /// The broker answers on a second connection but not on the first one.
@@ -182,19 +182,23 @@ impl<N: Network> Pinger<'_, N> {
     /// one.
     async fn ping_until_closed(&self, (connection, greeting): Greeted<N>) -> Option<Greeted<N>> {
         let interval = self.client.intervals.ping;
-        let mut sent_at = greeting.sent_at;
+        let mut last = greeting;
         let mut closed = pin!(self.client.network.closed(&connection));
         loop {
-            // If the answer was late, the next ping is due at once.
-            let next = pin!(self.wait_for_next_ping(sent_at, interval));
+            let next = pin!(async move {
+                if let Some(muted_for) = self.muted_for(last) {
+                    self.client.network.sleep(muted_for).await;
+                }
+                // If the answer was late, the next ping is due at once.
+                self.wait_for_next_ping(last.sent_at, interval).await;
+            });
             if let Either::Left((error, _)) = select(closed.as_mut(), next).await {
                 self.report_closed(error).await;
                 return None;
             }
 
-            sent_at = self.client.network.now();
             match self.ping(&connection).await {
-                AfterPing::Keep => {}
+                AfterPing::Keep(pong) => last = pong,
                 AfterPing::Reconnect => return None,
                 AfterPing::Replace(replacement) => return Some(replacement),
             }
@@ -245,30 +249,9 @@ impl<N: Network> Pinger<'_, N> {
         sent_at: Timestamp,
     ) -> AfterPing<Greeted<N>> {
         match answer {
-            Ok(Reply::Pong(Pong {
-                throttled_for: None,
-                sent_at,
-                round_trip,
-                ..
-            })) => {
-                self.report_answered(sent_at, round_trip).await;
-                AfterPing::Keep
-            }
-            // Do not report it as answered too, or the broker would briefly count as reachable.
-            Ok(Reply::Pong(Pong {
-                throttled_for: Some(throttle_time),
-                ..
-            })) => {
-                self.client.known.note_answer(self.broker);
-                self.client
-                    .report_error(Some(self.broker), ProbeKind::Ping, ProbeError::Throttled)
-                    .await;
-                // The broker does not read from this connection until its throttle time is over.
-                self.client
-                    .network
-                    .sleep(throttle_time.min(self.client.intervals.ping_timeout))
-                    .await;
-                AfterPing::Keep
+            Ok(Reply::Pong(pong)) => {
+                self.report_answered(pong).await;
+                AfterPing::Keep(pong)
             }
             Ok(_) => AfterPing::Reconnect,
             Err(Cause::Closed) => {
@@ -292,14 +275,23 @@ impl<N: Network> Pinger<'_, N> {
             .await;
 
         self.report_event(ConnectionEvent::Opened).await;
-        self.report_answered(greeting.sent_at, greeting.round_trip)
-            .await;
+        self.report_answered(greeting).await;
     }
 
-    async fn report_answered(&self, sent_at: Timestamp, rtt: Duration) {
+    async fn report_answered(&self, pong: Pong) {
+        let rtt = pong.round_trip;
+        let outcome = match self.muted_for(pong) {
+            Some(muted_for) => PingOutcome::Throttled { rtt, muted_for },
+            None => PingOutcome::Answered { rtt },
+        };
+
         self.client.known.note_answer(self.broker);
-        self.report_ping(sent_at, PingOutcome::Answered { rtt })
-            .await;
+        self.report_ping(pong.sent_at, outcome).await;
+    }
+
+    /// Returns how long the next ping waits, because a quota keeps the broker from reading it.
+    fn muted_for(&self, pong: Pong) -> Option<Duration> {
+        Some(pong.throttled_for?.min(self.client.intervals.ping_timeout))
     }
 
     fn note_silence(&self) {
