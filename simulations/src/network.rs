@@ -179,7 +179,7 @@ impl Network for SimulatedNetwork {
                 message,
                 ..
             }) => Err(CallError::not_sent(
-                Cause::Other(ProbeError::ConnectionLimit),
+                Cause::Other(ProbeError::ClosedEarly),
                 message,
             )),
             Err(error) => Err(CallError {

@@ -243,7 +243,7 @@ pub(crate) async fn try_connect(
 
     Err(ConnectError::Unreachable(match most_telling {
         // These errors say themselves what to do.
-        Some(error @ (WireError::LoginFailed { .. } | WireError::ConnectionCapped { .. })) => {
+        Some(error @ (WireError::LoginFailed { .. } | WireError::ClosedEarly { .. })) => {
             error.to_string()
         }
         error => {

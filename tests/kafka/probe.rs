@@ -430,7 +430,7 @@ async fn refused_new_connections_are_reported(watch: &mut Watch) {
     };
 
     let (refused_at, error) = watch.until("a refused connection", new_connection).await;
-    assert_eq!(error, Some(ProbeError::ConnectionLimit));
+    assert_eq!(error, Some(ProbeError::ClosedEarly));
     watch
         .until("an answer on the open connection", |observation| {
             let Fact::Ping {

@@ -739,7 +739,7 @@ fn may_last_longer(finding: &Finding) -> bool {
 
 fn is_refused(finding: &Finding) -> bool {
     let mut votes = finding.votes.values();
-    votes.any(|vote| vote.reachability == Some(Reachability::Refused))
+    votes.any(|vote| vote.reachability.is_some_and(Reachability::is_refused))
 }
 
 /// Returns how long a broker had been silent when a node first suspected it. Refused connections

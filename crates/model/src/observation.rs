@@ -202,9 +202,9 @@ pub enum ProbeError {
     Denied,
     /// This node could not log in. The broker itself may work.
     LoginFailed(LoginFailure),
-    /// The broker accepted the connection and closed it before the first answer: it probably has
-    /// too many connections.
-    ConnectionLimit,
+    /// The connection was accepted, and closed before the first answer. A proxy that cannot reach
+    /// its broker does that, and so does a healthy broker with too many connections.
+    ClosedEarly,
     /// The DNS does not know the listener's name, or there is no network route to it.
     NoRoute,
     /// This node cannot open a connection, for example because its DNS server fails or it has too
@@ -467,6 +467,9 @@ pub enum Reachability {
     Late,
     /// Two new connections were refused.
     Refused,
+    /// The open connection is lost, and new ones end with [`ProbeError::ClosedEarly`]. Unlike a
+    /// refusal, this never leads to a failover without a second sign.
+    Closed,
     /// No answer within the timeout.
     TimedOut,
     /// The broker answers again, but not yet for long enough to count as healthy.
@@ -477,7 +480,12 @@ pub enum Reachability {
 impl Reachability {
     /// Returns whether the broker refuses connections or has timed out. Being late is not enough.
     pub fn is_unreachable(self) -> bool {
-        matches!(self, Self::Refused | Self::TimedOut)
+        self.is_refused() || self == Self::TimedOut
+    }
+
+    /// Returns whether new connections fail at once, before or after they were accepted.
+    pub fn is_refused(self) -> bool {
+        matches!(self, Self::Refused | Self::Closed)
     }
 }
 
@@ -535,6 +543,10 @@ pub enum ClientTraffic {
     /// There are fewer than two readings since the broker became unreachable.
     #[default]
     Unknown,
+    /// The last two readings are equal. The partitions may be idle, or between two batches.
     None,
+    /// The partitions were busy, and have not grown for seconds. Nodes look for this only while the
+    /// broker is [`Reachability::Closed`].
+    Stopped,
     Active(u32),
 }

@@ -92,6 +92,9 @@ pub enum Objection {
     },
     /// No node has seen yet whether clients still write to the broker.
     ClientTrafficUnknown,
+    /// New connections to this running broker are accepted and closed, and no busy partition has
+    /// stopped growing. Clients that are connected may still be able to work.
+    OnlyClosedConnections(BrokerId),
     /// The new leader is not in sync, is unreachable, or lags in the metadata log.
     TargetNotInSync {
         partition: PartitionId,

@@ -197,6 +197,7 @@ pub(crate) fn finding_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
         | FaultKind::AlterDeny(_)
         | FaultKind::ClientThrottle(..)
         | FaultKind::ClientCap(_)
+        | FaultKind::ClientProxy(_)
         | FaultKind::MetadataDelay(_)
         | FaultKind::HangAtFailover
         | FaultKind::CutAtFailover

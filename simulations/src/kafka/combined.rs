@@ -43,6 +43,7 @@ impl ControllerEffect {
             | FaultKind::AlterDeny(_)
             | FaultKind::ClientThrottle(..)
             | FaultKind::ClientCap(_)
+            | FaultKind::ClientProxy(_)
             | FaultKind::MetadataDelay(_)
             | FaultKind::HangAtFailover
             | FaultKind::CutAtFailover

@@ -109,6 +109,9 @@ pub enum FaultKind {
     /// New connections are accepted and closed at once, as if there were too many. Only simulated
     /// clusters have this fault.
     ClientCap(AffectedListeners),
+    /// A proxy accepts each connection that would be refused, and closes it. Only simulated
+    /// clusters have this fault; real ones can start with haproxy.
+    ClientProxy(AffectedListeners),
     /// Followers cannot fetch from the target, but it can fetch from other leaders.
     ReplicationFreeze(Direction),
     /// The target cannot fetch from other leaders, but they can fetch from it.
@@ -279,7 +282,8 @@ impl FaultKind {
             Self::ClientCut(listeners)
             | Self::ClientDeny(listeners)
             | Self::AlterDeny(listeners)
-            | Self::ClientCap(listeners) => Parameters {
+            | Self::ClientCap(listeners)
+            | Self::ClientProxy(listeners) => Parameters {
                 listeners: Some(listeners),
                 ..none
             },
@@ -530,6 +534,7 @@ mod tests {
             "alter-deny b1 from clients",
             "client-throttle b1 400ms",
             "client-cap b1",
+            "client-proxy b1",
             "replication-freeze b1 inbound",
             "controller-freeze b2",
             "controller-cut b1",

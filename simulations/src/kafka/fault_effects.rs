@@ -418,6 +418,7 @@ impl PathState {
             FaultKind::ClientDeny(_) => self.denied = Some(DeniedRequests::All),
             FaultKind::AlterDeny(_) => self.denied = Some(DeniedRequests::Changes),
             FaultKind::ClientCap(_) => self.closes_new_connections = true,
+            FaultKind::ClientProxy(_) => self.has_proxy = true,
             _ => {}
         }
     }
@@ -431,6 +432,7 @@ impl PathState {
             FaultKind::ClientThrottle(..) => self.throttle = None,
             FaultKind::ClientDeny(_) | FaultKind::AlterDeny(_) => self.denied = None,
             FaultKind::ClientCap(_) => self.closes_new_connections = false,
+            FaultKind::ClientProxy(_) => self.has_proxy = false,
             _ => {}
         }
     }

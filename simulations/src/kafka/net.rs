@@ -195,9 +195,9 @@ impl Kafka {
             return;
         }
 
-        if path_state.connectivity == Connectivity::Cut
-            || !self.is_listening(connection_id.endpoint)
-        {
+        let is_refused = path_state.connectivity == Connectivity::Cut
+            || !self.is_listening(connection_id.endpoint);
+        if is_refused && !path_state.has_proxy {
             return self.close_by_server(socket, timing::ONE_WAY);
         }
 
@@ -212,7 +212,7 @@ impl Kafka {
         if asked {
             self.deliver_event(socket, call, ClientEvent::Opened);
         }
-        if path_state.closes_new_connections {
+        if is_refused || path_state.closes_new_connections {
             return self.close_by_server(socket, timing::ONE_WAY);
         }
         for _ in 0..waiting {

@@ -124,6 +124,8 @@ pub(super) struct PathState {
     pub(super) denied: Option<DeniedRequests>,
     /// Every new connection is closed, as if the broker had too many.
     pub(super) closes_new_connections: bool,
+    /// A connection that the broker refuses is accepted and closed.
+    pub(super) has_proxy: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -179,6 +179,7 @@ fn finding_text(incident: &str, finding: &Finding) -> String {
         .filter_map(|(node, vote)| {
             let reachability = match (vote.reachability, vote.ballot) {
                 (Some(Reachability::Refused), _) => "refused",
+                (Some(Reachability::Closed), _) => "closed",
                 (Some(Reachability::TimedOut), _) => "timed out",
                 (Some(Reachability::Late), _) => "late",
                 (Some(Reachability::Reachable), _) => "reachable",

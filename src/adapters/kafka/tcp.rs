@@ -288,7 +288,7 @@ impl From<WireError> for CallError {
             WireError::Unanswered { within, .. } => Cause::NoAnswer(*within),
             WireError::Closed { reason, .. } => closed_because(*reason),
             WireError::Denied { code, .. } | WireError::Refused { code, .. } => Cause::Kafka(*code),
-            WireError::ConnectionCapped { .. } => Cause::Other(ProbeError::ConnectionLimit),
+            WireError::ClosedEarly { .. } => Cause::Other(ProbeError::ClosedEarly),
             WireError::LoginFailed { error, .. } => {
                 Cause::Other(ProbeError::LoginFailed(error.failure))
             }

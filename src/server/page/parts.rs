@@ -198,7 +198,7 @@ pub(super) fn view(seen: Option<Reachability>) -> (&'static str, &'static str) {
     match seen {
         Some(Reachability::Reachable | Reachability::Recovering) => ("reachable", "reachable"),
         Some(Reachability::Late) => ("late", "late"),
-        Some(Reachability::Refused) => ("refused", "refused"),
+        Some(Reachability::Refused | Reachability::Closed) => ("refused", "refused"),
         Some(Reachability::TimedOut) => ("timed-out", "timed out"),
         Some(Reachability::Unknown(_)) | None => ("unknown", "unknown"),
     }

@@ -13,12 +13,12 @@ use std::time::Duration;
 use super::policy::Policy;
 pub use super::votes::slow_answers;
 use super::votes::{self, VoteCount};
-use crate::decide::timing::FENCED_WITHIN;
+use crate::decide::timing::{COPIED_WITHIN, FENCED_WITHIN};
 use tanist_model::broker_record::BrokerOutage;
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::login::LoginFailure;
-use tanist_model::observation::{MetadataLagState, ProbeError, Reachability};
+use tanist_model::observation::{ClientTraffic, MetadataLagState, ProbeError, Reachability};
 use tanist_model::snapshot::{BrokerLoad, Snapshot};
 use tanist_model::topology::{BrokerState, Partition, Topology};
 
@@ -28,6 +28,9 @@ struct BrokerEvidence {
     catch_up: CatchUpResult,
     /// Whether the broker has fetched a metadata record since a majority saw it as unreachable.
     is_caught_up: bool,
+    /// For how long it has fetched no metadata record, according to the node that has seen most.
+    stalled_for: Duration,
+    client_traffic: ClientTraffic,
     load: BrokerLoad,
     broker_state: BrokerState,
     /// Whether the metadata is newer than the failure, so that it would show a controlled shutdown.
@@ -136,7 +139,12 @@ const FINDING_RULES: &[FindingRule] = &[
 /// The broker refuses connections, but follows the metadata log again after it lagged or was
 /// fenced: it is starting.
 fn is_recovering(evidence: &BrokerEvidence) -> bool {
+    // A broker at its connection limit looks the same after a short pause.
+    let serves_clients = evidence.votes.needs_second_sign()
+        && matches!(evidence.client_traffic, ClientTraffic::Active(_));
+
     evidence.confirmed_refused()
+        && !serves_clients
         && evidence.was_fenced_or_lagging()
         && evidence.catch_up.state == MetadataLagState::CaughtUp
         && evidence.catch_up.caught_up_records >= 2
@@ -167,8 +175,12 @@ fn is_shut_down(evidence: &BrokerEvidence) -> bool {
 /// to show that, and clients would wait meanwhile. So this finding already leads to a failover
 /// (decision 3). If the broker is alive, it keeps its replicas and is back in the ISRs within 2 s
 /// (decision 4).
+///
+/// Connections that are accepted and closed are not enough, because a broker at its connection
+/// limit still serves its clients. The finding then waits for the metadata log.
 fn is_leader_unreachable(evidence: &BrokerEvidence) -> bool {
     evidence.confirmed_unreachable()
+        && !evidence.votes.needs_second_sign()
         && evidence.load.partitions_led > 0
         && !evidence.catch_up.state.is_lagging()
         && !evidence.is_caught_up
@@ -242,6 +254,12 @@ impl BrokerEvidence {
     }
 
     fn is_far_behind(&self) -> bool {
+        // An election writes many records at once, and a busy broker lacks them for a moment. That
+        // must not turn a proxy with an old target into a crash.
+        if self.votes.needs_second_sign() && self.stalled_for < COPIED_WITHIN {
+            return false;
+        }
+
         match self.catch_up.state {
             MetadataLagState::Lagging(records) => records >= LAG_RECORDS_MIN,
             MetadataLagState::Missing => true,
@@ -474,7 +492,8 @@ pub fn current_kind(
         // A process that has ended refuses connections. This one runs again, and may only be slow.
         FindingKind::BrokerCrashed
             if any_node_sees(&finding, Reachability::TimedOut)
-                && !any_node_sees(&finding, Reachability::Refused) =>
+                && !any_node_sees(&finding, Reachability::Refused)
+                && !any_node_sees(&finding, Reachability::Closed) =>
         {
             FindingKind::BrokerUnresponsive
         }
@@ -513,7 +532,7 @@ pub fn new_connection_error(
 fn concerns_clients(error: &ProbeError) -> bool {
     matches!(
         error,
-        ProbeError::ConnectionLimit
+        ProbeError::ClosedEarly
             | ProbeError::NoAnswer
             | ProbeError::LoginFailed(LoginFailure::CertificateExpired)
     )
@@ -586,7 +605,7 @@ fn classify(
         listener,
         votes: votes::votes_on(broker, evidence.votes.unreachable_for, snapshot, policy).collect(),
         catch_up: evidence.catch_up,
-        client_traffic: votes::client_traffic(broker, snapshot, policy),
+        client_traffic: evidence.client_traffic,
         partitions_led: evidence.load.partitions_led,
         unreachable_brokers,
         unreachable_for: match evidence.gray_failure {
@@ -607,6 +626,11 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
         is_topology_recent,
         is_caught_up: votes::caught_up_since_failure(&catch_up, broker, snapshot, policy),
         catch_up,
+        stalled_for: votes::broker_observations(broker, snapshot, policy)
+            .map(|seen| seen.metadata_lag.stalled_for)
+            .max()
+            .unwrap_or_default(),
+        client_traffic: votes::client_traffic(broker, snapshot, policy),
         load: snapshot.loads.get(&broker).copied().unwrap_or_default(),
         broker_state: snapshot
             .topology

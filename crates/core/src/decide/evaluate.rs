@@ -11,6 +11,7 @@ use super::guard::{guard, too_many_unreachable};
 use super::plan::{plan_digest, plan_for, plan_for_several};
 use super::policy::Policy;
 use super::together::group;
+use super::votes::count_votes;
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::operator::dry_run::{ActionSummary, DecisionSummary};
@@ -211,8 +212,13 @@ fn remedy_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Planni
     // Tanist counts the votes of this snapshot, and acts only while a majority cannot reach the
     // broker and no node contradicts (decision 4), or while a majority sees its gray failure.
     if !is_failing(finding, snapshot, policy) {
+        let votes = count_votes(finding.broker, snapshot, policy);
         let inaction = match abstention_objection(finding, snapshot, policy) {
             Some(objection) => Inaction::Held(vec![objection]),
+            // The votes have ended, but not because the broker answers again.
+            None if votes.unavailable >= votes.needed => {
+                Inaction::NothingToDo(FindingKind::Unknown)
+            }
             None => Inaction::NothingToDo(kind),
         };
         return PlanningResult::NoPlan(inaction);

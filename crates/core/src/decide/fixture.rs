@@ -323,7 +323,7 @@ impl SnapshotBuilder {
                 })
             }
             [node, "cannot-connect", broker] => self.observation(node, broker, |observation| {
-                observation.new_connection_error = Some(ProbeError::ConnectionLimit);
+                observation.new_connection_error = Some(ProbeError::ClosedEarly);
             }),
             [node, "age", age] => self.report(node, |received| received.age = span(age)),
             [node, "local-health", level] => self.report(node, |received| {
@@ -572,6 +572,7 @@ impl SnapshotBuilder {
             "reachable" => Reachability::Reachable,
             "late" => Reachability::Late,
             "refused" => Reachability::Refused,
+            "closed" => Reachability::Closed,
             "timed-out" => Reachability::TimedOut,
             "recovering" => Reachability::Recovering,
             "denied" => Reachability::Unknown(ProbeError::Denied),

@@ -18,6 +18,7 @@ use self::context::{
     GuardContext, blast_radius_objection, reported_unreachable, unreachable_brokers,
 };
 use super::policy::{Mode, Policy};
+use super::timing::COPIED_WITHIN;
 use tanist_model::broker_record::Suspicion;
 use tanist_model::change::ChangeStep;
 use tanist_model::fast_failover::OpenRequest;
@@ -483,8 +484,39 @@ fn check_failure(
         kind == FindingKind::LeaderUnreachable && context.mostly_refused(broker);
     let seems_dead = kind != FindingKind::ClientListenerUnreachable
         && context.is_unreachable_and_lagging(broker);
-    if !refused_and_unclassified && !seems_dead {
+    if context.needs_second_sign(broker) {
+        check_second_sign(broker, seems_dead, context, objections);
+    } else if !refused_and_unclassified && !seems_dead {
         check_client_traffic(plan, broker, context, objections);
+    }
+}
+
+/// Objects unless more speaks against a broker than connections that are accepted and closed.
+///
+/// A proxy does that if its broker is dead or has a new address. But so does a broker at its
+/// connection limit, which still serves the clients that are connected. So the broker must lag in
+/// the metadata log, or its busy partitions must have stopped growing.
+fn check_second_sign(
+    broker: BrokerId,
+    seems_dead: bool,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
+    let has_second_sign = match context.client_traffic(broker) {
+        ClientTraffic::Stopped => true,
+        ClientTraffic::Unknown | ClientTraffic::None => seems_dead,
+        // The broker may only pause. But it may also have died since these readings.
+        ClientTraffic::Active(active_partitions) => {
+            let has_died = seems_dead && context.has_stalled_for(broker, COPIED_WITHIN);
+            if !has_died {
+                objections.insert(Objection::ClientTraffic { active_partitions });
+            }
+            has_died
+        }
+    };
+
+    if !has_second_sign {
+        objections.insert(Objection::OnlyClosedConnections(broker));
     }
 }
 
@@ -554,7 +586,7 @@ fn check_client_traffic(
         ClientTraffic::Unknown if takes_user_partitions => {
             objections.insert(Objection::ClientTrafficUnknown);
         }
-        ClientTraffic::Unknown | ClientTraffic::None => {}
+        ClientTraffic::Unknown | ClientTraffic::None | ClientTraffic::Stopped => {}
     }
 }
 

@@ -153,6 +153,7 @@ impl BrokerTracker {
                 probes.extend(self.readings.epoch_probe_after(reading));
                 for check in self.traffic_checks.values_mut() {
                     check.note(reading);
+                    check.note_busy_logs(self.readings.replicas_of(reading.broker));
                 }
                 // A decision about an unreachable broker may wait only for a candidate's log end
                 // offset.
@@ -267,7 +268,7 @@ impl BrokerTracker {
         }
     }
 
-    /// Makes a broker unknown, unless the error is a sign of a lost host.
+    /// Makes a broker unknown, unless the error is a sign of a lost host, or may come from a proxy.
     ///
     /// The DNS name or the route of a host can vanish with it. That counts as silence if this node
     /// has reached the broker before, and still reaches another one. Otherwise the address may be
@@ -281,6 +282,8 @@ impl BrokerTracker {
         let connection = connection_entry(&mut self.connections, broker, at);
         if error == ProbeError::NoRoute && reaches_others && connection.has_ever_answered() {
             connection.unanswered(at, &self.policy);
+        } else if error == ProbeError::ClosedEarly {
+            connection.closed_early(at, self.metadata_lags.lag_of(broker, at).state);
         } else {
             connection.probe_failed(at, error);
         }
@@ -361,6 +364,10 @@ impl BrokerTracker {
                 self.metadata_lags.became_reachable(broker);
             } else if reachability == Reachability::Late && previous != Some(Reachability::Late) {
                 probes.push(ProbeRequest::Ping(broker));
+            }
+
+            if let Some(check) = self.traffic_checks.get_mut(&broker) {
+                check.note_reachability(reachability);
             }
         }
 

@@ -19,6 +19,8 @@ use tanist_model::snapshot::{ReceivedReport, Snapshot};
 pub(super) struct VoteCount {
     pub(super) unreachable: usize,
     pub(super) refused: usize,
+    /// The refused nodes whose connections were accepted first.
+    closed: usize,
     /// Nodes that still get answers.
     pub(super) contradicting: usize,
     /// Nodes that see the broker as healthy.
@@ -49,6 +51,11 @@ impl VoteCount {
         2 * self.refused > self.unreachable
     }
 
+    /// Returns `true` if there is no majority without the nodes that see [`Reachability::Closed`].
+    pub(super) fn needs_second_sign(&self) -> bool {
+        self.closed > 0 && self.unreachable.minus(self.closed) < self.needed
+    }
+
     pub(super) fn is_reachable_for_majority(&self) -> bool {
         self.reachable >= self.needed
     }
@@ -67,8 +74,11 @@ impl VoteCount {
             }
             Ballot::Unreachable => {
                 self.unreachable += 1;
-                if vote.reachability == Some(Reachability::Refused) {
+                if vote.reachability.is_some_and(Reachability::is_refused) {
                     self.refused += 1;
+                }
+                if vote.reachability == Some(Reachability::Closed) {
+                    self.closed += 1;
                 }
             }
             Ballot::Reachable => self.contradicting += 1,
@@ -96,6 +106,7 @@ pub(super) fn count_votes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy
     let mut votes = VoteCount {
         unreachable: 0,
         refused: 0,
+        closed: 0,
         contradicting: 0,
         reachable: 0,
         answered: 0,
@@ -196,7 +207,9 @@ fn ballot(observation: &BrokerObservation, age: Duration, unreachable_for: Durat
         .last_success_sent_ago
         .is_some_and(|ago| ago.saturating_add(age) < unreachable_for);
     match observation.reachability {
-        Reachability::Refused | Reachability::TimedOut => Ballot::Unreachable,
+        Reachability::Refused | Reachability::Closed | Reachability::TimedOut => {
+            Ballot::Unreachable
+        }
         Reachability::Unknown(error) => Ballot::Unavailable(error),
         Reachability::Reachable | Reachability::Late | Reachability::Recovering
             if sent_after_failure =>

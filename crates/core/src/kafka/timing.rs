@@ -172,9 +172,9 @@ pub const SECOND_REPLY_WITHIN: Duration = Duration::from_millis(100);
 /// How many quick attempts to reconnect follow a closed connection, unless two are refused before.
 pub const QUICK_CONNECTS_MAX: u32 = 5;
 
-/// How many connections in a row a broker must accept and close to have reached its connection
-/// limit. A process that is being killed does it once or twice.
-pub const CONNECTION_LIMIT_CLOSES_MIN: u32 = 3;
+/// How many connections in a row must be accepted and closed before that is reported.
+/// A process that is being killed does it once or twice.
+pub const EARLY_CLOSES_MIN: u32 = 3;
 
 #[cfg(test)]
 mod tests {
@@ -186,7 +186,7 @@ mod tests {
         for error in [
             ProbeError::NotTried,
             ProbeError::NoAnswer,
-            ProbeError::ConnectionLimit,
+            ProbeError::ClosedEarly,
             ProbeError::NoRoute,
         ] {
             assert_eq!(

@@ -1562,7 +1562,8 @@ pub fn new_connections_fail(
         "The certificates of the brokers have expired. Renew them now."
     } else {
         "The log of the broker says why. Check whether its certificate has expired, whether it \
-         has too many open files, and its settings max.connections and max.connections.per.ip."
+         has too many open files, and its settings max.connections and max.connections.per.ip. \
+         If a proxy is in front of it, check that proxy's target."
     };
 
     let consequence = "Open connections still work, so clients fail only when they connect \

@@ -202,6 +202,13 @@ fn verdict(
             String::new(),
         ),
         Some(count) if !view.missing.contains(&MissingData::Topology) => {
+            let unchecked = super::status::unchecked_leaders(view);
+            if !unchecked.is_empty() {
+                let headline = format!("Tanist cannot check {}.", join_and(unchecked));
+                let more = "So it does not know whether all partitions are served.";
+                return (Urgency::Unknown, headline, more.to_owned());
+            }
+
             if let Some(verdict) = waiting_clients(view) {
                 return verdict;
             }

@@ -9,6 +9,10 @@ use tanist_model::snapshot::MissingData;
 
 use super::formatting::{capitalized, escape, join_and, join_commas};
 
+/// What to do if a broker runs, but connections to it are accepted and closed.
+pub(super) const CLOSED_EARLY_REMEDY: &str = "check the target of any proxy in front of it, its \
+    connection limits, and the security protocol of its listener";
+
 /// Returns one line for each reason, with the remedy.
 pub(super) fn probe_error_lines(
     unavailable: &BTreeSet<UnavailableProbe>,
@@ -103,10 +107,8 @@ pub(super) fn remedy(why: ProbeError, cluster: Option<&ClusterId>) -> String {
         ProbeError::LoginFailed(_) => {
             "this node cannot log in; \"Problems of this node\" says what to do".to_owned()
         }
-        ProbeError::ConnectionLimit => {
-            "the broker closes new connections immediately: raise its max.connections.per.ip or \
-             max.connections, or correct the security protocol of this node"
-                .to_owned()
+        ProbeError::ClosedEarly => {
+            format!("check that the broker runs; then {CLOSED_EARLY_REMEDY}")
         }
         ProbeError::Local => {
             "check the DNS, the network and the limit of open files of this node".to_owned()
@@ -141,7 +143,7 @@ pub(super) fn probe_error_name(why: ProbeError) -> &'static str {
         ProbeError::NotTried => "not tried yet",
         ProbeError::Denied => "access denied",
         ProbeError::LoginFailed(failure) => failure.name(),
-        ProbeError::ConnectionLimit => "connection limit reached",
+        ProbeError::ClosedEarly => "accepted and closed",
         ProbeError::NoRoute => "no route",
         ProbeError::Local => "local error",
         ProbeError::Malformed => "unreadable answer",

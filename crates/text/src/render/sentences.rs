@@ -28,7 +28,7 @@ use super::formatting::{
     TopicNames, capitalized, count_text, duration_text, escape, join_and, join_commas,
     join_sentences,
 };
-use super::probe_errors::probe_error_name;
+use super::probe_errors::{CLOSED_EARLY_REMEDY, probe_error_name};
 use crate::{Text, actions, text};
 
 /// In mode `auto`, Tanist would also act without asking, which a person who only wants a change
@@ -239,6 +239,12 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
         Objection::CannotCopy(followers) => blocking_followers(followers),
         Objection::Suspected(broker) => {
             format!("{broker} has failed as a leader, and nothing has shown that it is repaired")
+        }
+        Objection::OnlyClosedConnections(broker) => {
+            format!(
+                "new connections to {broker} are accepted and closed, but it runs, and no busy \
+                 partition has stopped growing: {CLOSED_EARLY_REMEDY}"
+            )
         }
         Objection::ClientTrafficUnknown => {
             "it is not known yet whether clients still write to the broker".to_owned()
@@ -593,6 +599,7 @@ pub fn reachability(reachability: Reachability) -> &'static str {
         Reachability::Reachable => "reachable",
         Reachability::Late => "late",
         Reachability::Refused => "refused",
+        Reachability::Closed => "closed",
         Reachability::TimedOut => "timed out",
         Reachability::Recovering => "recovering",
         Reachability::Unknown(why) => probe_error_name(why),
@@ -714,6 +721,7 @@ pub(super) fn evidence(finding: &Finding) -> String {
     match finding.client_traffic {
         ClientTraffic::Unknown => {}
         ClientTraffic::None => text.push_str("; no client writes to its partitions"),
+        ClientTraffic::Stopped => text.push_str("; its busy partitions have stopped growing"),
         ClientTraffic::Active(partitions) => text.push_str(&format!(
             "; clients still write to {}",
             count_text(partitions, "partition")

@@ -149,7 +149,8 @@ fn summary(view: &StatusView) -> String {
         && !view
             .unavailable_probes
             .iter()
-            .any(|probe| probe.probe == ProbeKind::Metadata);
+            .any(|probe| probe.probe == ProbeKind::Metadata)
+        && unchecked_leaders(view).is_empty();
 
     let writes_wait = view.incidents.iter().any(|incident| {
         matches!(
@@ -187,6 +188,15 @@ fn summary(view: &StatusView) -> String {
     )
 }
 
+/// Returns the brokers that lead partitions, and of which the nodes do not know whether they answer.
+pub(super) fn unchecked_leaders(view: &StatusView) -> Vec<BrokerId> {
+    view.brokers
+        .iter()
+        .filter(|broker| broker.partitions_led > 0 && !broker.answers() && !broker.is_unreachable())
+        .map(|broker| broker.id)
+        .collect()
+}
+
 /// Returns the silent brokers for which clients may still wait. New leaders do not free a client:
 /// it keeps a request until the connection answers, closes or times out.
 pub(super) fn awaited_brokers(view: &StatusView) -> Vec<BrokerId> {
@@ -209,7 +219,9 @@ fn holds_clients(broker: &BrokerView, incident: &IncidentView) -> bool {
             .any(|seen| seen.reachability == wanted)
     };
     let is_silent = is_seen(Reachability::TimedOut)
-        || (incident.kind.hangs() && !is_seen(Reachability::Refused));
+        || (incident.kind.hangs()
+            && !is_seen(Reachability::Refused)
+            && !is_seen(Reachability::Closed));
 
     incident.broker == broker.id
         && incident.open_for < CLIENTS_WAIT_MAX

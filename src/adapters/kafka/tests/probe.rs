@@ -401,14 +401,14 @@ async fn single_hanging_connection_is_replaced_before_timeout() {
 }
 
 #[tokio::test]
-async fn closed_new_connections_are_reported_as_connection_limit() {
+async fn closed_new_connections_are_not_reported_as_refused() {
     let fakes = Fakes::start(1).await;
     let mut watch = fakes.probe();
     watch.warm_up(1).await;
     fakes.set(1, Mode::Cap);
     watch
         .until(|observation| {
-            probe_error(observation, ProbeError::ConnectionLimit)
+            probe_error(observation, ProbeError::ClosedEarly)
                 .filter(|probe| *probe == ProbeKind::Connection)
         })
         .await;

@@ -490,7 +490,7 @@ fn closed_early(peer: &Endpoint, security: &Security, why: CloseReason) -> WireE
                 error: tls::required(options),
             }
         }
-        (why, _) => WireError::ConnectionCapped { peer, why },
+        (why, _) => WireError::ClosedEarly { peer, why },
     }
 }
 

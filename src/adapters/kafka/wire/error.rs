@@ -18,10 +18,10 @@ pub enum WireError {
     /// about its health.
     #[error(
         "{peer} accepted the connection and closed it before the first answer ({why}): check its \
-         connection limits, and whether kafka.brokers_security.protocol is the protocol of the \
-         listener"
+         connection limits, any proxy in front of it, and whether kafka.brokers_security.protocol \
+         is the protocol of the listener"
     )]
-    ConnectionCapped { peer: Endpoint, why: CloseReason },
+    ClosedEarly { peer: Endpoint, why: CloseReason },
     /// This node could not log in. This says nothing about the node's health, and a retry rarely
     /// helps.
     #[error("cannot log in at {peer}: {error}")]
@@ -94,7 +94,7 @@ impl WireError {
     pub fn sent(&self) -> Sent {
         match self {
             Self::Unreachable { .. }
-            | Self::ConnectionCapped { .. }
+            | Self::ClosedEarly { .. }
             | Self::LoginFailed { .. }
             | Self::Unsupported { .. }
             | Self::ReadOnly { .. }

@@ -286,10 +286,7 @@ async fn connection_closed_before_first_answer_is_reported_as_limit() {
     let error = Connection::open(&broker.endpoint, &Options::new(Rights::ReadOnly))
         .await
         .unwrap_err();
-    assert!(
-        matches!(error, WireError::ConnectionCapped { .. }),
-        "{error}"
-    );
+    assert!(matches!(error, WireError::ClosedEarly { .. }), "{error}");
 }
 
 #[tokio::test]

@@ -67,7 +67,7 @@ pub(super) async fn dial(
     match tokio::time::timeout_at(deadline.into(), opening).await {
         Ok(Ok(Ok(stream))) => Ok(Box::new(stream)),
         Ok(Ok(Err(error))) => Err(login_failed(error)),
-        Ok(Err(error)) => Err(WireError::ConnectionCapped {
+        Ok(Err(error)) => Err(WireError::ClosedEarly {
             peer: peer.clone(),
             why: CloseReason::of(&error),
         }),

@@ -306,7 +306,7 @@ fn read_error(error: &WireError) -> ReadError {
         | WireError::Unanswered { .. } => ReadError::TimedOut,
         WireError::Refused { code, .. } | WireError::Denied { code, .. } => refusal(*code),
         WireError::Unreachable { .. }
-        | WireError::ConnectionCapped { .. }
+        | WireError::ClosedEarly { .. }
         | WireError::LoginFailed { .. }
         | WireError::Closed { .. }
         | WireError::Unsupported { .. }

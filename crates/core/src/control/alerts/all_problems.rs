@@ -78,11 +78,11 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
     let outages = outages_outside_maintenance(situation);
     for (alert, incidents) in &outages {
         let affected = affected.get(alert).map(Vec::as_slice).unwrap_or_default();
-        // The alerts about logins and new connections say what to do.
+        // The alert about logins says what to do.
         if affected.is_empty()
-            && incidents.iter().all(|(_, incident)| {
-                is_explained_by_other_alert(incident, situation, connections.as_ref())
-            })
+            && incidents
+                .iter()
+                .all(|(_, incident)| is_explained_by_logins(incident, situation))
         {
             continue;
         }
@@ -176,19 +176,12 @@ fn outages_outside_maintenance(situation: Situation<'_>) -> Outages<'_> {
     outages
 }
 
-/// Returns whether the alerts about logins and new connections cover all errors of an incident.
-fn is_explained_by_other_alert(
-    incident: &Incident,
-    situation: Situation<'_>,
-    connections: Option<&AlertProblem>,
-) -> bool {
+/// Returns whether the alert about logins covers all errors of an incident.
+fn is_explained_by_logins(incident: &Incident, situation: Situation<'_>) -> bool {
     let mut errors = probe_errors(incident).peekable();
     errors.peek().is_some()
-        && errors.all(|error| match error {
-            ProbeError::LoginFailed(_) => has_login_failures(situation),
-            ProbeError::ConnectionLimit => connections.is_some(),
-            _ => false,
-        })
+        && errors.all(|error| matches!(error, ProbeError::LoginFailed(_)))
+        && has_login_failures(situation)
 }
 
 /// Describes that the trio has no leader, from the view of the nodes that reach each other.

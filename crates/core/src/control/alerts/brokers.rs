@@ -598,7 +598,18 @@ fn holds_back_plan(why: &Inaction) -> bool {
 /// that they refuse writes.
 fn leads_without_clients(broker: BrokerId, snapshot: &Snapshot) -> bool {
     let record = snapshot.constraints.brokers.get(&broker);
-    record.is_some_and(|record| record.suspicions.contains_key(&Suspicion::ClientsCutOff))
+    let is_suspected =
+        record.is_some_and(|record| record.suspicions.contains_key(&Suspicion::ClientsCutOff));
+
+    // Nodes that have never reached the broker cannot judge it, but clients meet the same error.
+    let closed_early = snapshot
+        .reports
+        .values()
+        .filter_map(|received| received.report.brokers.get(&broker))
+        .filter(|seen| seen.reachability == Reachability::Unknown(ProbeError::ClosedEarly))
+        .count();
+
+    (is_suspected || closed_early > snapshot.voters.len() / 2)
         && snapshot
             .loads
             .get(&broker)

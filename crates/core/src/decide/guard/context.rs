@@ -118,9 +118,17 @@ impl GuardContext<'_> {
 
     /// Returns `true` if more nodes were refused than got no answer.
     pub(super) fn mostly_refused(&self, broker: BrokerId) -> bool {
-        let refused = self.count(broker, |own| own.reachability == Reachability::Refused);
+        let refused = self.count(broker, |own| own.reachability.is_refused());
         let timed_out = self.count(broker, |own| own.reachability == Reachability::TimedOut);
         refused > timed_out
+    }
+
+    /// Returns `true` if the votes against the broker rest on connections that were accepted and
+    /// closed.
+    pub(super) fn needs_second_sign(&self, broker: BrokerId) -> bool {
+        let closed = self.count(broker, |own| own.reachability == Reachability::Closed);
+        let unreachable = self.count(broker, |own| own.reachability.is_unreachable());
+        closed > 0 && unreachable.minus(closed) < usize::from(self.votes_needed())
     }
 
     /// Returns `true` if a node sees the broker as unreachable and lagging, and no other node that

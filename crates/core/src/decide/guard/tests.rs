@@ -521,6 +521,7 @@ fn test_of(objection: &Objection) -> fn() {
         Objection::Maintenance(_) => maintenance,
         Objection::Paused => paused,
         Objection::Suspected(_) => suspected_leader_is_refused_if_another_can_lead,
+        Objection::OnlyClosedConnections(_) => closed_connections_never_count_alone,
         Objection::ClientTrafficUnknown => unknown_client_traffic_does_not_count_as_none,
         Objection::BlastRadius { .. } => blast_radius,
         Objection::ClientTraffic { .. } => client_traffic,
@@ -571,6 +572,18 @@ fn unknown_client_traffic_does_not_count_as_none() {
         held(guard(&plan, Some(&finding), &snapshot, &policy)),
         [Objection::ClientTrafficUnknown]
     );
+}
+
+#[test]
+fn closed_connections_never_count_alone() {
+    let closed = "n1 sees b1 closed 60ms sent 400ms\n";
+    assert_eq!(
+        objections(&refused(""), closed),
+        [Objection::OnlyClosedConnections(BrokerId(1))]
+    );
+
+    let lagging = format!("{closed}n1 metadata b1 lagging 1 records 1\n");
+    assert_eq!(objections(&refused(""), &lagging), []);
 }
 
 #[test]

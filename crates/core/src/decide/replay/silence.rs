@@ -132,6 +132,7 @@ fn answers_for(seen: &BrokerObservation, policy: &Policy) -> Option<Duration> {
         ),
         Reachability::Late
         | Reachability::Refused
+        | Reachability::Closed
         | Reachability::TimedOut
         | Reachability::Unknown(_) => None,
     }

@@ -166,7 +166,9 @@ fn about_failure(finding: &Finding, snapshot: &Snapshot) -> Vec<String> {
         ));
         statements.push(match finding.client_traffic {
             ClientTraffic::Active(_) => format!("Clients still write to {broker}."),
-            ClientTraffic::None => format!("No records of clients reach {broker}."),
+            ClientTraffic::None | ClientTraffic::Stopped => {
+                format!("No records of clients reach {broker}.")
+            }
             ClientTraffic::Unknown => format!("It is not known whether clients reach {broker}."),
         });
     }

@@ -61,7 +61,7 @@ impl ChangeKey {
             },
             progress: match progress {
                 ClientTraffic::Unknown => Condition::Unknown,
-                ClientTraffic::None => Condition::Bad,
+                ClientTraffic::None | ClientTraffic::Stopped => Condition::Bad,
                 ClientTraffic::Active(_) => Condition::Good,
             },
         }

@@ -7,8 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::decide::readings::ReplicaLogEnd;
 use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::{ClientTraffic, LogEnd, OffsetsReading};
+use tanist_model::observation::{
+    ClientTraffic, LOG_END_INTERVAL, LogEnd, OffsetsReading, Reachability,
+};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::Topology;
 
@@ -26,6 +29,13 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(300);
 /// The most extra requests. After that, regular polling provides new readings.
 const PROBES_MAX: u32 = 10;
 
+/// The same if a failover waits for [`ClientTraffic::Stopped`].
+const PROBES_UNTIL_STOPPED_MAX: u32 = 20;
+
+/// A log is busy if each regular reading has shown it grow for this long. Its producers then pause
+/// for less than [`LOG_END_INTERVAL`], so a longer pause means that they have stopped.
+const BUSY_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(2);
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ClientTrafficCheck {
     unreachable_at: Timestamp,
@@ -35,6 +45,12 @@ pub(super) struct ClientTrafficCheck {
     probes: u32,
     /// Cached, because it is read at every event.
     progress: ClientTraffic,
+    /// Whether a failover waits for [`ClientTraffic::Stopped`].
+    looks_for_stop: bool,
+    /// Whether one of the partitions was busy until the failure, or later.
+    was_busy: bool,
+    /// For how long the readings have shown no replica grow.
+    still_for: Duration,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,6 +58,8 @@ struct ReplicaGrowth {
     end: LogEnd,
     sent_at: Timestamp,
     growth: Growth,
+    /// The time of the first reading with this end.
+    still_since: Timestamp,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,7 +85,29 @@ impl ClientTrafficCheck {
             probed_at: unreachable_at,
             probes: 0,
             progress: ClientTraffic::Unknown,
+            looks_for_stop: false,
+            was_busy: false,
+            still_for: Duration::ZERO,
         }
+    }
+
+    pub(super) fn note_reachability(&mut self, reachability: Reachability) {
+        self.looks_for_stop = reachability == Reachability::Closed;
+    }
+
+    /// Looks for a busy partition of the unreachable broker among the logs of another one.
+    pub(super) fn note_busy_logs(&mut self, mut logs: impl Iterator<Item = ReplicaLogEnd>) {
+        if !self.looks_for_stop || self.was_busy {
+            return;
+        }
+
+        let recently = self.unreachable_at.minus(BUSY_AFTER);
+        self.was_busy = logs.any(|log| {
+            let growth = log.growth;
+            self.led_partitions.contains(&log.id)
+                && growth.still_since.since(growth.steady_since) >= BUSY_AFTER
+                && growth.grew_fast_after.is_some_and(|at| at >= recently)
+        });
     }
 
     pub(super) fn note_probe(&mut self, now: Timestamp) {
@@ -82,7 +122,12 @@ impl ClientTrafficCheck {
         } else {
             PROBE_INTERVAL
         };
-        let due = self.probes < PROBES_MAX
+        let probes_max = if self.looks_for_stop && self.was_busy {
+            PROBES_UNTIL_STOPPED_MAX
+        } else {
+            PROBES_MAX
+        };
+        let due = self.probes < probes_max
             && !self.led_partitions.is_empty()
             && now.since(self.probed_at) >= delay;
 
@@ -109,6 +154,7 @@ impl ClientTrafficCheck {
         if has_gained {
             self.renew_probes();
         }
+        self.was_busy &= led_now == self.led_partitions;
         self.led_partitions = led_now;
 
         let led = &self.led_partitions;
@@ -136,6 +182,7 @@ impl ClientTrafficCheck {
                 end: *end,
                 sent_at: reading.sent_at,
                 growth: Growth::NotCompared,
+                still_since: reading.sent_at,
             };
             self.replicas
                 .entry((*partition, reading.broker))
@@ -144,11 +191,23 @@ impl ClientTrafficCheck {
         }
 
         self.progress = summarize_growth(&self.replicas);
+        self.still_for = still_for(&self.replicas).unwrap_or_default();
     }
 
     pub(super) fn progress(&self) -> ClientTraffic {
-        self.progress
+        if self.looks_for_stop && self.was_busy && self.still_for >= LOG_END_INTERVAL {
+            self.progress.max(ClientTraffic::Stopped)
+        } else {
+            self.progress
+        }
     }
+}
+
+/// Returns the time from the last growth of any replica to the newest reading. `None` without one.
+fn still_for(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>) -> Option<Duration> {
+    let grew_at = replicas.values().map(|replica| replica.still_since).max()?;
+    let read_at = replicas.values().map(|replica| replica.sent_at).max()?;
+    Some(read_at.since(grew_at))
 }
 
 fn summarize_growth(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>) -> ClientTraffic {
@@ -185,10 +244,15 @@ impl ReplicaGrowth {
             return;
         };
 
+        let still_since = match growth {
+            Growth::Unchanged => self.still_since,
+            Growth::NotCompared | Growth::Grew => sent_at,
+        };
         *self = Self {
             end,
             sent_at,
             growth,
+            still_since,
         };
     }
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use crate::decide::policy::DetectPolicy;
 use tanist_model::ids::Listener;
 use tanist_model::observation::{
-    BrokerObservation, ClientTraffic, MetadataLag, PING_INTERVAL, ProbeError, Reachability,
+    BrokerObservation, ClientTraffic, MetadataLag, MetadataLagState, PING_INTERVAL, ProbeError,
+    Reachability,
 };
 use tanist_model::operator::view::DetectionView;
 use tanist_model::time::{Timestamp, truncate_to_ms};
@@ -329,6 +330,32 @@ impl BrokerConnection {
         }
     }
 
+    /// Records that new connections are accepted, and closed before the first answer.
+    pub(super) fn closed_early(&mut self, at: Timestamp, lag: MetadataLagState) {
+        // This node may use the wrong security protocol, and so may the other two (invariant 5).
+        if !self.has_ever_answered() {
+            return self.probe_failed(at, ProbeError::ClosedEarly);
+        }
+
+        // While the open connection is only silent, its timeout decides. A load balancer closes new
+        // connections to a broker that hangs, which must not hide that silence.
+        let may_hang = match self.reachability {
+            Reachability::Reachable | Reachability::Late | Reachability::Recovering => true,
+            Reachability::TimedOut => lag != MetadataLagState::CaughtUp,
+            Reachability::Refused | Reachability::Closed | Reachability::Unknown(_) => false,
+        };
+        if may_hang && !self.was_closed {
+            return;
+        }
+
+        self.was_closed = true;
+        self.silent_since = at;
+        self.refusals = 0;
+        self.set_unreachable(Reachability::Closed, at);
+        // The process may have ended, as after refusals.
+        self.long_pauses.clear();
+    }
+
     /// A ping or a new connection timed out.
     pub(super) fn unanswered(&mut self, at: Timestamp, policy: &DetectPolicy) {
         self.refusals = 0;
@@ -378,11 +405,16 @@ impl BrokerConnection {
             }
             // Connections are no longer refused but time out. The broker has been unreachable all
             // the time.
-            Reachability::Refused if silent && self.refusals < REFUSALS_MAX => {
+            Reachability::Refused | Reachability::Closed
+                if silent && self.refusals < REFUSALS_MAX =>
+            {
                 self.set_unreachable(Reachability::TimedOut, now)
             }
             Reachability::Reachable | Reachability::Late | Reachability::Recovering => {}
-            Reachability::Refused | Reachability::TimedOut | Reachability::Unknown(_) => {}
+            Reachability::Refused
+            | Reachability::Closed
+            | Reachability::TimedOut
+            | Reachability::Unknown(_) => {}
         }
     }
 

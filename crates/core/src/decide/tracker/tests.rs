@@ -287,7 +287,7 @@ fn gap_in_the_answers_restarts_the_recovery_time() {
 
 #[test]
 fn broker_with_a_failed_probe_is_unknown_not_unreachable() {
-    for error in [ProbeError::Denied, ProbeError::ConnectionLimit] {
+    for error in [ProbeError::Denied, ProbeError::Local] {
         let mut story = Story::healthy();
         story.fact(
             at(100),
@@ -300,6 +300,35 @@ fn broker_with_a_failed_probe_is_unknown_not_unreachable() {
         story.tick(60_000);
         assert_eq!(story.reachability(), Reachability::Unknown(error));
     }
+}
+
+fn closed_early() -> Fact {
+    Fact::Unavailable {
+        broker: Some(BrokerId(1)),
+        probe: ProbeKind::Connection,
+        error: ProbeError::ClosedEarly,
+    }
+}
+
+#[test]
+fn early_closes_count_once_the_open_connection_has_closed() {
+    let mut story = Story::healthy();
+    story.fact(at(50), closed_early());
+    assert_eq!(story.reachability(), Reachability::Reachable);
+
+    story.connection_event(100, ConnectionEvent::Closed);
+    story.fact(at(150), closed_early());
+    assert_eq!(story.reachability(), Reachability::Closed);
+}
+
+#[test]
+fn early_closes_do_not_hide_a_silent_connection() {
+    let mut story = Story::healthy();
+    for ms in (500..4000).step_by(250) {
+        story.tick(ms);
+        story.fact(at(ms), closed_early());
+    }
+    assert_eq!(story.reachability(), Reachability::TimedOut);
 }
 
 #[test]
@@ -620,10 +649,10 @@ fn broker_that_accepts_no_new_connections_still_counts_as_reachable() {
         broker: BrokerId(1),
         error,
     };
-    story.fact(at(10), new_connection(Some(ProbeError::ConnectionLimit)));
+    story.fact(at(10), new_connection(Some(ProbeError::ClosedEarly)));
     assert_eq!(
         story.sees(20).new_connection_error,
-        Some(ProbeError::ConnectionLimit)
+        Some(ProbeError::ClosedEarly)
     );
 
     assert_eq!(story.reachability(), Reachability::Reachable);

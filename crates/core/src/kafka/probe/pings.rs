@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::{Either, select};
 
 use crate::kafka::known_cluster::Wakeup;
-use crate::kafka::timing::{CONNECTION_LIMIT_CLOSES_MIN, QUICK_CONNECTS_MAX};
+use crate::kafka::timing::{EARLY_CLOSES_MIN, QUICK_CONNECTS_MAX};
 use crate::kafka::{Cause, Client, Network, Peer, Pong, Purpose, Reply, Request};
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::{ConnectionEvent, Fact, PingOutcome, ProbeError, ProbeKind};
@@ -104,7 +104,7 @@ impl<N: Network> Pinger<'_, N> {
         let intervals = self.client.intervals;
         let mut attempts = 0_u32;
         let mut refused = 0_u32;
-        let mut capped = 0_u32;
+        let mut closed = 0_u32;
 
         loop {
             let began = self.client.network.now();
@@ -120,16 +120,15 @@ impl<N: Network> Pinger<'_, N> {
             if error == Cause::ConnectionRefused {
                 refused = refused.saturating_add(1);
             }
-            if error == Cause::Other(ProbeError::ConnectionLimit) {
-                capped = capped.saturating_add(1);
+            if error == Cause::Other(ProbeError::ClosedEarly) {
+                closed = closed.saturating_add(1);
             } else {
-                capped = 0;
+                closed = 0;
             }
 
-            // A broker at its connection limit accepts a connection and closes it. A process that
-            // is being killed does the same once or twice. Reporting that at once would make a
-            // dying broker unknown, so only several such closes in a row are reported.
-            if capped == 0 || capped >= CONNECTION_LIMIT_CLOSES_MIN {
+            // A process that is being killed accepts a connection and closes it once or twice, and
+            // so can a proxy that reloads. So only several such closes in a row are reported.
+            if closed == 0 || closed >= EARLY_CLOSES_MIN {
                 self.report_failed(error, began).await;
             }
 
@@ -316,7 +315,7 @@ impl<N: Network> Pinger<'_, N> {
     /// Only refusals and timeouts count against the broker. Any other error, such as a failed
     /// login, may be a problem of Tanist that all three nodes share. Counting it could start a
     /// failover of a healthy broker, so it makes the broker unknown instead (invariant 5).
-    /// The tracker decides what a missing route means.
+    /// The tracker decides what a missing route or an early close means.
     async fn report_failed(&self, error: Cause, began: Timestamp) {
         self.note_silence();
         match error {

@@ -284,11 +284,7 @@ fn broker_that_keeps_pausing_is_named_with_the_likely_cause() {
 fn failing_new_connections_are_explained() {
     let failing = |error| BTreeMap::from([(b(1), error), (b(2), error)]);
     shows(
-        &new_connections_fail(
-            &failing(ProbeError::ConnectionLimit),
-            false,
-            BTreeSet::new(),
-        ),
+        &new_connections_fail(&failing(ProbeError::ClosedEarly), false, BTreeSet::new()),
         &expect![[r#"
             new connections to b1 and b2 fail
             - Open connections still work, so clients fail only when they connect again. Until this is fixed, restart neither brokers nor clients.
