@@ -62,8 +62,7 @@ impl<N: Network> Client<N> {
         purpose: Purpose,
         within: Duration,
     ) -> Result<Arc<N::Connection>, CallError> {
-        let known = self.connections().get(&(broker, purpose)).cloned();
-        if let Some(open) = known.filter(|known| self.network.is_open(known)) {
+        if let Some(open) = self.existing_connection(broker, purpose) {
             return Ok(open);
         }
 
@@ -71,6 +70,16 @@ impl<N: Network> Client<N> {
         self.connections()
             .insert((broker, purpose), Arc::clone(&connection));
         Ok(connection)
+    }
+
+    /// Returns the connection for this purpose if it is open already.
+    pub(super) fn existing_connection(
+        &self,
+        broker: BrokerId,
+        purpose: Purpose,
+    ) -> Option<Arc<N::Connection>> {
+        let known = self.connections().get(&(broker, purpose)).cloned();
+        known.filter(|known| self.network.is_open(known))
     }
 
     /// Lets later requests use a new connection. The old one stays open for as long as a task holds

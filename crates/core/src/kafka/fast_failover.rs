@@ -213,6 +213,11 @@ impl<N: Network> StepSender<N> {
                 cause: Cause::Kafka(code),
                 ..
             }) => Some(code),
+            // The controller has just answered on this connection, so time is what was missing.
+            Err(CallError {
+                cause: Cause::NoAnswer(_),
+                ..
+            }) => return Err(ApplyError::Expired),
             Ok(_) | Err(_) => None,
         };
 

@@ -54,6 +54,8 @@ struct LogFollowers {
 struct KnownBroker {
     /// Whether it has answered the last ping. Other requests prefer such brokers.
     answers: bool,
+    /// Of its last answer to a ping, with the throttle time.
+    round_trip: Duration,
     /// `None` until it has answered for the first time.
     release: Option<KafkaRelease>,
     rate_limiter: RateLimiter,
@@ -66,6 +68,7 @@ impl KnownBroker {
     fn new(now: Timestamp) -> Self {
         Self {
             answers: true,
+            round_trip: Duration::ZERO,
             release: None,
             rate_limiter: RateLimiter::new(now),
             ping_wanted: Arc::default(),
@@ -135,9 +138,17 @@ impl KnownCluster {
             .is_some_and(|known| known.answers)
     }
 
-    pub(super) fn note_answer(&self, broker: BrokerId) {
+    /// Returns how long the last ping took. `None` if the broker has not answered it.
+    pub(super) fn round_trip(&self, broker: BrokerId) -> Option<Duration> {
+        let known = self.known();
+        let known = known.brokers.get(&broker)?;
+        known.answers.then_some(known.round_trip)
+    }
+
+    pub(super) fn note_answer(&self, broker: BrokerId, round_trip: Duration) {
         if let Some(known) = self.known().brokers.get_mut(&broker) {
             known.answers = true;
+            known.round_trip = round_trip;
         }
     }
 

@@ -88,6 +88,8 @@ pub enum Purpose {
     NewConnection,
     /// The last check that a broker is dead, before it is unregistered.
     SignOfLife,
+    /// The metadata that a step reads from a slow broker, beside its other requests.
+    StepMetadata,
     /// The steps of plans. All other connections refuse every request that changes Kafka.
     Steps,
 }

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join, join_all};
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use kafka_protocol::ResponseError;
 
 use super::client::Client;
@@ -26,7 +26,7 @@ use super::request::{
 };
 use super::timing::{
     BROKERS_PER_QUERY, CONNECT_TIMEOUT, HEDGE_AFTER, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT,
-    RECHECK_TIMEOUT, RECONNECT_INTERVAL, REQUEST_TIMEOUT_MIN,
+    RECHECK_TIMEOUT, RECONNECT_INTERVAL, REQUEST_TIMEOUT_MIN, SECOND_REPLY_WITHIN,
 };
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, PartitionId, Term, TopicId};
@@ -97,7 +97,7 @@ pub(super) struct SendLease {
 }
 
 /// Which brokers to ask during a step. By default, any broker will do.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct PeerPreference {
     /// Brokers that lose leadership or replicas in this step. They are not asked.
     excluded: BTreeSet<BrokerId>,
@@ -111,6 +111,13 @@ pub(super) struct Responder<C> {
     pub(super) broker: BrokerId,
     pub(super) connection: Arc<C>,
 }
+
+/// A broker that reaches the active controller, and the reassignments that it has listed.
+type Forwarder<C> = (Responder<C>, BTreeMap<PartitionId, OngoingReassignment>);
+
+/// A step that moves leaders begins in any case if this much of its time is left. A new intent
+/// would give it only twice as much.
+const ENOUGH_TO_BEGIN: Duration = Duration::from_millis(400);
 
 impl<N: Network> StepSender<N> {
     /// Creates a sender without opening a connection. [`Self::keep_connected`] opens them early.
@@ -146,6 +153,7 @@ impl<N: Network> StepSender<N> {
                     .connection(*broker, Purpose::Steps, CONNECT_TIMEOUT)
             }))
             .await;
+            self.connect_to_slow_brokers(&BTreeSet::new()).await;
 
             let pause = if brokers.is_empty() {
                 self.client.intervals.ping
@@ -154,6 +162,27 @@ impl<N: Network> StepSender<N> {
             };
             self.client.network.sleep(pause).await;
         }
+    }
+
+    /// Opens two connections to each slow broker, which serves only one request of a connection at
+    /// a time. A step has no time to open them.
+    fn connect_to_slow_brokers(&self, excluded: &BTreeSet<BrokerId>) -> BoxFuture<'static, ()> {
+        let mut attempts = Vec::new();
+        for broker in self.brokers(excluded) {
+            if !self.client.known.round_trip(broker).is_some_and(is_slow) {
+                continue;
+            }
+
+            for purpose in [Purpose::Steps, Purpose::StepMetadata] {
+                let client = Arc::clone(&self.client);
+                attempts.push(async move {
+                    // A broker that cannot be reached now is tried again later.
+                    let _result = client.connection(broker, purpose, CONNECT_TIMEOUT).await;
+                });
+            }
+        }
+
+        join_all(attempts).map(drop).boxed()
     }
 
     /// Applies one step for the leader of `term`. Sends nothing after `within` has passed or after
@@ -189,6 +218,9 @@ impl<N: Network> StepSender<N> {
     /// Reads the topology from two brokers outside `excluded`. Delays an incomplete result, because
     /// the controller repeats the read-back at once.
     pub async fn read_back(&self, excluded: &BTreeSet<BrokerId>) -> ReadBackResult {
+        // An answer that came after the end of the intent has cost its connection.
+        self.connect_to_slow_brokers(excluded).await;
+
         // If only one broker is left, its answer must be enough.
         let topologies_wanted = self.brokers(excluded).len().clamp(1, 2);
         let answers = self
@@ -196,6 +228,7 @@ impl<N: Network> StepSender<N> {
                 excluded,
                 &BTreeSet::new(),
                 topologies_wanted,
+                READ_BACK_TIMEOUT,
                 READ_BACK_TIMEOUT,
             )
             .await;
@@ -238,7 +271,9 @@ impl<N: Network> StepSender<N> {
         // (invariant 7). They can still change before Kafka runs the request. Kafka then refuses to
         // elect a replica that is not eligible, but a fast failover can cost a replica (decision
         // 4). `fast_failover.rs` limits that risk.
-        let answers = self.read_again(&topics, &mut preference, lease).await?;
+        let (answers, (forwarder, reassigning)) = self
+            .read_before_moving(&topics, &mut preference, lease)
+            .await?;
         let topology = merge(&answers)?;
         let PreflightResult {
             mut ready,
@@ -260,7 +295,6 @@ impl<N: Network> StepSender<N> {
         }
 
         // A new order would cancel a reassignment.
-        let (forwarder, reassigning) = self.find_forwarder(&mut preference, lease).await?;
         let stale = reassigning
             .into_keys()
             .map(|id| (StepRefusal::Stale, id))
@@ -301,6 +335,46 @@ impl<N: Network> StepSender<N> {
 
         done.extend(ready.iter().map(|partition| partition.id));
         Ok(step_status(&done, &skipped))
+    }
+
+    /// Reads the partitions again, and finds the broker that gets the change.
+    ///
+    /// With fast brokers, the forwarder comes last, so that its proof is as new as possible. With
+    /// slow ones, that would use up the time of the intent, so both reads run side by side.
+    async fn read_before_moving(
+        &self,
+        topics: &BTreeSet<TopicId>,
+        preference: &mut PeerPreference,
+        lease: SendLease,
+    ) -> Result<(Vec<Arc<Topology>>, Forwarder<N::Connection>), ApplyError> {
+        let fastest = self
+            .brokers(&preference.excluded)
+            .into_iter()
+            .filter_map(|broker| self.client.known.round_trip(broker))
+            .min()
+            .unwrap_or_default();
+        if !is_slow(fastest) {
+            let answers = self.read_again(topics, preference, lease).await?;
+            return Ok((answers, self.find_forwarder(preference, lease).await?));
+        }
+
+        // Earlier steps may have left too little time. The leader then renews the intent, which is
+        // better than a reorder without its election.
+        if self.remaining(lease)? < fastest.saturating_mul(3).min(ENOUGH_TO_BEGIN) {
+            return Err(ApplyError::Expired);
+        }
+
+        // If the brokers have only just become slow, this helps the next attempt.
+        let connect = self.connect_to_slow_brokers(&preference.excluded);
+        self.client.network.spawn(connect);
+
+        let mut for_metadata = preference.clone();
+        let (answers, forwarder) = join(
+            self.read_again(topics, &mut for_metadata, lease),
+            self.find_forwarder(preference, lease),
+        )
+        .await;
+        Ok((answers?, forwarder?))
     }
 
     /// Changes the order of the replicas where it is not right yet, and then elects the preferred
@@ -367,13 +441,21 @@ impl<N: Network> StepSender<N> {
         preference: &mut PeerPreference,
         lease: SendLease,
     ) -> Result<Vec<Arc<Topology>>, ApplyError> {
-        let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
+        let within = self.remaining(lease)?;
 
         // A broker that is cut off from the controllers returns old data. Ask two brokers and
         // believe the newer answer.
         let answers = self
-            .read_metadata(&preference.excluded, topics, BROKERS_PER_QUERY, within)
+            .read_metadata(
+                &preference.excluded,
+                topics,
+                BROKERS_PER_QUERY,
+                within,
+                RECHECK_TIMEOUT,
+            )
             .await;
+        // If the brokers have used up the time, the record must not blame the controller.
+        self.remaining(lease)?;
 
         preference.responsive = answers.iter().map(|(peer, _)| *peer).collect();
         Ok(answers.into_iter().map(|(_, topology)| topology).collect())
@@ -399,13 +481,7 @@ impl<N: Network> StepSender<N> {
         &self,
         preference: &mut PeerPreference,
         lease: SendLease,
-    ) -> Result<
-        (
-            Responder<N::Connection>,
-            BTreeMap<PartitionId, OngoingReassignment>,
-        ),
-        ApplyError,
-    > {
+    ) -> Result<Forwarder<N::Connection>, ApplyError> {
         let read = |reply| match reply {
             Reply::Reassignments(reassignments) => Some(reassignments),
             _ => None,
@@ -558,13 +634,18 @@ impl<N: Network> StepSender<N> {
     }
 
     /// Asks all brokers that are not excluded at the same time. Returns the first `count` answers.
+    ///
+    /// The first answer may take all of `within`. The others must arrive soon after it, or before
+    /// `others_within` has passed since the start.
     async fn read_metadata(
         &self,
         excluded: &BTreeSet<BrokerId>,
         topics: &BTreeSet<TopicId>,
         count: usize,
         within: Duration,
+        others_within: Duration,
     ) -> Vec<(BrokerId, Arc<Topology>)> {
+        let others_until = self.client.network.now().plus(others_within);
         let mut requests: FuturesUnordered<_> = self
             .brokers(excluded)
             .into_iter()
@@ -572,9 +653,17 @@ impl<N: Network> StepSender<N> {
             .collect();
 
         let mut answers = Vec::new();
-        while answers.len() < count
-            && let Some(answer) = requests.next().await
-        {
+        while answers.len() < count {
+            let next = if answers.is_empty() {
+                requests.next().await
+            } else {
+                let left = others_until.since(self.client.network.now());
+                let limit = left.max(SECOND_REPLY_WITHIN);
+                self.client.within(limit, requests.next()).await.flatten()
+            };
+            let Some(answer) = next else {
+                break;
+            };
             answers.extend(answer);
         }
 
@@ -588,7 +677,12 @@ impl<N: Network> StepSender<N> {
         within: Duration,
     ) -> Option<(BrokerId, Arc<Topology>)> {
         let request = Request::Metadata(topics.clone());
-        match self.client.ask(peer, Purpose::Steps, request, within).await {
+        let purpose = match self.client.existing_connection(peer, Purpose::StepMetadata) {
+            Some(_) => Purpose::StepMetadata,
+            None => Purpose::Steps,
+        };
+
+        match self.client.ask(peer, purpose, request, within).await {
             Ok(Reply::Metadata(topology)) => Some((peer, topology)),
             _ => None,
         }
@@ -646,7 +740,9 @@ impl<N: Network> StepSender<N> {
             .connection(broker, Purpose::Steps, connect_within)
             .await
             .ok()?;
-        let within = self.remaining(lease).ok()?;
+        // A timeout would close the connection, and the next attempt would be too late again. This
+        // request changes nothing, so its answer may come after the step has stopped waiting.
+        let within = self.remaining(lease).ok()?.max(READ_BACK_TIMEOUT);
         let reply = network
             .call(&connection, request.clone(), within)
             .await
@@ -674,6 +770,10 @@ impl<N: Network> StepSender<N> {
             Ok(remaining)
         }
     }
+}
+
+fn is_slow(round_trip: Duration) -> bool {
+    round_trip >= HEDGE_AFTER
 }
 
 fn merge(answers: &[Arc<Topology>]) -> Result<Arc<Topology>, ApplyError> {

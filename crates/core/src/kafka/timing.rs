@@ -144,7 +144,7 @@ pub const READ_BACK_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// If less time is left, a request is not sent.
 pub const REQUEST_TIMEOUT_MIN: Duration = Duration::from_millis(20);
 
-/// How long a step may take to read the current state before it changes it.
+/// How long a step waits for one broker if it can go on without that broker.
 pub const RECHECK_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// How long Tanist waits for a broker that holds the request of a fast failover. A frozen broker

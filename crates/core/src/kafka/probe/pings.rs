@@ -284,7 +284,8 @@ impl<N: Network> Pinger<'_, N> {
             None => PingOutcome::Answered { rtt },
         };
 
-        self.client.known.note_answer(self.broker);
+        let with_throttle = rtt.saturating_add(pong.throttled_for.unwrap_or_default());
+        self.client.known.note_answer(self.broker, with_throttle);
         self.report_ping(pong.sent_at, outcome).await;
     }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -54,6 +55,7 @@ impl<N: Network> Client<N> {
         self.watch_new_brokers();
 
         let sent_at = self.network.now();
+        let second_reply_within = self.second_reply_within(&brokers);
         let mut replies: FuturesUnordered<_> = brokers
             .into_iter()
             .take(BROKERS_PER_QUERY)
@@ -69,7 +71,7 @@ impl<N: Network> Client<N> {
             let limit = if views.is_empty() {
                 self.intervals.request_timeout
             } else {
-                SECOND_REPLY_WITHIN
+                second_reply_within
             };
             match self.within(limit, replies.next()).await.flatten() {
                 Some((broker, Ok(Reply::Metadata(view)))) => {
@@ -112,6 +114,22 @@ impl<N: Network> Client<N> {
                 sent_at,
             }))
             .await;
+    }
+
+    /// Returns how long the first topology waits for the second. The guard needs both, so a broker
+    /// that is known to be slow gets time for its two requests, and for one that is before them.
+    fn second_reply_within(&self, brokers: &[BrokerId]) -> Duration {
+        let slowest = brokers
+            .iter()
+            .take(BROKERS_PER_QUERY)
+            .filter_map(|broker| self.known.round_trip(*broker))
+            .max()
+            .unwrap_or_default();
+
+        slowest
+            .saturating_mul(3)
+            .min(self.intervals.metadata)
+            .max(SECOND_REPLY_WITHIN)
     }
 
     /// Asks one broker for the topology. Returns the broker with its reply.
