@@ -198,6 +198,7 @@ fn report(count: i32, dead: Option<i32>) -> Report {
         new_connection_error: None,
         long_pauses: 0,
         slow_answers: None,
+        is_too_slow_for_plans: false,
     };
 
     let brokers = (1..=count)

@@ -22,6 +22,7 @@ pub mod guard;
 pub mod partition_health;
 pub mod plan;
 pub mod policy;
+pub mod readiness;
 pub mod readings;
 pub mod replay;
 pub mod review;

@@ -485,6 +485,7 @@ impl StatusView {
             quorum: Quorum::Present,
             fast_failover: FastFailover::Tested,
             releases: BTreeSet::new(),
+            failover_obstacle: None,
             mode: Mode::Auto,
             settings: ChangedSettings::new(),
             paused: None,

@@ -440,6 +440,9 @@ pub struct BrokerObservation {
         skip_serializing_if = "Option::is_none"
     )]
     pub slow_answers: Option<Duration>,
+    /// Whether answers and their throttle times usually take longer than [`ROUND_TRIP_MAX`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_too_slow_for_plans: bool,
     /// Whether the broker has been in no ISR since it returned.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_catching_up: bool,

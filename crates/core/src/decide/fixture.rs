@@ -703,6 +703,7 @@ fn healthy_observation() -> BrokerObservation {
         new_connection_error: None,
         long_pauses: 0,
         slow_answers: None,
+        is_too_slow_for_plans: false,
         is_catching_up: false,
     }
 }

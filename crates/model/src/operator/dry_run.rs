@@ -377,7 +377,8 @@ impl WhatIfView {
     /// running. `None` if Tanist has nothing to decide.
     pub fn reaction(&self) -> Option<&ActionSummary> {
         let rank = |reaction: &&ActionSummary| match reaction {
-            ActionSummary::DoesNotAct(Inaction::Held(_)) | ActionSummary::DoesNotNotice => 0,
+            ActionSummary::DoesNotAct(Inaction::Held(_) | Inaction::BrokersTooSlow)
+            | ActionSummary::DoesNotNotice => 0,
             ActionSummary::AsksForApproval | ActionSummary::OnlyRecords => 1,
             ActionSummary::Acts => 2,
             ActionSummary::DoesNotAct(_) => 3,

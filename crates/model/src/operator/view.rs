@@ -60,6 +60,8 @@ pub struct StatusView {
     /// The settings of Tanist that people have changed while it was running.
     pub settings: ChangedSettings,
     pub paused: Option<PauseView>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover_obstacle: Option<FailoverObstacle>,
     /// The brokers in maintenance.
     pub maintenance: Maintenances,
     /// The demoted brokers.
@@ -85,6 +87,18 @@ pub struct StatusView {
     pub unavailable_probes: BTreeSet<UnavailableProbe>,
     /// Problems of this node and how to fix them, as complete sentences.
     pub problems: Vec<String>,
+}
+
+/// Why Tanist could not replace a broker that failed now, although the trio has a leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FailoverObstacle {
+    /// So many nodes are in poor health that no majority can vote.
+    NodesAbstain,
+    /// No node reaches Kafka's active controller.
+    ControllerUnreachable,
+    /// Without the fastest broker, a plan would expire before it is sent.
+    BrokersTooSlow,
 }
 
 /// Whether the nodes can commit records.

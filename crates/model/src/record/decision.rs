@@ -73,6 +73,8 @@ pub enum Inaction {
     InPlanFor(BrokerId),
     /// The plan was carried out as often as one incident allows, and the failure remains.
     RetriesExhausted,
+    /// The plan would expire before it is sent. Only dry runs say this: a real failover tries.
+    BrokersTooSlow,
     /// The failover begins to wait for the language model (`llm.failover_waits`).
     AwaitsReview,
     /// Other replicas have fallen behind while a change copies data, which could be the reason.
@@ -138,6 +140,7 @@ impl Inaction {
                 | NoPlan::NotProven
                 | NoPlan::NotCopied,
             )
+            | Self::BrokersTooSlow
             | Self::RetriesExhausted => true,
         }
     }

@@ -12,7 +12,7 @@ use tanist_model::change::ChangeStep;
 use tanist_model::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, GrayFailure, Vote};
 use tanist_model::ids::{Actor, BrokerId, NodeId, PartitionId, Rack};
-use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
+use tanist_model::observation::{ClientTraffic, MetadataLagState, ROUND_TRIP_MAX, Reachability};
 use tanist_model::plan::{
     Action, FailedRack, Ineligible, Origin, Plan, Promotion, RecordsAtRisk, Risk, Score,
     StepCondition,
@@ -445,6 +445,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
         Inaction::AwaitsReview => {
             "the failover waits for the language model (llm.failover_waits)".into()
         }
+        Inaction::BrokersTooSlow => brokers_too_slow().into(),
         Inaction::RetriesExhausted => {
             "Tanist has used all attempts for this incident, and the failure remains: repair the \
              broker"
@@ -592,6 +593,14 @@ pub(super) fn score(score: &Score) -> String {
         u32::from(score.position) + 1
     ));
     parts.join(", ")
+}
+
+pub(super) fn brokers_too_slow() -> String {
+    format!(
+        "the surviving brokers need more than {} to answer, so the plan would expire: check \
+         their load, the network, and request quotas for Tanist's user or the client ID tanist",
+        duration_text(ROUND_TRIP_MAX)
+    )
 }
 
 pub fn reachability(reachability: Reachability) -> &'static str {

@@ -13,8 +13,8 @@ use tanist_model::notification::Notification;
 use tanist_model::observation::{ProbeKind, Reachability};
 use tanist_model::operator::impact::{Availability, Impact, PartitionsAtRisk};
 use tanist_model::operator::view::{
-    BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, Mode, NodeView,
-    ObservationView, PauseView, Quorum, StatusView,
+    BrokerView, FailbackDelay, FailbackView, FailoverObstacle, IncidentState, IncidentView, Mode,
+    NodeView, ObservationView, PauseView, Quorum, StatusView,
 };
 use tanist_model::people::PersonSetting;
 use tanist_model::record::{Inaction, NoPlan, OutcomeStatus};
@@ -313,6 +313,12 @@ pub(super) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
         });
     }
 
+    if let Some(obstacle) = view.failover_obstacle {
+        let could_not = emphasize("Tanist could not fail over now");
+        let why = obstacle_text(obstacle);
+        lines.push(text!("{could_not}: {why}."));
+    }
+
     lines.extend(view.paused.as_ref().map(|pause| match pause {
         PauseView::ByPerson {
             by,
@@ -341,6 +347,22 @@ pub(super) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
     }));
 
     lines
+}
+
+fn obstacle_text(obstacle: FailoverObstacle) -> String {
+    match obstacle {
+        FailoverObstacle::NodesAbstain => {
+            "too few of its nodes vote. Check that they get enough CPU time, and that they reach \
+             most brokers"
+                .to_owned()
+        }
+        FailoverObstacle::ControllerUnreachable => {
+            "no node reaches Kafka's active controller. If this lasts, check the controllers, and \
+             the brokers' connections to them"
+                .to_owned()
+        }
+        FailoverObstacle::BrokersTooSlow => sentences::brokers_too_slow(),
+    }
 }
 
 /// Says what is wrong, and what happens next or what the reader should do.

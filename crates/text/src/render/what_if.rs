@@ -712,6 +712,7 @@ pub fn failure_row(failure: &SingleFailure) -> [String; 7] {
         Some(ActionSummary::AsksForApproval) => "asks for approval",
         Some(ActionSummary::OnlyRecords) => "only records",
         Some(ActionSummary::DoesNotAct(Inaction::Held(_))) => "holds back",
+        Some(ActionSummary::DoesNotAct(Inaction::BrokersTooSlow)) => "is too late",
         Some(ActionSummary::DoesNotNotice) => "does not notice",
         Some(ActionSummary::DoesNotAct(_)) | None => "has no plan",
     };

@@ -11,6 +11,7 @@ use crate::control::node_records::settings_differences;
 use crate::control::state::{Incident, PendingApproval};
 use crate::decide::detect::{current_kind, detect_broker, keeps_pausing};
 use crate::decide::plan::{healthy_for, is_all_restored};
+use crate::decide::readiness::failover_obstacle;
 use tanist_model::broker_record::Eligibility;
 use tanist_model::canonical_json::to_canonical_bytes;
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, TopicId};
@@ -62,6 +63,8 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
             .collect(),
         settings: state.settings.clone(),
         paused: pause_view(context),
+        failover_obstacle: leader
+            .and_then(|leader| failover_obstacle(leader, &snapshot, &context.options.policy)),
         maintenance: maintenance(context),
         demotions: state.demotions.clone(),
         restart: state.restart.clone(),

@@ -8,7 +8,7 @@ use crate::decide::policy::DetectPolicy;
 use tanist_model::ids::Listener;
 use tanist_model::observation::{
     BrokerObservation, ClientTraffic, MetadataLag, MetadataLagState, PING_INTERVAL, ProbeError,
-    Reachability,
+    ROUND_TRIP_MAX, Reachability,
 };
 use tanist_model::operator::view::DetectionView;
 use tanist_model::time::{Timestamp, truncate_to_ms};
@@ -150,6 +150,7 @@ impl BrokerConnection {
             new_connection_error: self.new_connection_error(),
             long_pauses: self.long_pauses(now),
             slow_answers: self.slow_answers(),
+            is_too_slow_for_plans: self.usual_response_time + self.muted_for > ROUND_TRIP_MAX,
             is_catching_up: self.is_catching_up,
             was_closed: self.was_closed,
             gray_failure: None,

@@ -9,6 +9,7 @@ use crate::decide::detect::detect_broker;
 use crate::decide::evaluate::{
     EvaluatedFinding, PlanningResult, evaluate_finding, evaluate_together, summarize,
 };
+use crate::decide::readiness::are_survivors_too_slow;
 use crate::decide::review::{build_brief, skipped_review};
 use crate::decide::together::group;
 use tanist_model::checkup::BrokerFailure;
@@ -174,12 +175,16 @@ impl Failovers {
         let (finding, planned) = evaluated
             .map(|evaluated| (evaluated.finding, evaluated.planned))
             .unzip();
-        let action = match &planned {
+        let mut action = match &planned {
             Some(planned) => {
                 ActionSummary::of(policy.mode, planned.ruling(), planned.inaction().as_ref())
             }
             None => ActionSummary::DoesNotNotice,
         };
+        // The failed brokers do not answer in this snapshot already.
+        if action.has_plan_to_run() && are_survivors_too_slow(snapshot.taken_by, 0, snapshot) {
+            action = ActionSummary::DoesNotAct(Inaction::BrokersTooSlow);
+        }
 
         let summary = summarize(
             finding.as_ref(),
