@@ -55,6 +55,43 @@ pub(crate) async fn killed_leader_is_replaced_until_it_returns(testbed: &Testbed
     testbed.end(loaded).await;
 }
 
+/// Each answer of the surviving brokers to Tanist takes 300 ms.
+pub(crate) async fn killed_leader_is_replaced_by_slow_brokers(testbed: &Testbed) {
+    let loaded = testbed.load_topic("slow-survivors").await;
+    let delays: [Fault; 3] = NODE_IDS.map(|node| {
+        format!("client-delay b2,b3 from tanist{node} 150ms")
+            .parse()
+            .unwrap()
+    });
+    for delay in &delays {
+        testbed.cluster.inject(delay).unwrap();
+    }
+
+    killed_leader_is_replaced(testbed, &loaded, BEFORE_KAFKA).await;
+
+    for delay in &delays {
+        testbed.cluster.heal(delay).unwrap();
+    }
+    testbed.cluster.restart(VICTIM).await.unwrap();
+    await_failback(testbed, &loaded).await;
+    testbed.end(loaded).await;
+}
+
+/// Kills the victim, and returns the plan that has replaced it.
+pub(crate) async fn killed_leader_is_replaced(
+    testbed: &Testbed,
+    loaded: &LoadedTopic,
+    within: Duration,
+) -> Intent {
+    let at = testbed.cluster.inject(&Fault::kill(VICTIM)).unwrap();
+    let took = testbed.serves(loaded, Acks::All, at).await;
+    assert!(took < within, "acks=all after {took:?}");
+
+    let intent = await_done(testbed, loaded, 1).await;
+    println!("{}: stages {}", loaded.topic.name, stages(&intent));
+    intent
+}
+
 pub(crate) async fn frozen_leader_is_replaced_until_it_returns(testbed: &Testbed) {
     let loaded = testbed.load_topic("stop").await;
     let fault = Fault::hang(VICTIM);
@@ -182,7 +219,7 @@ impl OngoingFault {
 }
 
 /// Waits until a node has recorded a successful plan about the victim, and returns it.
-async fn await_done(testbed: &Testbed, loaded: &LoadedTopic, id: u8) -> Intent {
+pub(crate) async fn await_done(testbed: &Testbed, loaded: &LoadedTopic, id: u8) -> Intent {
     let began = clock::now();
     let about_victim = |intent: &Intent| -> bool {
         matches!(intent.plan.origin, Origin::Finding { broker, .. } if broker == VICTIM)

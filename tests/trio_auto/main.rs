@@ -24,6 +24,7 @@ mod late_requests;
 mod limits;
 mod log_dirs;
 mod lost_host;
+mod proxy;
 mod racks;
 mod repeated_requests;
 mod replicas;
@@ -68,6 +69,7 @@ const THREE_BROKERS: Group = Group {
         case!(gray::next_failover_spares_the_cut_off_broker),
         case!(gray::failed_trial_ends_early_and_reports_its_loss),
         case!(faults::killed_leader_is_replaced_until_it_returns).quick(),
+        case!(faults::killed_leader_is_replaced_by_slow_brokers),
         case!(faults::frozen_leader_is_replaced_until_it_returns),
         case!(faults::broker_without_clients_is_replaced),
         case!(restarts::controlled_shutdown_is_left_to_kafka),
@@ -85,6 +87,20 @@ const THREE_BROKERS: Group = Group {
         case!(limits::two_dead_brokers_of_three_need_a_person),
         case!(limits::topics_with_little_redundancy_lose_nothing),
         case!(faults::broker_behind_a_firewall_stays_replaced),
+    ],
+};
+
+/// Clients and Tanist reach the brokers through one haproxy.
+const PROXY: Group = Group {
+    name: "proxy",
+    cluster: proxy::cluster,
+    trio: |_| mode_auto(),
+    cases: &[
+        case!(proxy::reloads_move_nothing),
+        case!(proxy::connection_limit_moves_nothing),
+        case!(proxy::old_target_gets_only_an_election),
+        case!(proxy::crash_is_found),
+        case!(proxy::crash_is_found_while_the_proxy_retries),
     ],
 };
 
@@ -301,6 +317,7 @@ fn main() -> ExitCode {
         FORECASTS,
         FEW_REPLICAS,
         THREE_BROKERS,
+        PROXY,
         RACKS,
         HOSTS,
         ZONES,
