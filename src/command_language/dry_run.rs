@@ -26,7 +26,7 @@ pub(super) struct WhatIfArguments {
     /// client-cut (clients cannot connect)
     #[arg(long, value_enum, default_value = "kill", hide_possible_values = true)]
     fault: BrokerFailure,
-    /// Also show the whole plan, with all parts of the scores
+    /// Also show the whole plan, with the reason for each new leader
     #[arg(long, requires = "failed")]
     details: bool,
     /// Let the node's language model review the plan

@@ -18,6 +18,7 @@ pub mod evaluate;
 #[cfg(test)]
 pub(crate) mod fixture;
 pub mod forecast;
+pub mod fresh_log_ends;
 pub mod guard;
 pub mod partition_health;
 pub mod plan;

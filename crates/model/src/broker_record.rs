@@ -149,8 +149,8 @@ pub enum Transition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Eligibility {
     Yes,
-    /// It has lost its leadership recently. A failover prefers others, and no requested change
-    /// chooses it.
+    /// It has lost its leadership recently. No requested change chooses it. A failover prefers
+    /// others, unless they lag or it has only paused once.
     NotPreferred,
     /// It is suspected. Tanist gives it one partition as a trial, and others only as a last resort.
     AfterTrial,

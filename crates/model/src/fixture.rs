@@ -22,9 +22,9 @@ use crate::operator::restart_check::Interruption;
 use crate::operator::view::{AuditHead, BrokerView, Mode, ObservationView, Quorum, StatusView};
 use crate::per_replica::PerReplica;
 use crate::plan::{
-    Action, Candidate, CandidateResult, FailedRack, Ineligible, LeaderChoice, Move, Origin,
-    OriginalAssignment, Plan, Precondition, Promotion, RecordsAtRisk, Risk, Score, Step,
-    StepCondition,
+    Action, Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice, LogEndsAge,
+    Move, Origin, OriginalAssignment, Plan, Precondition, Promotion, RecordsAtRisk, Risk, Score,
+    Step, StepCondition,
 };
 use crate::record::{
     Body, DecidedAction, Decision, FailoverStage, Inaction, Outcome, OutcomeStatus, Record,
@@ -273,6 +273,7 @@ fn snapshot() -> Snapshot {
         topology_sources: [].into(),
         loads: BTreeMap::new(),
         log_ends: PerReplica::default(),
+        fresh_log_ends: PerReplica::default(),
         records_in_per_sec: PerReplica::default(),
         bytes_in_per_sec: PerReplica::default(),
         reassigning: BTreeSet::new(),
@@ -289,29 +290,34 @@ fn snapshot() -> Snapshot {
     }
 }
 
-fn score(lag: u32, load: u32, position: u16) -> CandidateResult {
+fn score(lag: Lag, load: u32, position: u16) -> CandidateResult {
     CandidateResult::Score(Score {
         promotion: Promotion::Neutral,
         shares_failed_rack: FailedRack::No,
-        lag_permille: lag,
-        lag_bytes_permille: 0,
-        lag_time_permille: 0,
+        lag,
+        has_failed_recently: false,
         rack_permille: 0,
         load_permille: load,
         bytes_in_permille: 0,
         internal_partitions_permille: 0,
         health_permille: 0,
-        weighted_permille: (4 * lag + 3 * load) / 11,
+        weighted_permille: 2 * load / 5,
         position,
     })
 }
 
-fn candidate(id: i32, verdict: CandidateResult) -> Candidate {
+fn candidate(id: i32, result: CandidateResult) -> Candidate {
+    let lag_records_max = match result {
+        CandidateResult::Score(score) if score.lag == Lag::Behind => Some(1280),
+        CandidateResult::Score(_) => Some(0),
+        CandidateResult::Ineligible(_) => None,
+    };
     Candidate {
         broker: b(id),
-        result: verdict,
+        result,
         rack: None,
-        lag_records_max: None,
+        partitions_led: 4,
+        lag_records_max,
     }
 }
 
@@ -370,9 +376,11 @@ pub fn plan() -> Plan {
                 partitions: orders([0, 1, 2]),
                 chosen: Some(b(3)),
                 kafka_choice: Some(b(2)),
+                log_ends: Some(LogEndsAge::Fresh),
+                records_given_up: 0,
                 candidates: vec![
-                    candidate(3, score(0, 100, 2)),
-                    candidate(2, score(200, 300, 1)),
+                    candidate(3, score(Lag::WithinNoise, 100, 2)),
+                    candidate(2, score(Lag::Behind, 300, 1)),
                     unfit(1, Ineligible::FailedBroker),
                 ],
             },
@@ -380,8 +388,10 @@ pub fn plan() -> Plan {
                 partitions: orders([7]),
                 chosen: Some(b(2)),
                 kafka_choice: Some(b(2)),
+                log_ends: Some(LogEndsAge::Fresh),
+                records_given_up: 0,
                 candidates: vec![
-                    candidate(2, score(200, 300, 1)),
+                    candidate(2, score(Lag::WithinNoise, 300, 1)),
                     unfit(1, Ineligible::FailedBroker),
                     unfit(3, Ineligible::NotInIsr),
                 ],

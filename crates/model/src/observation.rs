@@ -65,6 +65,7 @@ pub enum Fact {
     Offsets(OffsetsReading),
     /// The answer of one broker to [`ProbeRequest::Sample`].
     Sample(OffsetsReading),
+    FreshLogEnds(FreshLogEndsReading),
     Copies(CopiesReading),
     /// The broker has passed a request on to the active controller, and has returned the answer.
     Forwarded {
@@ -121,6 +122,7 @@ impl Fact {
             | Self::Quorum(_)
             | Self::Offsets(_)
             | Self::Sample(_)
+            | Self::FreshLogEnds(_)
             | Self::Copies(_)
             | Self::Forwarded { .. }
             | Self::LogDirs(_)
@@ -185,6 +187,14 @@ pub enum ProbeRequest {
     /// The log ends of a few partitions on each of these brokers, with the high watermarks of those
     /// that it leads.
     Sample(BTreeMap<BrokerId, BTreeSet<PartitionId>>),
+    /// The log ends of a follower whose leader is failing.
+    FreshLogEnds {
+        /// The answers repeat this number.
+        read: u64,
+        follower: BrokerId,
+        /// The partitions of each request. One is sent after the other.
+        requests: Vec<Vec<PartitionId>>,
+    },
     /// Where earlier epochs end in a leader's logs. Without an answer, there is no observation.
     LeaderEpochEnds {
         leader: BrokerId,
@@ -297,6 +307,15 @@ pub struct OffsetsReading {
     /// Of partitions that the broker leads. All in-sync replicas have the records before this
     /// offset. Empty if only log ends were read.
     pub high_watermarks: BTreeMap<PartitionId, Offset>,
+}
+
+/// The answer to one request of [`ProbeRequest::FreshLogEnds`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FreshLogEndsReading {
+    pub read: u64,
+    pub follower: BrokerId,
+    /// Empty if the request has failed.
+    pub log_ends: BTreeMap<PartitionId, LogEnd>,
 }
 
 /// What one broker has told about its replicas of all partitions without a leader.

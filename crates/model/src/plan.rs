@@ -17,7 +17,8 @@ use super::finding::FindingKind;
 use super::ids::{Actor, BrokerId, Digest, IncidentId, LeaderEpoch, PartitionId, Person};
 use super::topology::{Partition, PartitionSet};
 pub use choice::{
-    Candidate, CandidateResult, FailedRack, Ineligible, LeaderChoice, Promotion, Score,
+    Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice, LogEndsAge, Promotion,
+    Score,
 };
 
 /// Ordered steps that change Kafka, with their preconditions, their risk and an undo.

@@ -39,7 +39,11 @@ pub struct Snapshot {
     /// The load of each broker in the whole cluster. `topology` may contain only the partitions
     /// that the decision affects.
     pub loads: BTreeMap<BrokerId, BrokerLoad>,
+    /// From the regular readings, which are some seconds old.
     pub log_ends: PerReplica<LogEnd>,
+    /// The log ends of in-sync followers, read after the first sign that their leader has failed.
+    #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
+    pub fresh_log_ends: PerReplica<LogEnd>,
     /// How fast each replica's log grew in the newest interval in which it grew. Idle logs are
     /// missing.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]

@@ -14,6 +14,7 @@ mod capacity;
 mod change_effect;
 mod change_status;
 mod changes;
+pub mod choices;
 mod cost;
 mod demotions;
 mod doctor;

@@ -18,6 +18,7 @@ use tanist_model::operator::incident::{IncidentReport, IncidentResponse, Inciden
 use tanist_model::operator::moment::Moment;
 use tanist_model::operator::view::{IncidentView, Mode, StatusView};
 use tanist_model::operator::{AuditEntry, NotFound, OperatorResponse, RequestBody};
+use tanist_text::render::choices::{CANDIDATES_HEAD, CANDIDATES_LEGEND};
 use tanist_text::render::{
     self, IncidentStory, Stage, WaitedFor, incident_markdown, incident_story, kafka_alone_text,
     outage_text, response_text,
@@ -29,9 +30,6 @@ const LISTED_MAX: u32 = 20;
 
 /// A failover has fewer than ten records. Later ones mostly repeat why Tanist waits.
 const RECORDS_MAX: u32 = 200;
-
-/// So many groups of partitions show their candidates. A large broker has hundreds.
-const CHOICES_MAX: usize = 5;
 
 pub(super) async fn page(
     site: &Site,
@@ -459,38 +457,30 @@ fn consumer_groups(answer: OperatorResponse) -> Markup {
 }
 
 fn choices(story: &IncidentStory) -> Markup {
+    let choices = &story.choices;
+    let [broker, rack, numbers @ ..] = CANDIDATES_HEAD;
     html! {
-        @for choice in story.choices.iter().take(CHOICES_MAX) { section.part {
+        @if !choices.rows.is_empty() { section.part {
             header {
                 div {
-                    h2 { "Who could lead " (choice.partitions) } " "
-                    p { "The lowest score wins. " (choice.why) }
+                    h2 { "Who could lead" } " "
+                    p { (render::formatting::full_sentence(CANDIDATES_LEGEND)) }
                 }
             }
             table.table {
                 thead { tr {
-                    th scope="col" { "Broker" }
-                    th.wide scope="col" { "Rack" }
-                    th scope="col" { "Lag" }
-                    th.num scope="col" { "Score" }
-                    th scope="col" { "Reason" }
+                    th scope="col" { (broker) }
+                    th.wide scope="col" { (rack) }
+                    @for name in numbers { th.num scope="col" { (name) } }
                 } }
-                tbody { @for one in &choice.candidates { tr {
-                    th scope="row" { (broker_link(one.broker)) }
-                    td.wide { (one.rack) }
-                    td { (one.lag) }
-                    td.num { @match one.score { Some(score) => (score), None => "–" } }
-                    td.soft[!one.is_chosen] { @if one.is_chosen { b { "Chosen: " } } (one.why) }
+                tbody { @for (broker, [rack, numbers @ ..]) in &choices.rows { tr {
+                    th scope="row" { (broker_link(*broker)) }
+                    td.wide { (rack) }
+                    @for number in numbers { td.num { (number) } }
                 } } }
             }
+            @for sentence in &choices.sentences { p { (sentence) } }
         } }
-        @if story.choices.len() > CHOICES_MAX {
-            p.soft {
-                "The "
-                a href="#records" { "record of the decision" }
-                " lists " (story.choices.len() - CHOICES_MAX) " more groups of partitions."
-            }
-        }
     }
 }
 

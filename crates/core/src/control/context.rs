@@ -138,7 +138,9 @@ impl StepContext<'_> {
             constraints: &constraints,
         };
 
-        assemble(&inputs, &self.options.policy)
+        let mut snapshot = assemble(&inputs, &self.options.policy);
+        snapshot.fresh_log_ends = self.observations.fresh_log_ends.answers();
+        snapshot
     }
 
     /// Returns when and which brokers may be isolated, if this node has an `isolate.command`.

@@ -383,7 +383,15 @@ impl Controller {
                 .note_late_answer(request.clone(), &self.state);
         }
 
-        let leader_change = self.lead(now, |leader, _| match &observation.fact {
+        let leader_change = self.lead(now, |leader, context| match &observation.fact {
+            Fact::FreshLogEnds(reading) => {
+                let ends_the_wait = context.observations.fresh_log_ends.note(reading);
+                if ends_the_wait {
+                    Changed::Decision
+                } else {
+                    Changed::Nothing
+                }
+            }
             Fact::Quorum(_) => Changed::RunningPlan,
             Fact::LateAnswer(_) => Changed::Decision,
             // The other nodes' votes may have waited for this topology.
@@ -537,6 +545,7 @@ impl Controller {
             return;
         };
 
+        self.observations.fresh_log_ends.clear();
         for sender in leader.into_senders() {
             self.effects
                 .extend(Effect::answer(sender, OperatorResponse::OutcomeUnknown));

@@ -14,9 +14,7 @@ use super::context::StepContext;
 use super::event::{Changed, Effect, OperationId, ReadBackResult, StepResult};
 use super::execution::PlanExecution;
 use super::execution::verification::reconciled_outcome;
-use super::failover::decision::{
-    DecisionContext, TransientFindings, awaits_log_ends, waits_for_running_plan,
-};
+use super::failover::decision::{DecisionContext, TransientFindings, waits_for_running_plan};
 use super::failover::failback::fail_back;
 use super::failover::incident::IncidentMemories;
 use super::failover::open_requests::{OpenRequests, add_answers};
@@ -599,6 +597,14 @@ impl Leader {
             return; // The next plan needs the new setting.
         }
 
+        // No other plan may take the turn of the failover that waits. The last answer starts the
+        // next round, and each tick checks the deadline.
+        let fresh_log_ends = &mut context.observations.fresh_log_ends;
+        if fresh_log_ends.awaits_log_ends(context.now.at, snapshot, &context.options.policy) {
+            self.decision_due_at = context.now.at;
+            return;
+        }
+
         let findings = evaluate(snapshot, &context.options.policy);
         if findings
             .iter()
@@ -635,7 +641,7 @@ impl Leader {
         for evaluated in &findings {
             let awaits_neighbour = evaluated.planned.plan().is_some()
                 && awaits_neighbour(&evaluated.finding, snapshot, &round.step.options.policy);
-            if !awaits_neighbour && !awaits_log_ends(evaluated, snapshot) {
+            if !awaits_neighbour {
                 round.handle_finding(evaluated);
             } else {
                 has_waiting_failover = true;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::event::{AuditReport, Changed, GroupSummary, PauseFile, PeerReport};
 use super::node_records::NodeRecords;
 use super::state::State;
+use crate::decide::fresh_log_ends::FreshLogEnds;
 use crate::decide::timing::ROUND_INTERVAL;
 use crate::decide::tracker::BrokerTracker;
 use tanist_model::chain::ChainHead;
@@ -45,6 +46,8 @@ pub(super) struct Observations {
     voters: BTreeSet<NodeId>,
     /// This node's own view of the brokers.
     pub(super) tracker: BrokerTracker,
+    /// Empty unless this node leads.
+    pub(super) fresh_log_ends: FreshLogEnds,
     /// The newest report of each node and when it arrived.
     pub(super) reports: BTreeMap<NodeId, (Timestamp, PeerReport)>,
     pub(super) pause_file: PauseFile,
@@ -83,6 +86,7 @@ impl Observations {
             me: tracker.node(),
             voters,
             tracker,
+            fresh_log_ends: FreshLogEnds::default(),
             reports: BTreeMap::new(),
             member_stores: BTreeMap::new(),
             votes_alone: false,

@@ -5,6 +5,7 @@ mod alerts;
 mod changes;
 mod failback;
 mod fixtures;
+mod fresh_log_ends;
 mod fuzz;
 mod leadership_transfer;
 mod operators;

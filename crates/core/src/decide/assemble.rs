@@ -16,6 +16,7 @@ use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::observation::{BrokerObservation, ProbeError, ProbeKind, Report};
+use tanist_model::per_replica::PerReplica;
 use tanist_model::snapshot::{
     ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot,
 };
@@ -42,7 +43,8 @@ pub struct SnapshotInputs<'a> {
 /// Takes the snapshot on which decisions are based.
 ///
 /// Leaves out the reports of nodes that are not voters, and log end offsets that are too old.
-/// Absent or stale data is no error: [`Snapshot::missing`] lists it.
+/// Absent or stale data is no error: [`Snapshot::missing`] lists it. The caller adds
+/// [`Snapshot::fresh_log_ends`], which only the Raft leader has.
 pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
     let reports: BTreeMap<NodeId, ReceivedReport> = inputs
         .reports
@@ -78,6 +80,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
             .unwrap_or_default(),
         loads: loads(readings),
         log_ends: readings.log_ends_since(inputs.now.minus(policy.limits.log_end_age_max)),
+        fresh_log_ends: PerReplica::default(),
         records_in_per_sec: per_replica(&readings.log_ends, BrokerLogEnds::rates),
         bytes_in_per_sec: per_replica(&readings.log_dirs, |dirs| dirs.rates()),
         reassigning: readings.moving_partitions(),

@@ -7,6 +7,7 @@
 //!                                       # login-refused; also: sent 300ms
 //! n2 metadata b1 lagging 2 records 1    # or: caught-up, missing, unknown
 //! ends p0 1=100 2=90                    # log end offset of each replica
+//! fresh p0 2=90 3=100                   # the same, read after the failure
 //! grows p0 100 50000                    # records and bytes per second, on every replica
 //! load b2 5000000                       # incoming bytes per second of the partitions it leads
 //! ```
@@ -176,6 +177,7 @@ impl SnapshotBuilder {
             topology_sources: [].into(),
             loads: BTreeMap::new(),
             log_ends: PerReplica::default(),
+            fresh_log_ends: PerReplica::default(),
             records_in_per_sec: PerReplica::default(),
             bytes_in_per_sec: PerReplica::default(),
             reassigning: BTreeSet::new(),
@@ -278,6 +280,7 @@ impl SnapshotBuilder {
             ["broker", name, ref rest @ ..] => self.broker(name, rest),
             ["policy", key, ref value @ ..] => self.policy(key, value),
             ["ends", range, ref ends @ ..] => self.ends(range, ends),
+            ["fresh", range, ref ends @ ..] => self.fresh_ends(range, ends),
             ["grows", range, records, bytes] => {
                 let rates = (records.parse().ok()?, bytes.parse().ok()?);
                 self.grows
@@ -526,19 +529,18 @@ impl SnapshotBuilder {
 
     fn ends(&mut self, range: &str, ends: &[&str]) -> Option<()> {
         for number in numbers(range) {
-            let replica_ends = self.ends.entry(partition(number)).or_default();
-            replica_ends.clear();
-            for end in ends {
-                let (broker, offset) = end.split_once('=')?;
-                let (offset, epoch) = offset.split_once('@').unwrap_or((offset, "7"));
-                let end = LogEnd {
-                    offset: Offset(offset.parse().ok()?),
-                    leader_epoch: Some(LeaderEpoch(epoch.parse().ok()?)),
-                };
-                replica_ends.insert(broker.parse().ok()?, end);
-            }
+            self.ends.insert(partition(number), parse_ends(ends)?);
         }
 
+        Some(())
+    }
+
+    fn fresh_ends(&mut self, range: &str, ends: &[&str]) -> Option<()> {
+        let ends = parse_ends(ends)?;
+        for id in numbers(range).map(partition) {
+            let replicas = ends.iter().map(|(broker, end)| (id, *broker, *end));
+            self.snapshot.fresh_log_ends.extend(replicas);
+        }
         Some(())
     }
 
@@ -679,6 +681,21 @@ impl SnapshotBuilder {
 
         Some(())
     }
+}
+
+/// Parses words such as `2=90`, or `2=90@6` with a leader epoch.
+fn parse_ends(words: &[&str]) -> Option<BTreeMap<BrokerId, LogEnd>> {
+    let mut ends = BTreeMap::new();
+    for word in words {
+        let (broker, offset) = word.split_once('=')?;
+        let (offset, epoch) = offset.split_once('@').unwrap_or((offset, "7"));
+        let end = LogEnd {
+            offset: Offset(offset.parse().ok()?),
+            leader_epoch: Some(LeaderEpoch(epoch.parse().ok()?)),
+        };
+        ends.insert(broker.parse().ok()?, end);
+    }
+    Some(ends)
 }
 
 fn healthy_observation() -> BrokerObservation {

@@ -18,9 +18,10 @@ use self::choose::{LeaderChoices, Target, choose_leaders, kafka_accepts, led_by,
 pub use self::isolate::plan_isolation;
 use self::remove::{Removal, Removals};
 use self::restore::{RestoreCondition, restore};
-pub use self::restore::{healthy_for, is_all_restored, is_stable, write_rate};
+pub use self::restore::{is_all_restored, is_stable, write_rate};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
 use super::policy::{Policy, digest_of};
+pub use super::votes::healthy_for;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId};
 use tanist_model::plan::{

@@ -103,9 +103,7 @@ fn equals<const DEFAULT: u32>(value: &u32) -> bool {
     *value == DEFAULT
 }
 
-/// The default weights of a score. The worst lag outweighs all other parts together, because only
-/// lag can lose records. The audit log leaves out a weight that has its default.
-const LAG_WEIGHT: u32 = 6;
+/// The default weights of a score. The audit log leaves out a weight that has its default.
 const RACK_WEIGHT: u32 = 1;
 const LOAD_WEIGHT: u32 = 2;
 const HEALTH_WEIGHT: u32 = 2;
@@ -175,13 +173,10 @@ settings! {
         /// Which brokers should take over for others, by broker ID: { 3 = "never", 4 =
         /// "prefer_not", 5 = "prefer" }.
         promotion: BTreeMap<BrokerId, PromotionRule>, default BTreeMap::new();
-        /// How much a follower's lag counts in its score, relative to the other three weights. A
-        /// leader that lags loses records that were written with acks=1. docs/scores.md explains
-        /// the score, and `tanist replay --set` tries another weight on a past failover.
-        #[serde(skip_serializing_if = "equals::<LAG_WEIGHT>")]
-        lag_weight: u32, default LAG_WEIGHT, within 0..=100;
         /// How much it counts that a follower's rack would lead more than its share of the
-        /// partitions. Increase it to spread the leaders more evenly over the racks.
+        /// partitions. Increase it to spread the leaders more evenly over the racks. The three
+        /// weights only decide among followers that do not lag. docs/scores.md explains them, and
+        /// `tanist replay --set` tries another weight on a past failover.
         #[serde(skip_serializing_if = "equals::<RACK_WEIGHT>")]
         rack_weight: u32, default RACK_WEIGHT, within 0..=100;
         /// How much it counts that a broker would get more than its share of the leaders or the

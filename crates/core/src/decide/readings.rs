@@ -253,6 +253,7 @@ impl Readings {
             | Fact::Connection { .. }
             | Fact::NewConnection { .. }
             | Fact::Forwarded { .. }
+            | Fact::FreshLogEnds(_)
             | Fact::LateAnswer(_)
             | Fact::LocalHealth(_) => {}
         }
@@ -608,36 +609,6 @@ impl Readings {
 
         waiting_writes::blame_common_follower(&mut waiting);
         waiting.into_iter()
-    }
-
-    /// Returns the partitions of `leader` in which a replica has no log end that was requested at
-    /// `oldest` or later. Replicas on `excluded` brokers do not count.
-    pub(super) fn partitions_lacking_log_ends(
-        &self,
-        leader: BrokerId,
-        excluded: &BTreeSet<BrokerId>,
-        oldest: Timestamp,
-    ) -> BTreeSet<PartitionId> {
-        let mut lacking = BTreeSet::new();
-        let Some(topology) = self.topology() else {
-            return lacking;
-        };
-
-        let recent = self.log_ends_since(oldest);
-        let mut log_ends = recent.sorted_lookup();
-        for (id, partition) in &topology.partitions {
-            if partition.leader != Some(leader) {
-                continue;
-            }
-
-            for replica in &partition.replicas {
-                if !excluded.contains(replica) && log_ends.get(id, *replica).is_none() {
-                    lacking.insert(*id);
-                }
-            }
-        }
-
-        lacking
     }
 
     pub(super) fn note_log_dirs(&mut self, reading: &LogDirsReading) {

@@ -25,13 +25,12 @@ use tanist_model::snapshot::Snapshot;
 
 /// The settings whose effect the records can show. The others decide when a decision is made, or
 /// belong to changes.
-const TRIABLE: [&str; 10] = [
+const TRIABLE: [&str; 9] = [
     "act.mode",
     "act.fast_failover",
     "approval.second_person",
     "detect.timeout",
     "guard.blast_radius",
-    "score.lag_weight",
     "score.rack_weight",
     "score.load_weight",
     "score.health_weight",

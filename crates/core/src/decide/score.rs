@@ -1,8 +1,11 @@
 //! Scores the replicas of a partition as its next leader.
 //!
-//! Each hard rule that a replica breaks has a name. For all others, the score keeps every part. The
-//! load grows with each assigned partition, so that the partitions spread over the brokers. Parts
-//! are rounded down, so that noise changes no choice and equal scores share space in the record.
+//! Each hard rule that a replica breaks has a name. For all others, the score keeps every part, and
+//! [`Score::key`] says in which order the parts count. The load grows with each assigned partition,
+//! so that the partitions spread over the brokers. Parts are rounded down, so that noise changes no
+//! choice and equal scores share space in the record.
+
+mod lag;
 
 #[cfg(test)]
 mod tests;
@@ -10,13 +13,17 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub use self::lag::ReplicaEnds;
+use super::detect::keeps_pausing;
 use super::policy::{Policy, PromotionRule, ScorePolicy};
 use super::votes;
 use tanist_model::broker_record::Eligibility;
-use tanist_model::exact::Minus;
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, PartitionId, Rack};
 use tanist_model::observation::{LogEnd, Reachability};
-use tanist_model::plan::{Candidate, CandidateResult, FailedRack, Ineligible, Promotion, Score};
+use tanist_model::plan::{
+    Candidate, CandidateResult, FailedRack, Ineligible, Lag, LogEndsAge, Promotion, Score,
+};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{BrokerState, Partition};
 
@@ -32,16 +39,12 @@ pub struct LeaderScorer<'a> {
     is_topology_stale: bool,
 }
 
-/// Log ends of two brokers can be read this far apart. The growth in this time does not count as
-/// lag.
-const READING_SKEW_MAX_MS: u64 = 5000;
+/// A broker that has paused only once competes with the others after it has been healthy for this
+/// long. Otherwise two short pauses would leave all partitions with one of three brokers.
+const PAUSE_FORGIVEN_AFTER: Duration = Duration::from_secs(30);
 
-/// Lags that get the worst score. Log ends can be read 5 s apart, and a busy partition gains tens
-/// of thousands of records and 100 MB in that time. After 30 s, Kafka removes a replica from the
-/// ISR by default.
-const LAG_RECORDS_MAX: u64 = 100_000;
-const LAG_BYTES_MAX: u64 = 1_000_000_000;
-const LAG_MS_MAX: u64 = 30_000;
+/// A second outage within this time shows that a broker keeps failing.
+const FAILS_AGAIN_WITHIN: Duration = Duration::from_hours(1);
 
 /// How far above an even share a broker gets the worst load score.
 const LOAD_EXCESS_MAX_PERMILLE: u64 = 500;
@@ -62,6 +65,17 @@ pub struct PartitionLoad {
     pub coordinators: u64,
 }
 
+/// The replicas of one partition as its next leader.
+#[derive(Debug)]
+pub struct ScoredPartition {
+    /// In the order of the replica list. The racks and the numbers of leaders are left out, because
+    /// it takes too long to copy them for each partition.
+    pub candidates: Vec<Candidate>,
+    pub log_ends: LogEndsAge,
+    /// A lag of up to this many records does not count.
+    pub noise_records: u64,
+}
+
 /// What scoring needs to know about a broker.
 #[derive(Debug, Clone)]
 struct BrokerCandidate {
@@ -70,6 +84,7 @@ struct BrokerCandidate {
     /// Whether nothing but `detect.healthy_after` keeps it from leading.
     is_only_recovering: bool,
     promotion: Promotion,
+    has_failed_recently: bool,
     failed_rack: FailedRack,
     rack: Option<Rack>,
     health_permille: u32,
@@ -91,13 +106,14 @@ impl<'a> LeaderScorer<'a> {
     /// The `failed` brokers are all in one rack.
     pub fn new(failed: BTreeSet<BrokerId>, snapshot: &'a Snapshot, policy: &'a Policy) -> Self {
         let topology = snapshot.topology.as_ref();
+        let failed_rack = failed_rack(&failed, snapshot, policy);
         let brokers: BTreeMap<BrokerId, BrokerCandidate> = topology
             .brokers
             .keys()
             .map(|broker| {
                 (
                     *broker,
-                    broker_candidate(*broker, &failed, snapshot, policy),
+                    broker_candidate(*broker, &failed, failed_rack, snapshot, policy),
                 )
             })
             .collect();
@@ -123,55 +139,98 @@ impl<'a> LeaderScorer<'a> {
     }
 
     /// Returns all replicas of a partition, each with its score or the first hard rule that it
-    /// breaks. `ends` contains the log end offsets of the replicas. The racks are left out, because
-    /// it takes too long to copy their names for each partition.
+    /// breaks. `ends` has one entry for each replica, in the order of the replica list.
     ///
-    /// The offsets are some seconds old, and after a failure they can be 3 s older than usual
-    /// (decision 4). So the best score may go to a replica that no longer has the longest log,
+    /// If a follower has not told its log end since the failure, the offsets are some seconds old
+    /// (decision 4). The best score may then go to a replica that no longer has the longest log,
     /// which can lose more `acks=1` records. Records that were acknowledged with `acks=all` are
     /// safe, because only in-sync replicas get a score (invariant 7).
-    pub fn candidates<'c>(
-        &'c self,
+    pub fn score_partition(
+        &self,
         id: &PartitionId,
-        partition: &'c Partition,
-        ends: &'c [(BrokerId, LogEnd)],
+        partition: &Partition,
+        ends: &[ReplicaEnds],
         load: PartitionLoad,
-    ) -> impl Iterator<Item = Candidate> {
-        let longest = ends
-            .iter()
-            .map(|(_, end)| end)
-            .filter(|end| comparable(end, partition))
-            .map(|end| end.offset.0)
-            .max()
-            .unwrap_or_default();
+    ) -> ScoredPartition {
         let reassigning = partition.reassigning || self.snapshot.reassigning.contains(id);
 
-        let replicas = partition.replicas.iter().enumerate();
-        replicas.map(move |(position, broker)| {
-            let end = ends
-                .iter()
-                .find(|(owner, _)| owner == broker)
-                .map(|(_, end)| end);
-            let ineligible = self.ineligible(*broker, partition, end, reassigning);
-            let (result, lag_records_max) = match (ineligible, self.brokers.get(broker), end) {
-                (None, Some(candidate), Some(end)) => {
-                    let lag = comparable(end, partition).then(|| longest.minus(end.offset.0));
-                    let score = self.score(candidate, lag, load, position);
-                    (CandidateResult::Score(score), lag)
-                }
-                _ => {
-                    let why = ineligible.unwrap_or(Ineligible::NotActive);
-                    (CandidateResult::Ineligible(why), None)
+        let mut results = Vec::with_capacity(ends.len());
+        for (position, replica) in ends.iter().enumerate() {
+            let broker = replica.broker;
+            let ineligible = self.ineligible(broker, partition, replica.best_known(), reassigning);
+            let result = match (ineligible, self.brokers.get(&broker)) {
+                (None, Some(candidate)) => Ok(self.score(candidate, load, position)),
+                (why, _) => Err(why.unwrap_or(Ineligible::NotActive)),
+            };
+            results.push((replica, result));
+        }
+
+        self.compare_logs(&results, partition, load.records_per_s)
+    }
+
+    /// Adds the lag to each score.
+    ///
+    /// People see the distance to the longest surviving log. The choice depends on the distance to
+    /// the longest log that could be chosen instead, or all candidates might count as behind.
+    fn compare_logs(
+        &self,
+        results: &[(&ReplicaEnds, Result<Score, Ineligible>)],
+        partition: &Partition,
+        records_per_s: u64,
+    ) -> ScoredPartition {
+        let eligible = results
+            .iter()
+            .filter_map(|(ends, result)| Some((*ends, result.ok()?)));
+        let age = lag::usable_age(
+            eligible.clone().map(|(ends, _)| ends),
+            partition,
+            records_per_s,
+        );
+        let noise_records = lag::noise_records(age, records_per_s);
+
+        let survivors = results
+            .iter()
+            .map(|(ends, _)| *ends)
+            .filter(|ends| !self.failed.contains(&ends.broker) && in_sync(ends.broker, partition));
+        let longest_surviving = lag::longest(survivors, age, partition);
+
+        let mut candidates = Vec::with_capacity(results.len());
+        for (ends, result) in results {
+            let mut lag_records_max = None;
+            let result = match (*result, ends.offset(age, partition)) {
+                (Err(why), _) => CandidateResult::Ineligible(why),
+                (Ok(score), None) => CandidateResult::Score(score),
+                (Ok(score), Some(offset)) => {
+                    let rivals = eligible
+                        .clone()
+                        .filter(|(_, rival)| rival.standing() == score.standing())
+                        .map(|(ends, _)| ends);
+                    let behind = lag::longest(rivals, age, partition).saturating_sub(offset);
+                    let lag = if behind > noise_records {
+                        Lag::Behind
+                    } else {
+                        Lag::WithinNoise
+                    };
+
+                    lag_records_max = Some(longest_surviving.saturating_sub(offset));
+                    CandidateResult::Score(Score { lag, ..score })
                 }
             };
 
-            Candidate {
-                broker: *broker,
+            candidates.push(Candidate {
+                broker: ends.broker,
                 result,
                 rack: None,
+                partitions_led: 0,
                 lag_records_max,
-            }
-        })
+            });
+        }
+
+        ScoredPartition {
+            candidates,
+            log_ends: age,
+            noise_records,
+        }
     }
 
     /// Adds the load of a partition to its new leader.
@@ -207,14 +266,11 @@ impl<'a> LeaderScorer<'a> {
     }
 
     /// Returns the first hard rule that the replica breaks.
-    ///
-    /// The rule about a missing log end offset comes after those about the broker, because plans
-    /// wait for the offset only if nothing else is wrong with the replica.
     fn ineligible(
         &self,
         broker: BrokerId,
         partition: &Partition,
-        end: Option<&LogEnd>,
+        end: Option<LogEnd>,
         reassigning: bool,
     ) -> Option<Ineligible> {
         if self.failed.contains(&broker) {
@@ -266,19 +322,8 @@ impl<'a> LeaderScorer<'a> {
         best == Some(Promotion::LastResort)
     }
 
-    /// Scores an eligible replica. `lag` is `None` if its log end offset cannot be compared. It
-    /// then counts as far behind.
-    fn score(
-        &self,
-        candidate: &BrokerCandidate,
-        lag: Option<u64>,
-        load: PartitionLoad,
-        position: usize,
-    ) -> Score {
-        let lag_permille = lag.map_or(1000, |lag| permille(lag, LAG_RECORDS_MAX));
-        let bytes = lag.map_or(0, |lag| lag_bytes(lag, load));
-        let time = lag.map_or(0, |lag| lag_ms(lag, load));
-
+    /// Scores an eligible replica, apart from its lag.
+    fn score(&self, candidate: &BrokerCandidate, load: PartitionLoad, position: usize) -> Score {
         let bytes_in_permille = candidate.bytes_in.map_or(0, |current| {
             excess_permille(
                 current.saturating_add(load.bytes_per_s),
@@ -300,9 +345,8 @@ impl<'a> LeaderScorer<'a> {
         let mut score = Score {
             promotion: candidate.promotion,
             shares_failed_rack: candidate.failed_rack,
-            lag_permille: round_down(lag_permille),
-            lag_bytes_permille: round_down(permille(bytes, LAG_BYTES_MAX)),
-            lag_time_permille: round_down(permille(time, LAG_MS_MAX)),
+            lag: Lag::Unknown,
+            has_failed_recently: candidate.has_failed_recently,
             rack_permille: round_down(rack_permille),
             load_permille: round_down(load_permille),
             bytes_in_permille: round_down(bytes_in_permille),
@@ -327,58 +371,23 @@ fn in_sync(broker: BrokerId, partition: &Partition) -> bool {
     partition.isr.contains(&broker) || (partition.isr.is_empty() && partition.elr.contains(&broker))
 }
 
-/// Log end offsets are comparable if the replica has applied the current leader epoch. An unknown
-/// epoch is accepted.
-pub(super) fn comparable(end: &LogEnd, partition: &Partition) -> bool {
-    end.leader_epoch
-        .is_none_or(|epoch| epoch == partition.leader_epoch)
-}
-
 /// Returns the larger of two lags, or `None` if one of them is unknown.
 pub(super) fn larger_lag(one: Option<u64>, other: Option<u64>) -> Option<u64> {
     Some(one?.max(other?))
 }
 
-/// Converts a lag in records to bytes, with the average size of the partition's records.
-fn lag_bytes(lag: u64, load: PartitionLoad) -> u64 {
-    if load.records_per_s == 0 {
-        return 0;
-    }
-
-    let bytes = u128::from(lag) * u128::from(load.bytes_per_s) / u128::from(load.records_per_s);
-    u64::try_from(bytes).unwrap_or(u64::MAX)
-}
-
-/// Converts a lag in records to time, and subtracts the possible time between two readings.
-fn lag_ms(lag: u64, load: PartitionLoad) -> u64 {
-    if load.records_per_s == 0 {
-        return 0;
-    }
-
-    let ms = u128::from(lag) * 1000 / u128::from(load.records_per_s);
-    u64::try_from(ms)
-        .unwrap_or(u64::MAX)
-        .saturating_sub(READING_SKEW_MAX_MS)
-}
-
 /// Returns the weighted average of the parts, or 0 if all weights are 0.
 fn weighted(score: &Score, policy: &ScorePolicy) -> u32 {
-    // Lag and load each have three measures. Only the worst one counts.
-    let lag = score
-        .lag_permille
-        .max(score.lag_bytes_permille)
-        .max(score.lag_time_permille);
+    // Load has three measures. Only the worst one counts.
     let load = score
         .load_permille
         .max(score.bytes_in_permille)
         .max(score.internal_partitions_permille);
 
-    let sum = lag * policy.lag_weight
-        + score.rack_permille * policy.rack_weight
+    let sum = score.rack_permille * policy.rack_weight
         + load * policy.load_weight
         + score.health_permille * policy.health_weight;
-    let weights =
-        policy.lag_weight + policy.rack_weight + policy.load_weight + policy.health_weight;
+    let weights = policy.rack_weight + policy.load_weight + policy.health_weight;
     sum / weights.max(1)
 }
 
@@ -435,9 +444,70 @@ fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
     }
 }
 
+/// Returns the rack of the failed brokers, and what it means for a candidate to be in it.
+///
+/// The whole rack may be failing if a second broker in it is unreachable. One that Kafka has
+/// already fenced has failed earlier, and is no such sign.
+fn failed_rack<'a>(
+    failed: &BTreeSet<BrokerId>,
+    snapshot: &'a Snapshot,
+    policy: &Policy,
+) -> Option<(&'a Rack, FailedRack)> {
+    let brokers = &snapshot.topology.brokers;
+    let rack = brokers.get(failed.first()?)?.rack.as_ref()?;
+
+    let has_second_failure = brokers.iter().any(|(broker, known)| {
+        known.rack.as_ref() == Some(rack)
+            && !failed.contains(broker)
+            && snapshot.topology.is_active(*broker)
+            && votes::count_votes(*broker, snapshot, policy).is_unreachable_for_majority()
+    });
+    if failed.len() > 1 || has_second_failure {
+        Some((rack, FailedRack::Failing))
+    } else {
+        Some((rack, FailedRack::Yes))
+    }
+}
+
+/// Returns whether the broker should lead only if the other followers lag.
+fn has_failed_recently(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    // The cool-down counts from the failover, so it can be over before the broker has restarted.
+    let leads_nothing = snapshot
+        .loads
+        .get(&broker)
+        .is_none_or(|load| load.partitions_led == 0);
+    let has_restarted = snapshot
+        .outage(broker)
+        .is_some_and(|outage| outage.cause == FindingKind::BrokerCrashed);
+    if (has_restarted && leads_nothing) || keeps_pausing(broker, snapshot, policy) {
+        return true;
+    }
+
+    snapshot.may_lead(broker) == Eligibility::NotPreferred
+        && !has_recovered_from_one_pause(broker, snapshot, policy)
+}
+
+fn has_recovered_from_one_pause(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let outage = snapshot.outage(broker);
+    let earlier = snapshot
+        .earlier_outages(broker)
+        .iter()
+        .filter(|began| snapshot.taken_at.since(**began) < FAILS_AGAIN_WITHIN);
+    let outages = earlier.count() + usize::from(outage.is_some());
+
+    // The nodes forget the pauses of a process when it ends, so this one has not restarted.
+    let has_only_paused = votes::long_pauses(broker, snapshot, policy) == 1
+        && outage.is_none_or(|outage| outage.cause == FindingKind::BrokerUnresponsive);
+    let is_healthy = votes::healthy_for(broker, snapshot)
+        .is_some_and(|healthy_for| healthy_for >= PAUSE_FORGIVEN_AFTER);
+
+    outages <= 1 && has_only_paused && is_healthy
+}
+
 fn broker_candidate(
     broker: BrokerId,
     failed: &BTreeSet<BrokerId>,
+    failed_rack: Option<(&Rack, FailedRack)>,
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> BrokerCandidate {
@@ -447,9 +517,7 @@ fn broker_candidate(
         .get(&broker)
         .and_then(|registration| registration.rack.clone());
     let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
-    let failed_rack = failed
-        .first()
-        .and_then(|failed| snapshot.topology.brokers.get(failed)?.rack.clone());
+    let has_failed_recently = has_failed_recently(broker, snapshot, policy);
 
     let configured = policy
         .score
@@ -459,14 +527,13 @@ fn broker_candidate(
         .unwrap_or(PromotionRule::Neutral);
 
     // A suspected broker may be the only one left.
-    let promotion = match (snapshot.may_lead(broker), configured) {
-        (Eligibility::AfterTrial | Eligibility::AfterApproval, _) => Promotion::LastResort,
+    let promotion = match configured {
+        _ if snapshot.may_lead(broker).is_suspected() => Promotion::LastResort,
         _ if snapshot.constraints.demoted.contains(&broker) => Promotion::PreferNot,
-        (Eligibility::NotPreferred, _) | (_, PromotionRule::PreferNot | PromotionRule::Never) => {
-            Promotion::PreferNot
-        }
-        (Eligibility::Yes, PromotionRule::Prefer) => Promotion::Prefer,
-        (Eligibility::Yes, PromotionRule::Neutral) => Promotion::Neutral,
+        PromotionRule::PreferNot | PromotionRule::Never => Promotion::PreferNot,
+        // A person's preference is not meant for a broker that has just failed.
+        PromotionRule::Prefer if !has_failed_recently => Promotion::Prefer,
+        PromotionRule::Prefer | PromotionRule::Neutral => Promotion::Neutral,
     };
 
     let ineligible = ineligible_broker(broker, failed, snapshot, policy);
@@ -479,10 +546,10 @@ fn broker_candidate(
         ineligible,
         is_only_recovering,
         promotion,
-        failed_rack: if rack.is_some() && rack == failed_rack {
-            FailedRack::Yes
-        } else {
-            FailedRack::No
+        has_failed_recently,
+        failed_rack: match failed_rack {
+            Some((failed_rack, meaning)) if rack.as_ref() == Some(failed_rack) => meaning,
+            _ => FailedRack::No,
         },
         rack,
         health_permille: health_permille(broker, snapshot, policy),

@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn policy_can_be_restored_from_its_recorded_settings() {
         let mut policy = Policy::default();
-        policy.score.lag_weight = 0;
+        policy.score.load_weight = 0;
         policy
             .score
             .promotion

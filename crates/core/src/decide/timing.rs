@@ -9,6 +9,10 @@ use tanist_model::observation::{LOG_END_INTERVAL, PING_INTERVAL};
 /// changes.
 pub const ROUND_INTERVAL: Duration = PING_INTERVAL;
 
+/// Signs of one failure reach the leader within this time. The pings that notice it are up to one
+/// interval apart, and the reports about them another one.
+pub(super) const NOTICED_TOGETHER_WITHIN: Duration = PING_INTERVAL.saturating_mul(2);
+
 /// By default, Kafka has fenced a dead broker after this time, and its partitions have new leaders.
 pub const FENCED_WITHIN: Duration = DEFAULT_SESSION_TIMEOUT.saturating_add(Duration::from_secs(1));
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::detect::{detect_broker, has_failed_again, is_failing};
 use super::plan::{FailoverKind, failover_kind};
 use super::policy::{ATTEMPTS_MAX, Policy};
+use super::timing::NOTICED_TOGETHER_WITHIN;
 use super::votes::broker_observations;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, Rack};
@@ -18,9 +19,6 @@ use tanist_model::snapshot::Snapshot;
 /// One plan covers at most this many partitions, unless a single broker has more. Its record then
 /// has about 3 MB.
 const PARTITIONS_MAX: u32 = 30_000;
-
-/// The pings of two brokers are up to one interval apart, and the reports about them another one.
-const NOTICED_TOGETHER_WITHIN: Duration = PING_INTERVAL.saturating_mul(2);
 
 /// Groups findings by the plan that answers them. The first of each group gives the plan its
 /// incident.

@@ -43,7 +43,6 @@ const PROBE_PARTITIONS_MAX: usize = 1000;
 pub struct BrokerTracker {
     me: NodeId,
     policy: DetectPolicy,
-    log_end_age_max: Duration,
     listener: Listener,
     no_vote_on: BTreeSet<BrokerId>,
     connections: BTreeMap<BrokerId, BrokerConnection>,
@@ -75,7 +74,6 @@ impl BrokerTracker {
         Self {
             me,
             policy: policy.detect.clone(),
-            log_end_age_max: policy.limits.log_end_age_max,
             listener,
             no_vote_on,
             connections: BTreeMap::new(),
@@ -90,7 +88,6 @@ impl BrokerTracker {
     /// Applies new detection settings. Earlier observations are kept.
     pub fn set_policy(&mut self, policy: &Policy) {
         self.policy.clone_from(&policy.detect);
-        self.log_end_age_max = policy.limits.log_end_age_max;
     }
 
     /// Checks anew whether clients write to unreachable brokers. Only Tanist's leader sends these
@@ -139,7 +136,7 @@ impl BrokerTracker {
                 error,
             } => self.note_probe_error(at, *broker, *error),
             Fact::Topology(_) => {
-                probes.extend(self.apply_topology(at));
+                self.apply_topology(at);
                 // This metadata may show that a refused broker has shut down. It may be the last
                 // thing that a decision waits for.
                 report_now |= !self.traffic_checks.is_empty();
@@ -162,6 +159,7 @@ impl BrokerTracker {
             Fact::LocalHealth(sample) => self.local_health.note(at, *sample),
             Fact::LogDirs(_)
             | Fact::Sample(_)
+            | Fact::FreshLogEnds(_)
             | Fact::Copies(_)
             | Fact::Forwarded { .. }
             | Fact::Reassignments { .. }
@@ -293,13 +291,12 @@ impl BrokerTracker {
         connection_entry(&mut self.connections, broker, at)
     }
 
-    /// Returns the probes that the new metadata makes necessary.
-    fn apply_topology(&mut self, at: Timestamp) -> Vec<ProbeRequest> {
+    fn apply_topology(&mut self, at: Timestamp) {
         let Some(CurrentTopology {
             topology, loads, ..
         }) = &self.readings.topology
         else {
-            return Vec::new();
+            return;
         };
 
         for broker in topology.brokers.keys() {
@@ -319,17 +316,9 @@ impl BrokerTracker {
                 || connection.reachability() == Reachability::Reachable
         });
 
-        let mut with_new_partitions = Vec::new();
         for (broker, check) in &mut self.traffic_checks {
-            if check.update_led(*broker, topology) {
-                with_new_partitions.push(*broker);
-            }
+            check.update_led(*broker, topology);
         }
-
-        with_new_partitions
-            .into_iter()
-            .filter_map(|broker| self.probe_missing_log_ends(broker, at))
-            .collect()
     }
 
     /// Starts and ends client traffic checks after the reachability of a broker has changed, and
@@ -386,7 +375,6 @@ impl BrokerTracker {
         }];
 
         self.traffic_checks.insert(broker, check);
-        probes.extend(self.probe_missing_log_ends(broker, at));
 
         // Only metadata that is requested from now on shows whether the broker has shut down or
         // crashed.
@@ -395,29 +383,6 @@ impl BrokerTracker {
             attempt: 0,
         });
         probes
-    }
-
-    /// Requests log ends if the failover of an unreachable broker would lack some, for example
-    /// those of a new topic. A plan waits for them only briefly, and then skips these replicas.
-    fn probe_missing_log_ends(&mut self, broker: BrokerId, at: Timestamp) -> Option<ProbeRequest> {
-        let excluded = self.brokers_to_skip(broker);
-        let oldest = at.minus(self.log_end_age_max);
-        let mut partitions = self
-            .readings
-            .partitions_lacking_log_ends(broker, &excluded, oldest);
-        if partitions.is_empty() {
-            return None;
-        }
-
-        // The same request serves the check for client traffic.
-        let check = self.traffic_checks.get_mut(&broker)?;
-        check.note_probe(at);
-        partitions.extend(check.led_partitions());
-
-        Some(ProbeRequest::Offsets {
-            excluded,
-            partitions: partitions_to_probe(&partitions),
-        })
     }
 
     /// Returns this node's vote on each broker. All ages in it count back from `now`.
@@ -574,6 +539,13 @@ impl BrokerTracker {
     /// Returns how long this node tolerates the silence of a broker, and why.
     pub fn detection(&self, broker: BrokerId, now: Timestamp) -> Option<DetectionView> {
         Some(self.connections.get(&broker)?.detection(now, &self.policy))
+    }
+
+    /// Returns how long the broker's answers to pings take at the moment. Zero if it has given none.
+    pub(super) fn usual_response_time(&self, broker: BrokerId) -> Duration {
+        self.connections
+            .get(&broker)
+            .map_or(Duration::ZERO, BrokerConnection::usual_response_time)
     }
 
     /// Returns whether the last irregularity of a broker was a long pause, and not a failure.

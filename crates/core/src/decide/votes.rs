@@ -351,6 +351,16 @@ pub(super) fn gray_failure(
     None
 }
 
+/// Returns for how long a broker has answered a majority without a failure or a long pause. `None`
+/// if it does not now.
+pub fn healthy_for(broker: BrokerId, snapshot: &Snapshot) -> Option<Duration> {
+    let times = snapshot
+        .reports
+        .values()
+        .filter_map(|received| received.report.brokers.get(&broker)?.healthy_for);
+    reached_by_majority(times, snapshot)
+}
+
 /// Returns how many long pauses of the broker a majority has seen recently.
 pub(super) fn long_pauses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> u32 {
     reached_by_majority(

@@ -67,6 +67,13 @@ impl<N: Network> Client<N> {
                     self.spawn(async move |client| client.probe_sample(broker, partitions).await);
                 }
             }
+            ProbeRequest::FreshLogEnds {
+                read,
+                follower,
+                requests,
+            } => self.spawn(async move |client| {
+                client.probe_fresh_log_ends(read, follower, requests).await;
+            }),
             ProbeRequest::LeaderEpochEnds { leader, queries } => self
                 .spawn(async move |client| client.probe_leader_epoch_ends(leader, queries).await),
             ProbeRequest::Forwarding(broker) => {

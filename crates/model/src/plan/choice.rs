@@ -8,8 +8,8 @@ use crate::ids::{BrokerId, Rack};
 use crate::json::is_default;
 use crate::topology::PartitionSet;
 
-/// The candidates of partitions for which the result is the same, best first.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+/// The candidates of partitions for which the result is the same.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct LeaderChoice {
     pub partitions: PartitionSet,
     /// `None` if no replica is eligible.
@@ -18,6 +18,34 @@ pub struct LeaderChoice {
     /// failed broker.
     pub kafka_choice: Option<BrokerId>,
     pub candidates: Vec<Candidate>,
+    /// Which log ends the lags come from. `None` if no candidate has a score.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_ends: Option<LogEndsAge>,
+    /// The records that the chosen broker lacks although another follower has them, in all
+    /// partitions where that is more than the noise.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub records_given_up: u64,
+}
+
+impl LeaderChoice {
+    /// Returns `None` if the broker has no replica of these partitions.
+    pub fn candidate(&self, broker: BrokerId) -> Option<&Candidate> {
+        self.candidates
+            .iter()
+            .find(|candidate| candidate.broker == broker)
+    }
+}
+
+/// When the log ends of a partition's followers were read.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum LogEndsAge {
+    /// At the same moment, after the leader had failed.
+    Fresh,
+    /// In the regular readings, up to some seconds ago and apart.
+    Old,
 }
 
 /// A replica that was considered as the next leader of a partition.
@@ -27,10 +55,22 @@ pub struct Candidate {
     pub result: CandidateResult,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rack: Option<Rack>,
-    /// How many records the replica is behind the longest log, in the partition of the choice where
-    /// it lags most. `None` if the replica is not eligible, or if one of its lags is unknown.
+    /// How many partitions the broker led before the plan.
+    pub partitions_led: u32,
+    /// How many records the replica is behind the longest surviving log, in the partition of the
+    /// choice where it lags most. `None` if it is not eligible, or if one of its lags is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_records_max: Option<u64>,
+}
+
+impl Candidate {
+    /// Returns `None` if the candidate is not eligible.
+    pub fn score(&self) -> Option<Score> {
+        match self.result {
+            CandidateResult::Score(score) => Some(score),
+            CandidateResult::Ineligible(_) => None,
+        }
+    }
 }
 
 /// A candidate's score, or the reason why it must not lead.
@@ -48,14 +88,10 @@ pub enum CandidateResult {
 pub struct Score {
     pub promotion: Promotion,
     pub shares_failed_rack: FailedRack,
-    /// Lag in records.
-    pub lag_permille: u32,
-    /// Lag in bytes. 0 if the size of the records is unknown.
+    pub lag: Lag,
+    /// Whether the broker has failed a short time ago, and may well do so again.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub lag_bytes_permille: u32,
-    /// Lag in time. 0 if the growth of the partition is unknown.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub lag_time_permille: u32,
+    pub has_failed_recently: bool,
     /// Leaders in the candidate's rack above an even share.
     pub rack_permille: u32,
     /// Leaders on the broker above an even share.
@@ -69,32 +105,61 @@ pub struct Score {
     pub internal_partitions_permille: u32,
     /// How long the broker has been silent, relative to its timeout.
     pub health_permille: u32,
-    /// The weighted average of lag and load (each the worst of three), rack and health.
+    /// The weighted average of load (the worst of its three measures), rack and health.
     pub weighted_permille: u32,
     /// The position in the original replica list.
     pub position: u16,
 }
 
 impl Score {
-    /// Returns the sort key: the best candidate comes first, and the broker ID resolves ties.
-    ///
-    /// Among suspected brokers, it is the one that Kafka would elect. Nothing shows which of them
-    /// works, so any other choice could be worse than Kafka alone.
-    pub fn key(&self, broker: BrokerId) -> (Promotion, FailedRack, u32, u16, BrokerId) {
-        if self.promotion == Promotion::LastResort {
-            return (self.promotion, FailedRack::No, 0, self.position, broker);
-        }
+    /// Returns all that counts more than lag: a person's rule or a suspicion, and whether the
+    /// candidate's whole rack is failing. Lower is better.
+    pub fn standing(&self) -> (Promotion, bool) {
         (
             self.promotion,
-            self.shares_failed_rack,
-            self.weighted_permille,
+            self.shares_failed_rack == FailedRack::Failing,
+        )
+    }
+
+    /// Returns the sort key: the best candidate comes first, and the broker ID resolves ties.
+    ///
+    /// Among suspected brokers that do not lag, it is the one that Kafka would elect. Nothing shows
+    /// which of them works, so any other choice could be worse than Kafka alone.
+    pub fn key(&self, broker: BrokerId) -> impl Ord + use<> {
+        let suitability = if self.promotion == Promotion::LastResort {
+            (false, FailedRack::No, 0)
+        } else {
+            (
+                self.has_failed_recently,
+                self.shares_failed_rack,
+                self.weighted_permille,
+            )
+        };
+        (
+            self.standing(),
+            self.lag,
+            suitability,
             self.position,
             broker,
         )
     }
 }
 
-/// How much a broker is wanted as a leader, according to the settings and recent failures.
+/// How a candidate's log compares with the longest one among those of the same
+/// [standing](Score::standing).
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Lag {
+    /// It lacks no more records than a healthy follower can.
+    WithinNoise,
+    Behind,
+    /// Its log end is from an older leader epoch.
+    Unknown,
+}
+
+/// How much a broker is wanted as a leader, according to people and to suspicions.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -102,7 +167,7 @@ impl Score {
 pub enum Promotion {
     Prefer,
     Neutral,
-    /// Set by the operator, or because the broker lost leadership recently.
+    /// A person has set this, or has demoted the broker.
     PreferNot,
     /// The broker has failed as a leader, and nothing has shown since that it is repaired.
     LastResort,
@@ -116,6 +181,8 @@ pub enum Promotion {
 pub enum FailedRack {
     No,
     Yes,
+    /// Several brokers of this rack are failing, so the candidate may be the next.
+    Failing,
 }
 
 /// Why a replica must not become the leader.

@@ -13,12 +13,13 @@ use tanist_model::operator::incident::{
     IncidentReport, IncidentResponse, IncidentsView, InterventionKind, PageReport, failover_plans,
     failures_in, finding_of,
 };
-use tanist_model::plan::{CandidateResult, LeaderChoice, Origin, PlanDigest};
+use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{
     Body, Decision, FailoverStage, Inaction, Outcome, Record, TimelineEntry,
 };
 
 use super::Style;
+use super::choices::{CANDIDATES_HEAD, ChoicesText, SUMMARY_LINES_MAX};
 use super::cost::{
     cost_notes, kafka_alone_text, kafka_alone_with_source, outage_text, total_text, writes_text,
 };
@@ -30,7 +31,6 @@ use super::formatting::{
 use super::history::{record as record_text, subjects, summary, unknown_period};
 use super::review::{cited_facts, outcome as review_outcome, review_lines};
 use super::sentences;
-use super::why::{passed_over_text, winner_text};
 use crate::{Text, actions, text};
 
 /// The name of the stage at which the plan is ready.
@@ -57,7 +57,7 @@ pub struct IncidentStory {
     pub signs: Option<String>,
     pub plan: Option<PlanFacts>,
     /// The candidates for each group of partitions.
-    pub choices: Vec<ChoiceText>,
+    pub choices: ChoicesText,
     /// All records, oldest first.
     pub records: Vec<RecordText>,
 }
@@ -99,29 +99,6 @@ pub struct PlanFacts {
     pub risk: String,
     pub guard: String,
     pub review: Vec<String>,
-}
-
-/// The choice of a new leader for some partitions, in words.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ChoiceText {
-    pub partitions: String,
-    /// Says why the chosen broker won, and what Kafka alone would have done.
-    pub why: String,
-    pub candidates: Vec<CandidateText>,
-}
-
-/// One candidate for the leadership, with its score and an explanation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CandidateText {
-    pub broker: BrokerId,
-    pub is_chosen: bool,
-    /// Lower is better. `None` if the broker was not eligible.
-    pub score: Option<u32>,
-    /// The name of the rack, or a dash.
-    pub rack: String,
-    /// The lag in records, or a dash.
-    pub lag: String,
-    pub why: String,
 }
 
 /// One record of the audit log, as a summary and in full.
@@ -198,10 +175,8 @@ pub fn incident_story(
             .map(|signs| format!("The signs of {}: {signs}.", report.broker)),
         plan: decision.and_then(|decision| plan_facts(decision, entries, &names)),
         choices: choices
-            .into_iter()
-            .flatten()
-            .map(|choice| choice_text(choice, &names))
-            .collect(),
+            .map(|choices| ChoicesText::new(choices, &names, SUMMARY_LINES_MAX))
+            .unwrap_or_default(),
         records: record_texts(entries, now_wall_ms),
         report,
         session_timeout,
@@ -489,54 +464,6 @@ fn plan_facts(
         guard,
         review,
     })
-}
-
-fn choice_text(choice: &LeaderChoice, names: &TopicNames) -> ChoiceText {
-    let kafka = match choice.kafka_choice {
-        Some(broker) if choice.chosen == Some(broker) => {
-            "Kafka would have chosen the same.".to_owned()
-        }
-        Some(broker) => format!("Kafka would have chosen {broker}."),
-        None => "Kafka would have chosen none.".to_owned(),
-    };
-    let candidates = choice.candidates.iter().map(|candidate| {
-        let is_chosen = choice.chosen == Some(candidate.broker);
-        CandidateText {
-            broker: candidate.broker,
-            is_chosen,
-            score: match &candidate.result {
-                CandidateResult::Score(score) => Some(score.weighted_permille),
-                CandidateResult::Ineligible(_) => None,
-            },
-            rack: match &candidate.rack {
-                Some(rack) => escape(&rack.0),
-                None => "–".to_owned(),
-            },
-            lag: match candidate.lag_records_max {
-                Some(lag) => sentences::records_behind(lag, choice.partitions.len()),
-                None => "–".to_owned(),
-            },
-            why: if is_chosen {
-                winner_text(choice)
-            } else {
-                passed_over_text(choice, candidate.broker)
-            },
-        }
-    });
-
-    let mut candidates: Vec<CandidateText> = candidates.collect();
-    candidates.sort_by_key(|candidate| {
-        (
-            !candidate.is_chosen,
-            candidate.score.is_none(),
-            candidate.score,
-        )
-    });
-    ChoiceText {
-        partitions: names.partitions(&choice.partitions),
-        why: kafka,
-        candidates,
-    }
 }
 
 /// Returns each record as a line, with the complete record behind it.
@@ -831,28 +758,16 @@ pub fn incident_markdown(story: &IncidentStory) -> String {
         story.votes.iter().map(vote).collect(),
     );
 
-    let candidates = story.choices.iter().flat_map(|choice| {
-        choice.candidates.iter().map(|candidate| {
-            let score = candidate
-                .score
-                .map_or_else(|| "-".to_owned(), |score| score.to_string());
-            vec![
-                choice.partitions.clone(),
-                candidate.broker.to_string(),
-                candidate.rack.clone(),
-                candidate.lag.clone(),
-                score,
-                candidate.why.clone(),
-            ]
-        })
-    });
-
     push_section(
         &mut text,
         "Who could lead",
-        &["Partitions", "Broker", "Rack", "Lag", "Score", "Why"],
-        candidates.collect(),
+        &CANDIDATES_HEAD,
+        story.choices.cells(),
     );
+    for sentence in &story.choices.sentences {
+        text.push_str(&format!("\n{}\n", markdown_cell(sentence)));
+    }
+
     let record = |record: &RecordText| {
         vec![
             record.index.to_string(),

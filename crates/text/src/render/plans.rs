@@ -2,10 +2,11 @@
 //! scores of all candidates.
 
 use tanist_model::operator::view::{PlanState, PlanView};
-use tanist_model::plan::{Action, CandidateResult, LeaderChoice, Plan, Precondition, Step};
+use tanist_model::plan::{Action, Plan, Precondition, Step};
 use tanist_model::ruling::GuardRuling;
 
 use super::Style;
+use super::choices::ChoicesText;
 use super::fast_failover;
 use super::formatting::{
     TopicNames, count_text, duration_text, escape, join_and, join_commas, table, table_text, wrap,
@@ -172,12 +173,7 @@ pub(super) fn plan_lines(plan: &Plan, names: &TopicNames) -> Vec<String> {
         ));
     }
 
-    lines.push("New leaders (lower scores are better)".to_owned());
-    lines.extend(
-        plan.choices
-            .iter()
-            .flat_map(|choice| choice_lines(choice, names)),
-    );
+    lines.extend(ChoicesText::new(&plan.choices, names, usize::MAX).lines());
     if !plan.undo.is_empty() {
         lines.push("Replica order that failback and `tanist undo` restore".to_owned());
         lines.extend(plan.undo.iter().map(|original| {
@@ -242,46 +238,4 @@ fn precondition_text(precondition: &Precondition, action: &Action) -> String {
         Precondition::AllInSync => "all replicas are in sync".to_owned(),
         Precondition::NotReassigning => "no reassignment is in progress".to_owned(),
     }
-}
-
-/// Returns the chosen leader and every candidate, best first.
-pub(super) fn choice_lines(choice: &LeaderChoice, names: &TopicNames) -> Vec<String> {
-    let partitions = names.partitions(&choice.partitions);
-    if let (Some(chosen), true) = (choice.chosen, choice.candidates.is_empty()) {
-        return vec![format!(
-            "  {partitions}: {chosen}, the first in the restored replica order"
-        )];
-    }
-
-    let chosen = choice.chosen.map_or_else(
-        || "no eligible replica".to_owned(),
-        |broker| broker.to_string(),
-    );
-    let kafka = match choice.kafka_choice {
-        Some(broker) if choice.chosen == Some(broker) => {
-            "Kafka alone would choose the same".to_owned()
-        }
-        Some(broker) => format!("Kafka alone would choose {broker}"),
-        None => "Kafka alone would choose none".to_owned(),
-    };
-
-    let candidates = choice.candidates.iter().map(|candidate| {
-        let name = sentences::candidate(
-            candidate.broker,
-            candidate.rack.as_ref(),
-            candidate.lag_records_max,
-            choice.partitions.len(),
-        );
-        match &candidate.result {
-            CandidateResult::Score(score) => format!("    {name}: {}", sentences::score(score)),
-            CandidateResult::Ineligible(why) => format!(
-                "    {name}: not eligible, because {}",
-                sentences::ineligible(*why)
-            ),
-        }
-    });
-
-    std::iter::once(format!("  {partitions}: {chosen} ({kafka})"))
-        .chain(candidates)
-        .collect()
 }

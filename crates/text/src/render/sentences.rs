@@ -13,10 +13,7 @@ use tanist_model::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, GrayFailure, Vote};
 use tanist_model::ids::{Actor, BrokerId, NodeId, PartitionId, Rack};
 use tanist_model::observation::{ClientTraffic, MetadataLagState, ROUND_TRIP_MAX, Reachability};
-use tanist_model::plan::{
-    Action, FailedRack, Ineligible, Origin, Plan, Promotion, RecordsAtRisk, Risk, Score,
-    StepCondition,
-};
+use tanist_model::plan::{Action, Ineligible, Origin, Plan, RecordsAtRisk, Risk, StepCondition};
 use tanist_model::record::{
     Inaction, NoPlan, NotSentReason, OutcomeStatus, PauseFile, Resolution, StepRefusal, StepStatus,
     UnfitToLead, Withdrawal,
@@ -523,7 +520,7 @@ pub fn ineligible(why: Ineligible) -> &'static str {
 }
 
 /// Says how far a replica lags in a group of this many partitions.
-pub(super) fn records_behind(lag_records_max: u64, partitions: usize) -> String {
+fn records_behind(lag_records_max: u64, partitions: usize) -> String {
     let records = count_text(lag_records_max, "record");
     if partitions > 1 && lag_records_max > 0 {
         format!("up to {records} behind")
@@ -549,50 +546,6 @@ pub(super) fn candidate(
     } else {
         format!("{broker} ({})", facts.join(", "))
     }
-}
-
-/// Returns the parts of a score in the order in which scores are compared.
-pub(super) fn score(score: &Score) -> String {
-    let mut parts = Vec::new();
-    match score.promotion {
-        Promotion::Prefer => parts.push("preferred by the settings".to_owned()),
-        Promotion::Neutral => {}
-        Promotion::PreferNot => parts.push("avoided by the settings".to_owned()),
-        Promotion::LastResort => {
-            parts.push("the last resort, because its own failure may last".to_owned())
-        }
-    }
-
-    if score.shares_failed_rack == FailedRack::Yes {
-        parts.push("in the rack of the failed broker".to_owned());
-    }
-
-    // These parts are 0 in most clusters. Leaving them out keeps the line short.
-    let unless_zero = |name: &str, part: u32| {
-        if part == 0 {
-            String::new()
-        } else {
-            format!("{name} {part}, ")
-        }
-    };
-    parts.push(format!(
-        "score {} (lag {}, {}{}rack {}, load {}, {}{}health {})",
-        score.weighted_permille,
-        score.lag_permille,
-        unless_zero("lag in bytes", score.lag_bytes_permille),
-        unless_zero("lag in time", score.lag_time_permille),
-        score.rack_permille,
-        score.load_permille,
-        unless_zero("load in bytes", score.bytes_in_permille),
-        unless_zero("load as coordinator", score.internal_partitions_permille),
-        score.health_permille
-    ));
-
-    parts.push(format!(
-        "replica {} in the original order",
-        u32::from(score.position) + 1
-    ));
-    parts.join(", ")
 }
 
 pub(super) fn brokers_too_slow() -> String {

@@ -461,7 +461,7 @@ fn with_failback() -> Vec<(RecordIndex, Record)> {
         partitions: orders([0, 1, 2, 7]),
         chosen: Some(b(1)),
         kafka_choice: None,
-        candidates: Vec::new(),
+        ..LeaderChoice::default()
     }];
 
     back.wall_ms = records.last().unwrap().1.wall_ms;

@@ -1,5 +1,5 @@
-//! The life of an incident: first the result, then each record with its time, then why these
-//! leaders were chosen.
+//! The life of an incident: first the result, then each record with its time, and for each
+//! plan why it chose these leaders.
 
 use std::time::Duration;
 
@@ -10,15 +10,12 @@ use tanist_model::record::{
     Body, DecidedAction, Decision, FailoverStage, Outcome, OutcomeStatus, Record,
 };
 
+use super::choices::{ChoicesText, SUMMARY_LINES_MAX};
 use super::cost::writes_text;
 use super::formatting::{TopicNames, count_text, join_sentences, precise_duration_text, utc_text};
 use super::history::{outcome_lines, summary};
-use super::plans::choice_lines;
 use super::sentences;
 use crate::{Text, text};
-
-/// Lists the candidates for at most this many groups of partitions.
-const TIMELINE_CHOICES_MAX: usize = 4;
 
 /// Returns the life of an incident line by line, or nothing if no record belongs to it.
 pub(super) fn incident_timeline(
@@ -36,7 +33,6 @@ pub(super) fn incident_timeline(
     let names = TopicNames::from_records(own.iter().map(|(_, record)| record));
     let mut lines = vec![text!("{incident}: {}", result(&own, &names))];
     let mut decision: Option<&Decision> = None;
-    let mut choices = Vec::new();
     for (index, record) in &own {
         lines.push(text!(
             "  {} {} (record {index})",
@@ -55,31 +51,13 @@ pub(super) fn incident_timeline(
                         .into_iter()
                         .map(|line| text!("  {line}")),
                 );
-                choices.extend(
-                    decision
-                        .iter()
-                        .flat_map(|decision| &decision.plan)
-                        .flat_map(|plan| &plan.choices),
-                );
+                if let Some(plan) = decision.and_then(|decision| decision.plan.as_ref()) {
+                    let choices = ChoicesText::new(&plan.choices, &names, SUMMARY_LINES_MAX);
+                    lines.extend(choices.lines().iter().map(|line| text!("    {line}")));
+                }
             }
             _ => {}
         }
-    }
-
-    if !choices.is_empty() {
-        lines.push("  New leaders (lower scores are better)".into());
-        let shown = choices
-            .iter()
-            .take(TIMELINE_CHOICES_MAX)
-            .flat_map(|choice| choice_lines(choice, &names));
-        lines.extend(shown.map(|line| text!("  {line}")));
-    }
-
-    if choices.len() > TIMELINE_CHOICES_MAX {
-        let more = count_text(choices.len() - TIMELINE_CHOICES_MAX, "more group");
-        lines.push(text!(
-            "    and {more} of partitions: see `tanist audit show NUMBER` for the decision"
-        ));
     }
 
     lines

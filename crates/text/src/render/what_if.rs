@@ -38,7 +38,7 @@ pub const LEADERS_HEAD: [&str; 5] = [
     "Now",
     "Kafka alone",
     "With Tanist",
-    "Scores (lower is better)",
+    "Last known lag, and score (best first)",
 ];
 /// The column titles of the table of topics that would stop working.
 pub const STOPPED_HEAD: [&str; 3] = ["Topic", "Without leader", "Refuse acks=all"];

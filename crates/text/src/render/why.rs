@@ -19,7 +19,6 @@ use tanist_model::record::{Body, Record};
 use super::history::unknown_period;
 use super::timeline::incident_timeline;
 use crate::{Text, actions, text};
-pub(super) use choice::{passed_over_text, winner_text};
 pub use recovery::add_missing_leader;
 use story::story;
 

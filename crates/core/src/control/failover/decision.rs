@@ -21,8 +21,7 @@ use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::observation::Reachability;
 use tanist_model::plan::{
-    Action, CandidateResult, Ineligible, Origin, OriginalAssignment, Plan, PlanDigest, Step,
-    StepCondition,
+    Action, Origin, OriginalAssignment, Plan, PlanDigest, Step, StepCondition,
 };
 use tanist_model::record::{
     Body, DecidedAction, Decision, Inaction, NoPlan, OutcomeStatus, Resolution, Withdrawal,
@@ -47,10 +46,6 @@ const ABSTENTION_GRACE: Duration = Duration::from_secs(10);
 
 /// How often `observe` mode records what it would do. The scores change a little in each round.
 const WOULD_ACT_INTERVAL: Duration = Duration::from_secs(10);
-
-/// How long a plan waits for the log ends that were requested when the broker failed. They arrive
-/// within milliseconds, or within half a second on a busy machine.
-const LOG_ENDS_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// How long a request for approval waits until the failure is classified. Kafka writes two metadata
 /// records per second, so that it takes longer only if the controllers are electing or unreachable.
@@ -681,36 +676,6 @@ fn is_unlisted_and_silent(broker: BrokerId, snapshot: &Snapshot) -> bool {
         });
 
     is_unlisted && !answers
-}
-
-/// Returns whether a plan skips a healthy replica only because its log end has not arrived yet.
-///
-/// This happens to topics that are a few seconds old, because the regular probe reads the log ends
-/// every 5 s.
-pub(crate) fn awaits_log_ends(evaluated: &EvaluatedFinding, snapshot: &Snapshot) -> bool {
-    let Some((plan, _)) = evaluated.planned.plan() else {
-        return false;
-    };
-    let Some(own_report) = snapshot.reports.get(&snapshot.taken_by) else {
-        return false;
-    };
-
-    let brokers = &own_report.report.brokers;
-    let has_just_failed = brokers
-        .get(&evaluated.finding.broker)
-        .is_some_and(|broker| broker.unchanged_for < LOG_ENDS_TIMEOUT);
-    if !has_just_failed {
-        return false;
-    }
-
-    plan.choices
-        .iter()
-        .flat_map(|choice| &choice.candidates)
-        .filter(|candidate| {
-            candidate.result == CandidateResult::Ineligible(Ineligible::LogEndUnknown)
-        })
-        .filter_map(|candidate| brokers.get(&candidate.broker))
-        .any(|broker| broker.reachability == Reachability::Reachable)
 }
 
 /// Returns whether the failure will soon be classified. The plan then changes, and an approval of

@@ -35,6 +35,7 @@ pub(crate) struct ProbeRequests {
 impl ProbeRequests {
     /// Requests what a decision on this snapshot lacks.
     pub(crate) fn send(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
+        request_log_ends(context, snapshot);
         self.probe_conflicting_views(context, snapshot);
         self.request_topology(context, snapshot);
     }
@@ -119,6 +120,20 @@ impl ProbeRequests {
             .get(&broker)
             .is_some_and(|at| now.since(*at) < TOPOLOGY_REQUEST_INTERVAL)
     }
+}
+
+/// Asks the followers of failing leaders for their log ends.
+fn request_log_ends(context: &mut StepContext<'_>, snapshot: &Snapshot) {
+    let observations = &mut *context.observations;
+    let probes = observations.fresh_log_ends.probe_missing_log_ends(
+        context.now.at,
+        snapshot,
+        &context.options.policy,
+        &observations.tracker,
+    );
+    context
+        .effects
+        .extend(probes.into_iter().map(Effect::Probe));
 }
 
 /// Returns whether this node has just requested metadata by itself, because it saw the broker fail.

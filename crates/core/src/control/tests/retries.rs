@@ -231,28 +231,18 @@ fn dropped_proposal_is_repeated_by_the_next_decision() {
 
 #[test]
 fn leader_waits_after_planning_for_a_large_cluster() {
-    let limits = Limits {
-        log_end_age_max: Duration::from_millis(1500),
-        ..Limits::default()
-    };
-    let mut world = World::leading(Policy {
-        limits,
-        ..policy(Mode::Auto)
-    });
+    let mut world = auto();
     let one = world.topology.partitions[&partition(0)].clone();
     world
         .topology
         .partitions
         .extend((6..20_000).map(|number| (partition(number), one.clone())));
 
-    world.late_ends = [BrokerId(2)].into();
     world.live(Duration::from_secs(2));
     world.kill();
-    assert!(
-        world.proposed.is_empty(),
-        "a plan was made, and waits for a log end"
-    );
-    world.late_ends.clear();
+    assert!(!world.proposed.is_empty(), "a plan was made");
+    world.proposed.clear();
+    world.event(Event::ProposalDropped);
     world.poll();
     assert!(world.proposed.is_empty(), "the next one rests");
     world.tick_after(TICK_INTERVAL);

@@ -23,8 +23,8 @@ use tanist_model::ids::{
 use tanist_model::login::LoginProblems;
 use tanist_model::notification::Notification;
 use tanist_model::observation::{
-    ConnectionEvent, Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading,
-    PingOutcome, ProbeRequest, QuorumReading, TopologyReading,
+    ConnectionEvent, Fact, FreshLogEndsReading, LogDirState, LogDirsReading, LogEnd, Observation,
+    OffsetsReading, PingOutcome, ProbeRequest, QuorumReading, TopologyReading,
 };
 use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
 use tanist_model::plan::{Action, PlanDigest, Step};
@@ -72,6 +72,8 @@ pub(super) struct World {
     pub(super) pinged: Vec<(NodeId, BrokerId)>,
     /// The topology requests, with attempt number and excluded brokers.
     pub(super) topology_requests: Vec<(usize, BTreeSet<BrokerId>)>,
+    /// The answers that followers have not sent yet, because they are in `late_ends`.
+    held_log_ends: Vec<FreshLogEndsReading>,
     /// The other extra probes.
     pub(super) probes: Vec<ProbeRequest>,
     /// The requests to the language model.
@@ -162,6 +164,7 @@ impl World {
             read_backs: Vec::new(),
             pinged: Vec::new(),
             topology_requests: Vec::new(),
+            held_log_ends: Vec::new(),
             probes: Vec::new(),
             briefs: Vec::new(),
             planning_jobs: Vec::new(),
@@ -206,6 +209,48 @@ impl World {
         if !self.holds_plans {
             self.plan();
         }
+
+        let answers: Vec<_> = self
+            .held_log_ends
+            .extract_if(.., |answer| !self.late_ends.contains(&answer.follower))
+            .collect();
+        for answer in answers {
+            self.fact(Fact::FreshLogEnds(answer));
+        }
+    }
+
+    fn note_probe(&mut self, probe: ProbeRequest) {
+        if let ProbeRequest::FreshLogEnds {
+            read,
+            follower,
+            requests,
+        } = &probe
+        {
+            let mut log_ends = self.log_ends_of(*follower);
+            let asked: BTreeSet<_> = requests.iter().flatten().collect();
+            log_ends.retain(|id, _| asked.contains(id));
+            self.held_log_ends.push(FreshLogEndsReading {
+                read: *read,
+                follower: *follower,
+                log_ends,
+            });
+        }
+        self.probes.push(probe);
+    }
+
+    fn log_ends_of(&self, broker: BrokerId) -> BTreeMap<PartitionId, LogEnd> {
+        let offset = Offset(if self.growing.contains(&broker) {
+            self.ms
+        } else {
+            1000
+        });
+        let end = |known: &Partition| LogEnd {
+            offset,
+            leader_epoch: Some(known.leader_epoch),
+        };
+
+        let partitions = self.topology.partitions.iter();
+        partitions.map(|(id, known)| (*id, end(known))).collect()
     }
 
     /// Makes the plans that were ordered.
@@ -253,7 +298,7 @@ impl World {
                 Effect::Probe(ProbeRequest::Topology { excluded, attempt }) => {
                     self.topology_requests.push((attempt, excluded))
                 }
-                Effect::Probe(probe) => self.probes.push(probe),
+                Effect::Probe(probe) => self.note_probe(probe),
                 Effect::Send { .. } => {}
             }
         }
@@ -383,22 +428,7 @@ impl World {
             .filter(|broker| !self.late_ends.contains(broker))
             .collect::<Vec<_>>()
         {
-            let offset = Offset(if self.growing.contains(&broker) {
-                self.ms
-            } else {
-                1000
-            });
-            let end = |known: &Partition| LogEnd {
-                offset,
-                leader_epoch: Some(known.leader_epoch),
-            };
-
-            let log_ends: BTreeMap<_, _> = self
-                .topology
-                .partitions
-                .iter()
-                .map(|(id, known)| (*id, end(known)))
-                .collect();
+            let log_ends = self.log_ends_of(broker);
             let sent_at = self.now().at;
             let high_watermarks = BTreeMap::new();
             self.fact(Fact::Offsets(OffsetsReading {

@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::decide::detect::follows_metadata;
 use crate::decide::policy::Policy;
-use crate::decide::score::{LeaderScorer, PartitionLoad, larger_lag};
+use crate::decide::score::{LeaderScorer, PartitionLoad, ReplicaEnds, larger_lag};
 use crate::decide::votes::{count_votes, is_lagging};
 use tanist_model::copying::{CopyCheck, CopyObstacle};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::LogEnd;
 use tanist_model::per_replica::SortedLookup;
-use tanist_model::plan::{Candidate, CandidateResult, Ineligible, LeaderChoice, RecordsAtRisk};
+use tanist_model::plan::{
+    Candidate, CandidateResult, Ineligible, LeaderChoice, LogEndsAge, RecordsAtRisk,
+};
 use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::{BrokerState, Partition, Topic, Topology};
+use tanist_model::topology::{BrokerState, Partition, Topic};
 
 #[derive(Debug, Clone)]
 pub(super) struct Target<'a> {
@@ -66,10 +68,10 @@ pub(super) fn choose_leaders<'a>(
     // Lookups in sorted order are much faster: a separate search per partition would take longer
     // than scoring it.
     let mut log_ends = snapshot.log_ends.sorted_lookup();
+    let mut fresh_log_ends = snapshot.fresh_log_ends.sorted_lookup();
     let mut records_in = snapshot.records_in_per_sec.sorted_lookup();
     let mut bytes_in = snapshot.bytes_in_per_sec.sorted_lookup();
     let mut ends = Vec::new();
-    let mut candidates = Vec::new();
 
     for (id, partition, topic) in snapshot.topology.partitions_with_topics() {
         let Some(broker) = partition.leader.filter(|leader| failed.contains(leader)) else {
@@ -77,12 +79,11 @@ pub(super) fn choose_leaders<'a>(
         };
 
         ends.clear();
-        ends.extend(
-            partition
-                .replicas
-                .iter()
-                .filter_map(|broker| Some((*broker, log_ends.get(id, *broker)?))),
-        );
+        ends.extend(partition.replicas.iter().map(|&broker| ReplicaEnds {
+            broker,
+            regular: log_ends.get(id, broker),
+            fresh: fresh_log_ends.get(id, broker),
+        }));
 
         let kind = kind_of_topic(topic);
         let load = PartitionLoad {
@@ -91,8 +92,8 @@ pub(super) fn choose_leaders<'a>(
             coordinators: u64::from(kind == TopicKind::Internal),
         };
 
-        candidates.clear();
-        candidates.extend(scorer.candidates(id, partition, &ends, load));
+        let scored = scorer.score_partition(id, partition, &ends, load);
+        let mut candidates = scored.candidates;
         let kafka_choice = scorer.kafka_choice(partition);
         let mut leader = best_candidate(&candidates);
         let obstacles = copy_check.obstacles(id, partition, leader);
@@ -101,7 +102,16 @@ pub(super) fn choose_leaders<'a>(
             rule_out(&mut candidates, *why);
         }
 
-        groups.add((leader, kafka_choice), &candidates, *id);
+        let records_given_up = lag_of(leader, &candidates)
+            .filter(|lag| *lag > scored.noise_records)
+            .unwrap_or(0);
+        let result = ChoiceResult {
+            chosen: leader,
+            kafka_choice,
+            log_ends: leader.and(Some(scored.log_ends)),
+            gives_up_records: records_given_up > 0,
+        };
+        groups.add(result, &candidates, *id, records_given_up);
         let Some(leader) = leader else {
             chosen.no_eligible_replica.push(*id);
             continue;
@@ -110,17 +120,26 @@ pub(super) fn choose_leaders<'a>(
         scorer.assign_leader(leader, load);
         let mut order = reorder(&partition.replicas, leader, broker);
         order.sort_by_key(|replica| failed.contains(replica));
+
+        // The old leader had at least the records of its best follower, whatever its last reading
+        // says.
+        let known_ends: Vec<_> = ends
+            .iter()
+            .filter_map(|replica| Some((replica.broker, replica.best_known()?)))
+            .collect();
+        let unreplicated = unreplicated_records(&known_ends, partition.leader, leader)
+            .map(|records| records.max(records_given_up));
         chosen.targets.push(Target {
             id: *id,
             partition,
             leader,
             order,
             topic_kind: kind,
-            unreplicated_records: unreplicated_records(&ends, partition.leader, leader),
+            unreplicated_records: unreplicated,
         });
     }
 
-    chosen.choices = groups.finish(&snapshot.topology);
+    chosen.choices = groups.finish(snapshot);
     chosen
 }
 
@@ -185,43 +204,68 @@ fn fastest_rate(rates: &mut SortedLookup<'_, u64>, id: &PartitionId, partition: 
 /// Groups partitions with the same scores and the same choice. There are few groups with tens of
 /// thousands of partitions. The exact lag differs in each partition, so it is no part of the key.
 #[derive(Debug, Default)]
-struct ChoiceGroups(BTreeMap<ChoiceKey, (Vec<Candidate>, Vec<PartitionId>)>);
+struct ChoiceGroups(BTreeMap<(ChoiceResult, Vec<(BrokerId, CandidateResult)>), ChoiceGroup>);
 
-type ChoiceKey = (ChosenAndKafkaChoice, Vec<(BrokerId, CandidateResult)>);
+/// What the partitions of a [`LeaderChoice`] have in common, apart from the scores.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ChoiceResult {
+    chosen: Option<BrokerId>,
+    kafka_choice: Option<BrokerId>,
+    log_ends: Option<LogEndsAge>,
+    gives_up_records: bool,
+}
 
-/// The chosen leader, and the broker that Kafka would elect.
-type ChosenAndKafkaChoice = (Option<BrokerId>, Option<BrokerId>);
+#[derive(Debug, Default)]
+struct ChoiceGroup {
+    candidates: Vec<Candidate>,
+    partitions: Vec<PartitionId>,
+    records_given_up: u64,
+}
 
 impl ChoiceGroups {
-    fn add(&mut self, chosen: ChosenAndKafkaChoice, candidates: &[Candidate], id: PartitionId) {
-        let results = candidates
+    fn add(
+        &mut self,
+        result: ChoiceResult,
+        candidates: &[Candidate],
+        id: PartitionId,
+        records_given_up: u64,
+    ) {
+        let scores = candidates
             .iter()
             .map(|candidate| (candidate.broker, candidate.result.clone()))
             .collect();
-        let (merged, ids) = self
+        let group = self
             .0
-            .entry((chosen, results))
-            .or_insert_with(|| (candidates.to_vec(), Vec::new()));
+            .entry((result, scores))
+            .or_insert_with(|| ChoiceGroup {
+                candidates: candidates.to_vec(),
+                ..ChoiceGroup::default()
+            });
 
-        ids.push(id);
-        for (known, new) in merged.iter_mut().zip(candidates) {
+        group.partitions.push(id);
+        group.records_given_up = group.records_given_up.saturating_add(records_given_up);
+        for (known, new) in group.candidates.iter_mut().zip(candidates) {
             known.lag_records_max = larger_lag(known.lag_records_max, new.lag_records_max);
         }
     }
 
-    fn finish(self, topology: &Topology) -> Vec<LeaderChoice> {
+    fn finish(self, snapshot: &Snapshot) -> Vec<LeaderChoice> {
         let mut choices = Vec::new();
-        for (((chosen, kafka_choice), _), (mut candidates, ids)) in self.0 {
-            for candidate in &mut candidates {
-                let registration = topology.brokers.get(&candidate.broker);
+        for ((result, _), mut group) in self.0 {
+            for candidate in &mut group.candidates {
+                let registration = snapshot.topology.brokers.get(&candidate.broker);
+                let load = snapshot.loads.get(&candidate.broker);
                 candidate.rack = registration.and_then(|known| known.rack.clone());
+                candidate.partitions_led = load.map_or(0, |load| load.partitions_led);
             }
 
             choices.push(LeaderChoice {
-                partitions: ids.into_iter().collect(),
-                chosen,
-                kafka_choice,
-                candidates,
+                partitions: group.partitions.into_iter().collect(),
+                chosen: result.chosen,
+                kafka_choice: result.kafka_choice,
+                candidates: group.candidates,
+                log_ends: result.log_ends,
+                records_given_up: group.records_given_up,
             });
         }
         choices
@@ -285,12 +329,16 @@ pub(super) fn unreplicated_records(
 fn best_candidate(candidates: &[Candidate]) -> Option<BrokerId> {
     candidates
         .iter()
-        .filter_map(|candidate| match candidate.result {
-            CandidateResult::Score(score) => Some((candidate.broker, score)),
-            CandidateResult::Ineligible(_) => None,
-        })
+        .filter_map(|candidate| Some((candidate.broker, candidate.score()?)))
         .min_by_key(|(broker, score)| score.key(*broker))
         .map(|(broker, _)| broker)
+}
+
+fn lag_of(leader: Option<BrokerId>, candidates: &[Candidate]) -> Option<u64> {
+    candidates
+        .iter()
+        .find(|candidate| Some(candidate.broker) == leader)?
+        .lag_records_max
 }
 
 /// Gives this reason to all candidates that were eligible.

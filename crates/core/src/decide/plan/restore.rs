@@ -6,13 +6,13 @@ mod tests;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::choose::{kafka_accepts, kind_of_topic, records_at_risk, unreplicated_records};
 use super::steps::{PartitionMove, StepBuilder};
 use crate::decide::detect::keeps_pausing;
 use crate::decide::policy::Policy;
 use crate::decide::votes;
+use crate::decide::votes::healthy_for;
 use tanist_model::ids::{Actor, BrokerId, PartitionId};
 use tanist_model::plan::{
     LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, Risk, StepCondition,
@@ -301,19 +301,6 @@ pub fn is_stable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool
         && !keeps_pausing(broker, snapshot, policy)
 }
 
-/// Returns for how long a broker has answered a majority without a failure or a long pause. `None`
-/// if it does not now.
-pub fn healthy_for(broker: BrokerId, snapshot: &Snapshot) -> Option<Duration> {
-    let mut times: Vec<Duration> = snapshot
-        .reports
-        .values()
-        .filter_map(|received| received.report.brokers.get(&broker))
-        .filter_map(|seen| seen.healthy_for)
-        .collect();
-    times.sort_unstable();
-    times.into_iter().nth_back(snapshot.voters.len() / 2)
-}
-
 fn restricted(
     undo: &[OriginalAssignment],
     moved: &BTreeSet<PartitionId>,
@@ -344,7 +331,7 @@ fn choices(changes: &[PartitionMove<'_>]) -> Vec<LeaderChoice> {
                 .collect(),
             chosen: Some(leader),
             kafka_choice: None,
-            candidates: Vec::new(),
+            ..LeaderChoice::default()
         })
         .collect()
 }

@@ -138,18 +138,16 @@ fn other_settings_give_other_plans() {
 
 #[test]
 fn other_weights_choose_other_leaders() {
-    // b2 lags so far that b3 gets all six partitions, although three are its share.
-    let entries = incident(&[(0, &crashed("ends p0..p5 1=200000 2=100000 3=200000\n"))]);
-    let all_zero =
-        "score.lag_weight=0 score.rack_weight=0 score.load_weight=0 score.health_weight=0";
+    // b2 has so much traffic that b3 gets the first three partitions.
+    let traffic = "load b1 60000000\nload b2 90000000\nload b3 0\ngrows p0..p5 1000 10000000\n";
+    let entries = incident(&[(0, &crashed(traffic))]);
+    let all_zero = "score.rack_weight=0 score.load_weight=0 score.health_weight=0";
 
     for (set, expected) in [
-        ("score.lag_weight=0", "t1-0..2 is b2 instead of b3"),
-        ("score.rack_weight=5", "t1-3..5 is b2 instead of b3"),
-        ("score.load_weight=6", "t1-3..5 is b2 instead of b3"),
+        ("score.load_weight=0", "t1-3..5 is b3 instead of b2"),
         ("score.health_weight=9", "would have changed nothing"),
-        (all_zero, "t1-0..5 is b2 instead of b3"),
-        ("score.lag_weight=101", "must be from 0 to 100"),
+        (all_zero, "t1-0..2 is b2 instead of b3"),
+        ("score.load_weight=101", "must be from 0 to 100"),
     ] {
         let answer = text(&entries, set);
         assert!(answer.contains(expected), "{set}: {answer}");

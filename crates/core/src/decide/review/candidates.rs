@@ -8,9 +8,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::brief::broker_list;
-use crate::decide::score::comparable;
+use crate::decide::score::ReplicaEnds;
 use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{CandidateResult, Ineligible, LeaderChoice, Plan, Promotion};
+use tanist_model::plan::{
+    CandidateResult, FailedRack, Ineligible, LeaderChoice, LogEndsAge, Plan, Promotion,
+};
 use tanist_model::snapshot::Snapshot;
 use tanist_text::render::formatting::count_text;
 use tanist_text::render::sentences;
@@ -43,7 +45,7 @@ pub(super) struct CandidateFacts {
 /// How complete a replica is, from the best to the worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ReplicaState {
-    /// In the ISR, and this many records behind the longest log.
+    /// In the ISR, and this many records behind the longest surviving log.
     Behind(u64),
     LagUnknown,
     NotInSync,
@@ -85,6 +87,18 @@ pub(super) fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> 
             broker_list(&leaders)
         ));
     }
+
+    let with_old_lags: usize = choices
+        .iter()
+        .filter(|choice| choice.log_ends == Some(LogEndsAge::Old))
+        .map(|choice| choice.partitions.len())
+        .sum();
+    if with_old_lags > 0 {
+        statements.push(format!(
+            "For {}, the lags are some seconds old, so small ones are not certain.",
+            count_text(with_old_lags, "partition")
+        ));
+    }
     statements
 }
 
@@ -105,10 +119,7 @@ fn group(choice: &LeaderChoice, plan: &Plan, snapshot: &Snapshot) -> Group {
 
     let mut candidates = Vec::new();
     for broker in brokers {
-        let scored = choice
-            .candidates
-            .iter()
-            .find(|candidate| candidate.broker == broker);
+        let scored = choice.candidate(broker);
         candidates.push(CandidateFacts {
             broker,
             replica: worst_replica(broker, choice, snapshot),
@@ -139,21 +150,33 @@ fn result_text(result: &CandidateResult) -> String {
     let promotion = match score.promotion {
         Promotion::Prefer => ", preferred by the operators",
         Promotion::Neutral => "",
-        Promotion::PreferNot => ", to be avoided by a setting or after a recent failure",
+        Promotion::PreferNot => ", to be avoided according to the operators",
         Promotion::LastResort => ", has failed as a leader and may not be repaired",
     };
-    format!("score {}{promotion}", score.weighted_permille)
+    let mut text = format!("score {}{promotion}", score.weighted_permille);
+    if score.shares_failed_rack == FailedRack::Failing {
+        text.push_str(", several brokers of its rack are failing");
+    }
+    if score.has_failed_recently {
+        text.push_str(", has failed recently");
+    }
+    text
 }
 
 fn worst_replica(broker: BrokerId, choice: &LeaderChoice, snapshot: &Snapshot) -> ReplicaState {
     let states = choice
         .partitions
         .iter()
-        .map(|id| replica_state(broker, id, snapshot));
+        .map(|id| replica_state(broker, id, choice, snapshot));
     states.max().unwrap_or(ReplicaState::LagUnknown)
 }
 
-fn replica_state(broker: BrokerId, id: PartitionId, snapshot: &Snapshot) -> ReplicaState {
+fn replica_state(
+    broker: BrokerId,
+    id: PartitionId,
+    choice: &LeaderChoice,
+    snapshot: &Snapshot,
+) -> ReplicaState {
     let Some(partition) = snapshot.topology.partitions.get(&id) else {
         return ReplicaState::LagUnknown;
     };
@@ -161,22 +184,29 @@ fn replica_state(broker: BrokerId, id: PartitionId, snapshot: &Snapshot) -> Repl
         return ReplicaState::NotInSync;
     }
 
+    let age = choice.log_ends.unwrap_or(LogEndsAge::Old);
+    let failed = CandidateResult::Ineligible(Ineligible::FailedBroker);
     let mut own = None;
     let mut others = Vec::new();
-    for replica in &partition.isr {
-        if let Some(end) = snapshot.log_ends.get(&id, *replica)
-            && comparable(&end, partition)
+    for &replica in &partition.isr {
+        let ends = ReplicaEnds {
+            broker: replica,
+            regular: snapshot.log_ends.get(&id, replica),
+            fresh: snapshot.fresh_log_ends.get(&id, replica),
+        };
+        if replica == broker {
+            own = ends.offset(age, partition);
+        } else if choice
+            .candidate(replica)
+            .is_none_or(|other| other.result != failed)
         {
-            if *replica == broker {
-                own = Some(end.offset.0);
-            } else {
-                others.push(end.offset.0);
-            }
+            others.push(ends.offset(age, partition));
         }
     }
 
-    match (own, others.into_iter().max()) {
+    match (own, others.iter().flatten().max()) {
         (Some(own), Some(longest)) => ReplicaState::Behind(longest.saturating_sub(own)),
+        (Some(_), None) if others.is_empty() => ReplicaState::Behind(0),
         _ => ReplicaState::LagUnknown,
     }
 }

@@ -110,11 +110,6 @@ impl ClientTrafficCheck {
         });
     }
 
-    pub(super) fn note_probe(&mut self, now: Timestamp) {
-        self.probed_at = now;
-        self.probes += 1;
-    }
-
     /// Returns `true` if log ends should be requested now, and records the request.
     pub(super) fn start_probe_if_due(&mut self, now: Timestamp) -> bool {
         let delay = if self.probes == 0 {
@@ -132,7 +127,8 @@ impl ClientTrafficCheck {
             && now.since(self.probed_at) >= delay;
 
         if due {
-            self.note_probe(now);
+            self.probed_at = now;
+            self.probes += 1;
         }
         due
     }
@@ -147,8 +143,8 @@ impl ClientTrafficCheck {
     }
 
     /// Kafka's own rebalance can give an unreachable broker partitions again. These need new
-    /// requests. Returns `true` if the broker has gained partitions.
-    pub(super) fn update_led(&mut self, broker: BrokerId, topology: &Topology) -> bool {
+    /// requests.
+    pub(super) fn update_led(&mut self, broker: BrokerId, topology: &Topology) {
         let led_now = led_user_partitions(broker, topology);
         let has_gained = !led_now.is_subset(&self.led_partitions);
         if has_gained {
@@ -161,8 +157,6 @@ impl ClientTrafficCheck {
         self.replicas
             .retain(|(partition, _), _| led.contains(partition));
         self.progress = summarize_growth(&self.replicas);
-
-        has_gained
     }
 
     pub(super) fn note(&mut self, reading: &OffsetsReading) {

@@ -104,6 +104,10 @@ impl BrokerConnection {
         self.reachability
     }
 
+    pub(super) fn usual_response_time(&self) -> Duration {
+        self.usual_response_time
+    }
+
     pub(super) fn has_ever_answered(&self) -> bool {
         self.answered_at.is_some()
     }

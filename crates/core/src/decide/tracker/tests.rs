@@ -146,23 +146,6 @@ impl Story {
         )
     }
 
-    /// Metadata arrives in which as many new partitions have replaced the known ones.
-    fn replace_partitions(&mut self, ms: u64) {
-        let reading = fixture::topology_reading(&PLAIN.replace("p0..p5", "p6..p11"), at(ms));
-        self.fact(at(ms), Fact::Topology(reading));
-    }
-
-    /// Counts the requests for log ends that name this partition.
-    fn log_end_requests(&self, number: i32) -> usize {
-        self.probes
-            .iter()
-            .filter(|probe| match probe {
-                ProbeRequest::Offsets { partitions, .. } => partitions.contains(&partition(number)),
-                _ => false,
-            })
-            .count()
-    }
-
     fn sees(&self, ms: u64) -> BrokerObservation {
         self.tracker.report(at(ms)).brokers[&BrokerId(1)].clone()
     }
@@ -524,43 +507,6 @@ fn log_ends_are_requested_unless_the_broker_lags() {
     refused_twice_after(&mut lagging, 1000);
     lagging.tick(1400);
     assert_eq!(offsets(&lagging.probes), 0);
-}
-
-#[test]
-fn missing_log_ends_are_requested_at_once() {
-    let mut story = Story::healthy();
-    story.tracker.readings.log_ends.remove(&BrokerId(2));
-    refused_twice(&mut story);
-    let requests_six = |probe: &ProbeRequest| match probe {
-        ProbeRequest::Offsets { partitions, .. } => partitions.len() == 6,
-        _ => false,
-    };
-    assert!(story.probes.iter().any(requests_six), "{:?}", story.probes);
-}
-
-#[test]
-fn deleted_partitions_do_not_hide_missing_log_ends() {
-    let mut story = Story::healthy();
-    story.replace_partitions(5);
-    refused_twice(&mut story);
-    assert_eq!(story.log_end_requests(6), 1);
-}
-
-#[test]
-fn log_ends_too_old_for_a_plan_are_requested_at_once() {
-    let mut story = Story::healthy();
-    story.answers(13_000);
-    refused_twice_after(&mut story, 13_000);
-    assert_eq!(story.log_end_requests(0), 1);
-}
-
-#[test]
-fn partitions_seen_after_the_failure_are_requested_once() {
-    let mut story = Story::healthy();
-    refused_twice(&mut story);
-    story.replace_partitions(60);
-    story.replace_partitions(70);
-    assert_eq!(story.log_end_requests(6), 1);
 }
 
 #[test]

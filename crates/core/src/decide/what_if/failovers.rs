@@ -21,7 +21,7 @@ use tanist_model::observation::{
 use tanist_model::operator::dry_run::{
     ActionSummary, ControllersAfter, ForecastDecision, ScoredReplica, WhatIf,
 };
-use tanist_model::plan::{Action, CandidateResult, Plan};
+use tanist_model::plan::{Action, Plan};
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::review::{NoReview, Review};
 use tanist_model::snapshot::{MissingData, Snapshot};
@@ -257,10 +257,7 @@ impl Failovers {
             let mut scored: Vec<_> = choice
                 .candidates
                 .iter()
-                .filter_map(|candidate| match candidate.result {
-                    CandidateResult::Score(score) => Some((candidate, score)),
-                    CandidateResult::Ineligible(_) => None,
-                })
+                .filter_map(|candidate| Some((candidate, candidate.score()?)))
                 .collect();
             scored.sort_by_key(|(candidate, score)| score.key(candidate.broker));
             let scores: Arc<[ScoredReplica]> = scored

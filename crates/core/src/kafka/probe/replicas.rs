@@ -9,7 +9,7 @@ use crate::kafka::rate_limiter::DEFERRED_RETRY_AFTER;
 use crate::kafka::{Client, Network, Purpose, Reply, Request};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::lost_records::{EpochEndsReading, EpochQuery};
-use tanist_model::observation::{Fact, OffsetsReading, ProbeError, ProbeKind};
+use tanist_model::observation::{Fact, FreshLogEndsReading, OffsetsReading, ProbeError, ProbeKind};
 use tanist_model::topology::Partition;
 
 const TOPOLOGY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -117,6 +117,27 @@ impl<N: Network> Client<N> {
         self.known.count_request(broker, self.network.now());
         if let Some(reading) = self.request_offsets(broker, hosted, led).await {
             self.network.report(Fact::Sample(reading)).await;
+        }
+    }
+
+    /// Reads log ends for a failover. An error gives an empty reading, so that it waits no longer.
+    pub(super) async fn probe_fresh_log_ends(
+        &self,
+        read: u64,
+        follower: BrokerId,
+        requests: Vec<Vec<PartitionId>>,
+    ) {
+        for partitions in requests {
+            self.known.count_request(follower, self.network.now());
+            let answer = self.request_offsets(follower, partitions, Vec::new()).await;
+
+            let log_ends = answer.map(|answer| answer.log_ends).unwrap_or_default();
+            let reading = FreshLogEndsReading {
+                read,
+                follower,
+                log_ends,
+            };
+            self.network.report(Fact::FreshLogEnds(reading)).await;
         }
     }
 

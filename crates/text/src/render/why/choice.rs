@@ -2,14 +2,15 @@
 
 use tanist_model::ids::{BrokerId, PartitionId, RecordIndex};
 use tanist_model::operator::question::{Detail, NamedPartition, Negated, WhyQuestion};
-use tanist_model::plan::{Candidate, CandidateResult, LeaderChoice, Origin, Score};
+use tanist_model::plan::{CandidateResult, LeaderChoice, Origin};
 use tanist_model::record::{
     Body, DecidedAction, Decision, Outcome, OutcomeStatus, Record, StepStatus,
 };
 
+use super::super::choices::{ChoicesText, lag_notes, passed_over_text, winner_text};
 use super::super::formatting::{TopicNames, escape, join_and, utc_seconds, utc_text};
 use super::super::history::decision_text;
-use super::super::plans::{choice_lines, ruling_lines};
+use super::super::plans::ruling_lines;
 use super::super::sentences;
 use super::ExplanationDraft;
 use super::recovery::find_recovery;
@@ -48,7 +49,7 @@ pub(super) fn explain(
                 (Some(broker), Negated::No) => recorded.choice.chosen == Some(broker),
                 (Some(broker), Negated::Yes) => {
                     recorded.choice.chosen != Some(broker)
-                        && candidate(recorded.choice, broker).is_some()
+                        && recorded.choice.candidate(broker).is_some()
                 }
                 (None, _) => true,
             }
@@ -78,16 +79,18 @@ pub(super) fn explain(
             .add_line(restored_order_text(newest).unwrap_or_else(|| winner_text(newest.choice))),
     }
 
-    if question.detail == Detail::Short
-        && let Some(eligible) = eligible_text(newest.choice)
-    {
-        reply.add_line(eligible);
+    let names = TopicNames::from_topology(&newest.decision.snapshot.topology);
+    let choice = std::slice::from_ref(newest.choice);
+    if question.detail == Detail::Short {
+        let eligible = eligible_text(newest.choice);
+        for line in eligible.into_iter().chain(lag_notes(choice, &names)) {
+            reply.add_line(line);
+        }
     }
 
-    let names = TopicNames::from_topology(&newest.decision.snapshot.topology);
-    choice_lines(newest.choice, &names)
-        .into_iter()
-        .for_each(|line| reply.add_detail(line));
+    for line in ChoicesText::new(choice, &names, usize::MAX).lines() {
+        reply.add_detail(format!("  {line}"));
+    }
     let older = all.iter().filter(matching).count().saturating_sub(1);
     if older > 0 {
         reply.add_detail(format!(
@@ -111,7 +114,7 @@ pub(super) fn explain_passed_over(
             .plan
             .iter()
             .flat_map(|plan| &plan.choices)
-            .filter(|choice| choice.chosen != Some(broker) && candidate(choice, broker).is_some())
+            .filter(|choice| choice.chosen != Some(broker) && choice.candidate(broker).is_some())
             .collect();
         (!passed.is_empty()).then_some((index, record, decision, passed))
     });
@@ -292,20 +295,6 @@ pub(super) fn is_refused(partition: PartitionId, outcome: &Outcome) -> bool {
     })
 }
 
-fn candidate(choice: &LeaderChoice, broker: BrokerId) -> Option<&Candidate> {
-    choice
-        .candidates
-        .iter()
-        .find(|candidate| candidate.broker == broker)
-}
-
-fn score_of(choice: &LeaderChoice, broker: BrokerId) -> Option<Score> {
-    match candidate(choice, broker)?.result {
-        CandidateResult::Score(score) => Some(score),
-        CandidateResult::Ineligible(_) => None,
-    }
-}
-
 /// Lists the eligible replicas with rack and lag. `None` if the record contains no lag.
 fn eligible_text(choice: &LeaderChoice) -> Option<String> {
     if choice
@@ -349,112 +338,4 @@ fn restored_order_text(one: &RecordedChoice<'_>) -> Option<String> {
             escape(by.name())
         )),
     }
-}
-
-/// Compares the chosen broker with the next best candidate.
-pub(in crate::render) fn winner_text(choice: &LeaderChoice) -> String {
-    let Some(chosen) = choice.chosen else {
-        return "no replica was eligible to lead the partition".to_owned();
-    };
-
-    let others = choice
-        .candidates
-        .iter()
-        .filter(|other| other.broker != chosen);
-    let next = others
-        .filter_map(|other| {
-            Some((
-                score_of(choice, other.broker)?.key(other.broker),
-                other.broker,
-            ))
-        })
-        .min();
-
-    match next {
-        None => format!("{chosen} was the only eligible replica"),
-        Some((_, next)) => comparison_text(choice, chosen, next),
-    }
-}
-
-/// Explains why a broker was not chosen.
-pub(in crate::render) fn passed_over_text(choice: &LeaderChoice, broker: BrokerId) -> String {
-    match candidate(choice, broker).map(|candidate| &candidate.result) {
-        None => format!("{broker} has no replica of the partition"),
-        Some(CandidateResult::Ineligible(why)) => {
-            format!(
-                "{broker} was not eligible, because {}",
-                sentences::ineligible(*why)
-            )
-        }
-        Some(CandidateResult::Score(_)) => match choice.chosen {
-            Some(chosen) => comparison_text(choice, chosen, broker),
-            None => format!("{broker} was eligible, but no broker was chosen"),
-        },
-    }
-}
-
-/// Names the first part of the score in which one broker is better than the other.
-fn comparison_text(choice: &LeaderChoice, better: BrokerId, worse: BrokerId) -> String {
-    let (Some(one), Some(other)) = (score_of(choice, better), score_of(choice, worse)) else {
-        return format!("{better} and {worse} cannot be compared");
-    };
-    if one.promotion != other.promotion {
-        return format!("the settings prefer {better} to {worse} (score.promotion)");
-    }
-
-    if one.shares_failed_rack != other.shares_failed_rack {
-        return format!(
-            "{better} is better than {worse}, which is in the rack of the failed broker"
-        );
-    }
-
-    if one.weighted_permille != other.weighted_permille {
-        let parts = [
-            ("lag", one.lag_permille, other.lag_permille),
-            (
-                "lag in bytes",
-                one.lag_bytes_permille,
-                other.lag_bytes_permille,
-            ),
-            (
-                "lag in time",
-                one.lag_time_permille,
-                other.lag_time_permille,
-            ),
-            ("rack", one.rack_permille, other.rack_permille),
-            ("load", one.load_permille, other.load_permille),
-            (
-                "load in bytes",
-                one.bytes_in_permille,
-                other.bytes_in_permille,
-            ),
-            (
-                "load as coordinator",
-                one.internal_partitions_permille,
-                other.internal_partitions_permille,
-            ),
-            ("health", one.health_permille, other.health_permille),
-        ];
-
-        let differ = parts.iter().filter(|(_, one, other)| one != other);
-        let differ = differ
-            .map(|(part, one, other)| format!("{part} {one} against {other}"))
-            .collect::<Vec<_>>()
-            .join(", ");
-        let one = one.weighted_permille;
-        let other = other.weighted_permille;
-        return format!(
-            "{better} has a better score than {worse}: {one} against {other} ({differ}; lower is \
-             better)"
-        );
-    }
-
-    if one.position != other.position {
-        return format!(
-            "{better} and {worse} have the same score, and {better} comes first in the original \
-             replica order"
-        );
-    }
-
-    format!("{better} and {worse} are equal, and the lower ID wins")
 }

@@ -68,7 +68,7 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
         partitions: PartitionSet::from_iter([partition(number)]),
         chosen: Some(target(number)),
         kafka_choice: Some(target(number)),
-        candidates: Vec::new(),
+        ..LeaderChoice::default()
     };
 
     let vote = Vote {
@@ -333,7 +333,7 @@ fn prompt_for_200_000_partitions_is_short_and_shows_the_worst_choice() {
             partitions: PartitionSet::from_iter([partition(number)]),
             chosen: Some(chosen),
             kafka_choice: Some(BrokerId(2)),
-            candidates: Vec::new(),
+            ..LeaderChoice::default()
         });
     }
 
