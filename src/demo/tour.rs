@@ -25,11 +25,10 @@ const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// Records per second for each partition. A follower can only fall far behind records with
 /// `acks=1`, because all other writes wait for it.
-pub(super) const ACKS_ONE_PER_S: u32 = 5_000;
+pub(super) const ACKS_ONE_PER_S: u32 = 500;
 
-/// Long enough for the lag to count in a score, and too short for Tanist to take the follower out
-/// of the ISR.
-const FALLS_BEHIND_FOR: Duration = Duration::from_secs(4);
+/// Too short for Tanist to take the follower out of the ISR.
+const FALLS_BEHIND_FOR: Duration = Duration::from_secs(2);
 
 /// With more partitions, the follower's time to catch up would hide the time of the failover.
 const LAGGING_PARTITIONS_MAX: u32 = 12;
