@@ -7,6 +7,7 @@
 mod alerts;
 mod audit_log;
 mod changes;
+mod chosen_leaders;
 mod decisions;
 mod detection;
 mod execution;
@@ -190,6 +191,11 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     (
         "S18",
         "a recovery chooses the copy with the most acknowledged records, and its stated loss holds",
+    ),
+    (
+        "S19",
+        "a failover with fresh log ends loses no more than the noise beyond the best eligible \
+         follower",
     ),
     (
         "L1",

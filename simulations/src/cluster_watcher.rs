@@ -17,8 +17,8 @@ pub enum ClusterChange {
         to: Option<BrokerId>,
         partitions: Vec<PartitionId>,
     },
-    /// Number of acks=1 records that were lost because no follower had them.
-    AcksOneRecordsLost(u64),
+    /// How many acks=1 records were lost, and how many of them a follower had copied.
+    AcksOneRecordsLost { records: u64, copied: u64 },
     /// The broker, and from how many partitions' ISRs it was removed.
     LeftIsr(BrokerId, usize),
     /// The broker, and how many partitions' ISRs it joined.
@@ -39,6 +39,7 @@ pub(crate) struct ClusterWatcher {
     partitions: BTreeMap<PartitionId, PartitionState>,
     brokers: BTreeMap<BrokerId, BrokerState>,
     lost_acks_one: u64,
+    lost_although_copied: u64,
 }
 
 impl ClusterWatcher {
@@ -50,10 +51,7 @@ impl ClusterWatcher {
 
     pub(crate) fn take_changes(&mut self, kafka: &Kafka) -> Vec<ClusterChange> {
         let truth = kafka.truth();
-        let mut changes: Vec<ClusterChange> = self
-            .new_acks_one_losses(truth.lost_unreplicated())
-            .into_iter()
-            .collect();
+        let mut changes: Vec<ClusterChange> = self.new_acks_one_losses(kafka).into_iter().collect();
         let end = truth.metadata_log_end();
         if self.metadata_end == end && end != Offset(0) {
             return changes;
@@ -120,9 +118,19 @@ impl ClusterWatcher {
         changes
     }
 
-    fn new_acks_one_losses(&mut self, now: u64) -> Option<ClusterChange> {
-        let more = now.saturating_sub(std::mem::replace(&mut self.lost_acks_one, now));
-        (more != 0).then_some(ClusterChange::AcksOneRecordsLost(more))
+    fn new_acks_one_losses(&mut self, kafka: &Kafka) -> Option<ClusterChange> {
+        let truth = kafka.truth();
+        let records = truth.lost_unreplicated().saturating_sub(self.lost_acks_one);
+        if records == 0 {
+            return None;
+        }
+
+        let copied = truth
+            .lost_although_copied()
+            .saturating_sub(self.lost_although_copied);
+        self.lost_acks_one += records;
+        self.lost_although_copied += copied;
+        Some(ClusterChange::AcksOneRecordsLost { records, copied })
     }
 
     fn broker_state_changes(&mut self, kafka: &Kafka) -> Vec<ClusterChange> {

@@ -163,6 +163,8 @@ pub enum InjectedBug {
     ElectsLongestLog,
     /// The high watermarks of surviving copies seem ten times as high as they are.
     OverstatesLoss,
+    /// After a failure, the logs of all followers seem equally long.
+    HidesLag,
     /// Kafka commits records with a single in-sync replica and allows unclean elections.
     UncleanKafka,
 }

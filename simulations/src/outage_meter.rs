@@ -16,7 +16,7 @@ use super::kafka::truth::WriteOutage;
 /// The smallest step of simulated time.
 const CLOCK_STEP: Duration = Duration::from_micros(1);
 
-/// How long partitions refused writes in one run, and how many `acks=all` records were lost.
+/// How long partitions refused writes in one run, and how many records were lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutageSummary {
     /// Partitions without a leader that works. Not even acks=1 writes succeed.
@@ -25,8 +25,10 @@ pub struct OutageSummary {
     /// are in sync.
     pub acks_all_unavailable: Outage,
     pub acknowledged_records: u64,
-    /// Acknowledged records that no leader has any more.
+    /// Records that were acknowledged with `acks=all`, and that no leader has any more.
     pub lost_records: u64,
+    /// The same for `acks=1`.
+    pub lost_acks_one_records: u64,
     /// Precision of the durations. Shorter outages may be missing.
     pub resolution: Duration,
 }
@@ -129,6 +131,7 @@ impl OutageMeter {
             acks_all_unavailable: last.acks_all_unavailable.outage(now),
             acknowledged_records: truth.acknowledged_records(),
             lost_records: truth.lost_records(),
+            lost_acks_one_records: truth.lost_unreplicated(),
             resolution: self.resolution,
         }
     }

@@ -148,6 +148,7 @@ impl Checks {
 
         self.check_permission(scene, record, decision, plan)?;
         self.check_new_leaders_in_sync(scene, record.written_by, &decision.snapshot, plan)?;
+        self.check_chosen_logs(scene, record, &decision.snapshot, plan)?;
         for (broker, kind) in plan.failed_brokers() {
             self.check_broker_had_fault(scene, record, broker)?;
             self.check_majority(

@@ -260,6 +260,7 @@ impl Kafka {
                 acknowledged_log: Log::default(),
                 unreplicated: Vec::new(),
                 lost_unreplicated: 0,
+                lost_although_copied: 0,
                 records: BTreeMap::new(),
                 write_rate: super::spec::WriteRate::default(),
                 written_until: self.now,

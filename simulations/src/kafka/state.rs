@@ -30,6 +30,7 @@ pub(super) struct Socket(pub(super) u64);
 /// offset `to`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct UnreplicatedRange {
+    pub(super) leader: BrokerId,
     pub(super) epoch: LeaderEpoch,
     pub(super) from: u64,
     pub(super) to: u64,
@@ -224,6 +225,8 @@ pub(super) struct Partition {
     /// Records that only the leader had acknowledged (`acks=1`) and that were lost when another
     /// broker became leader.
     pub(super) lost_unreplicated: u64,
+    /// Those of them that a follower had copied.
+    pub(super) lost_although_copied: u64,
     /// Single records from clients, by offset and leader epoch.
     pub(super) records: BTreeMap<(u64, LeaderEpoch), RecordId>,
     pub(super) write_rate: WriteRate,

@@ -294,6 +294,31 @@ impl Truth<'_> {
             .is_some_and(|partition| partition.write_rate.acks_all_per_s > 1)
     }
 
+    /// Returns how many records clients try to write to the partition in each second.
+    pub(crate) fn records_per_s(&self, id: PartitionId) -> u64 {
+        self.find(id).map_or(0, |partition| {
+            let rate = partition.write_rate;
+            u64::from(rate.acks_all_per_s) + u64::from(rate.acks_one_per_s)
+        })
+    }
+
+    /// Returns how many of the leader's records `other` has copied, and `replica` has not.
+    pub(crate) fn records_lacking(
+        &self,
+        id: PartitionId,
+        replica: BrokerId,
+        other: BrokerId,
+    ) -> u64 {
+        let [own, others] = [replica, other].map(|broker| self.records_copied(id, broker));
+        others.unwrap_or(0).saturating_sub(own.unwrap_or(0))
+    }
+
+    fn records_copied(&self, id: PartitionId, follower: BrokerId) -> Option<u64> {
+        let partition = self.find(id)?;
+        let leader = partition.replica(self.leader(id)?)?;
+        Some(partition.replica(follower)?.log.common_records(&leader.log))
+    }
+
     /// Returns whether the broker serves requests and its disk is not blocked.
     pub fn is_operational(&self, id: BrokerId) -> bool {
         self.kafka
@@ -425,6 +450,14 @@ impl Truth<'_> {
     pub(crate) fn lost_unreplicated_of(&self, id: PartitionId) -> u64 {
         self.find(id)
             .map_or(0, |partition| partition.lost_unreplicated)
+    }
+
+    /// Returns how many of all lost `acks=1` records a follower had copied.
+    pub(crate) fn lost_although_copied(&self) -> u64 {
+        let partitions = self.kafka.partitions.iter();
+        partitions
+            .map(|partition| partition.lost_although_copied)
+            .sum()
     }
 
     /// Returns offset and epoch of the newest record known to be acknowledged with `acks=all`.

@@ -49,9 +49,12 @@ impl Kafka {
             .filter(|last| last.epoch == epoch && last.to == from)
         {
             Some(last) => last.to = to,
-            None => partition
-                .unreplicated
-                .push(UnreplicatedRange { epoch, from, to }),
+            None => partition.unreplicated.push(UnreplicatedRange {
+                leader: id,
+                epoch,
+                from,
+                to,
+            }),
         }
     }
 
@@ -74,6 +77,15 @@ impl Kafka {
             partition.lost_unreplicated = partition
                 .lost_unreplicated
                 .saturating_add(range.to.saturating_sub(kept));
+
+            let copied = partition
+                .replicas
+                .iter()
+                .filter(|replica| replica.broker != range.leader)
+                .filter_map(|follower| follower.log.epoch_end(range.epoch))
+                .max()
+                .map_or(0, |end| end.min(range.to).saturating_sub(kept));
+            partition.lost_although_copied = partition.lost_although_copied.saturating_add(copied);
             range.to = kept;
         }
 

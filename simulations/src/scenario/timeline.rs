@@ -506,11 +506,12 @@ fn change_text(change: &ClusterChange) -> String {
                 .unwrap_or_default();
             format!("no leader for {}{from}", partitions_text(partitions))
         }
-        ClusterChange::AcksOneRecordsLost(count) => {
-            format!(
-                "lost {} that no follower had",
-                count_text(*count, "acks=1 record")
-            )
+        ClusterChange::AcksOneRecordsLost { records, copied } => {
+            let records = count_text(*records, "acks=1 record");
+            match copied {
+                0 => format!("lost {records} that no follower had"),
+                _ => format!("lost {records}, although a follower had {copied} of them"),
+            }
         }
         ClusterChange::LeftIsr(broker, count) => {
             format!(

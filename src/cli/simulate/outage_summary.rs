@@ -35,6 +35,13 @@ pub(super) fn text(compared: &Comparison) -> String {
     if compared.settings.writes != 0 {
         table.add_rows(record_rows(with, alone));
     }
+    if compared.settings.writes_acks_one != 0 {
+        table.add_row(count_row(
+            "lost acks=1 records",
+            with.lost_acks_one_records,
+            alone.lost_acks_one_records,
+        ));
+    }
     for column in table.column_iter_mut().skip(1) {
         column.set_cell_alignment(CellAlignment::Right);
     }
@@ -133,14 +140,26 @@ fn result(compared: &Comparison) -> String {
         )
     };
 
-    if compared.settings.writes != 0 {
-        text.push_str(&match with.lost_records {
-            0 => " No acknowledged record was lost.".to_owned(),
-            lost => format!(" {} acknowledged records were LOST.", grouped(lost)),
-        });
+    if with.lost_records != 0 {
+        text.push_str(&format!(
+            " {} acknowledged records were LOST.",
+            grouped(with.lost_records)
+        ));
+    } else if with.lost_acks_one_records != 0 {
+        text.push_str(&format!(
+            " Only acks=1 records were lost: {} (Kafka alone: {}).",
+            grouped(with.lost_acks_one_records),
+            grouped(alone.lost_acks_one_records)
+        ));
+    } else if has_writes(compared) {
+        text.push_str(" No acknowledged record was lost.");
     }
 
     text
+}
+
+fn has_writes(compared: &Comparison) -> bool {
+    compared.settings.writes != 0 || compared.settings.writes_acks_one != 0
 }
 
 fn notes(compared: &Comparison) -> Vec<String> {
@@ -159,7 +178,7 @@ fn notes(compared: &Comparison) -> Vec<String> {
          timeout."
             .to_owned(),
     ];
-    if compared.settings.writes == 0 {
+    if !has_writes(compared) {
         notes.push(
             "No client writes in this scenario. To check for lost records, add writes=20 to its \
              first line."
@@ -209,6 +228,7 @@ fn summary_json(summary: &OutageSummary, writes: u32) -> Value {
         "without_acks_all": spans(&summary.acks_all_unavailable),
         "acknowledged_records": (writes != 0).then_some(summary.acknowledged_records),
         "lost_records": (writes != 0).then_some(summary.lost_records),
+        "lost_acks_one_records": summary.lost_acks_one_records,
     })
 }
 
@@ -268,6 +288,7 @@ mod tests {
             acks_all_unavailable: outage_of(5, 9_400, 46_000, 0),
             acknowledged_records: 12_000,
             lost_records: 0,
+            lost_acks_one_records: 0,
             resolution,
         };
         let kafka_alone = OutageSummary {
@@ -275,6 +296,7 @@ mod tests {
             acks_all_unavailable: outage_of(5, 9_390, 46_000, 1),
             acknowledged_records: 11_000,
             lost_records: 7,
+            lost_acks_one_records: 6_000,
             resolution,
         };
 
@@ -359,6 +381,20 @@ mod tests {
             ),
             (&Value::Null, &Value::Null)
         );
+    }
+
+    #[test]
+    fn summary_counts_lost_acks_one_records() {
+        let mut compared = compared(WorldSettings {
+            writes_acks_one: 500,
+            ..WorldSettings::default()
+        });
+        compared.with_tanist.lost_acks_one_records = 4;
+
+        let text = words(&text(&compared)).join("\n");
+        assert!(text.contains("lost: 4 (Kafka alone: 6,000)"), "{text}");
+        assert!(text.contains("lost acks=1 records 4 6,000"), "{text}");
+        assert!(!text.contains("No client writes"), "{text}");
     }
 
     #[test]

@@ -63,6 +63,7 @@ impl BugInjector {
             (InjectedBug::OneRefusalCountsTwice, Event::Observed(observation)) => {
                 double_refusal(observation)
             }
+            (InjectedBug::HidesLag, Event::Observed(observation)) => hide_lag(observation),
             (InjectedBug::HidesMetadataLag, Event::Observed(mut observation)) => {
                 self.hide_metadata_lag(&mut observation);
                 vec![Event::Observed(observation)]
@@ -285,4 +286,13 @@ fn approve_if_missing(review: Review) -> Review {
         answer: ReviewAnswer::Valid(said),
         ..review
     }
+}
+
+fn hide_lag(mut observation: Observation) -> Vec<Event> {
+    if let Fact::FreshLogEnds(reading) = &mut observation.fact {
+        for end in reading.log_ends.values_mut() {
+            end.offset = Offset(u32::MAX.into());
+        }
+    }
+    vec![Event::Observed(observation)]
 }
