@@ -2,8 +2,9 @@
 //!
 //! [`Probe`] measures when each partition accepts records again, without the caches of real
 //! clients. [`SteadyLoad`] shows what real clients experience. [`final_read`] checks that no
-//! acknowledged record was lost.
+//! acknowledged record was lost. [`BatchLoad`] counts the acks=1 records that a failover loses.
 
+mod batch_load;
 mod java_producer;
 mod leader_map;
 mod lost_records;
@@ -11,6 +12,7 @@ mod probe;
 mod raw_producer;
 mod steady_load;
 
+pub use batch_load::{BatchLoad, ByPartition, SurvivingLog, Traffic};
 pub(crate) use java_producer::JavaProducer;
 pub use lost_records::{FinalRead, final_read};
 pub use probe::{Probe, Recovery};

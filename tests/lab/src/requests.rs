@@ -167,30 +167,11 @@ impl LabRequests for Connection {
         wait: Duration,
         within: Duration,
     ) -> Answered<Vec<Appended>> {
-        let mut by_topic: BTreeMap<&str, Vec<PartitionProduceData>> = BTreeMap::new();
-        for (TopicPartition { topic, partition }, value) in records {
-            let data = PartitionProduceData::default()
-                .with_index(*partition)
-                .with_records(Some(encode_batch(value)?));
-            by_topic.entry(topic).or_default().push(data);
+        let mut batches = Vec::new();
+        for (partition, value) in records {
+            batches.push((partition.clone(), encode_batch(value, 1)?));
         }
-
-        let topics = by_topic.into_iter().map(|(topic, partitions)| {
-            TopicProduceData::default()
-                .with_name(topic_name(topic))
-                .with_partition_data(partitions)
-        });
-        let acks = match acks {
-            Acks::Leader => 1,
-            Acks::All => -1,
-        };
-
-        let request = ProduceRequest::default()
-            .with_acks(acks)
-            .with_timeout_ms(millis(wait))
-            .with_topic_data(topics.collect());
-        self.call(Api::Produce, &request, decode_produce, within)
-            .await
+        produce_batches(self, &batches, acks, wait, within).await
     }
 
     async fn fetch(&self, from: &FetchFrom, within: Duration) -> Answered<Fetched> {
@@ -315,6 +296,41 @@ impl LabRequests for Connection {
     }
 }
 
+/// Like [`LabRequests::produce_waiting`], with a result of [`encode_batch`] for each partition.
+pub(crate) async fn produce_batches(
+    connection: &Connection,
+    batches: &[(TopicPartition, Bytes)],
+    acks: Acks,
+    wait: Duration,
+    within: Duration,
+) -> Answered<Vec<Appended>> {
+    let mut by_topic: BTreeMap<&str, Vec<PartitionProduceData>> = BTreeMap::new();
+    for (TopicPartition { topic, partition }, batch) in batches {
+        let data = PartitionProduceData::default()
+            .with_index(*partition)
+            .with_records(Some(batch.clone()));
+        by_topic.entry(topic).or_default().push(data);
+    }
+
+    let topics = by_topic.into_iter().map(|(topic, partitions)| {
+        TopicProduceData::default()
+            .with_name(topic_name(topic))
+            .with_partition_data(partitions)
+    });
+    let acks = match acks {
+        Acks::Leader => 1,
+        Acks::All => -1,
+    };
+
+    let request = ProduceRequest::default()
+        .with_acks(acks)
+        .with_timeout_ms(millis(wait))
+        .with_topic_data(topics.collect());
+    connection
+        .call(Api::Produce, &request, decode_produce, within)
+        .await
+}
+
 fn decode<R: Decodable>(reader: &mut Reader, version: i16) -> Result<R, Malformed> {
     R::decode(&mut reader.take_rest(), version)
         .map_err(|_error| reader.malformed("kafka-protocol cannot decode it"))
@@ -362,7 +378,8 @@ fn decode_fetch(reader: &mut Reader, version: i16) -> Result<Decoded<Fetched>, M
     Ok(Decoded::of(response.throttle_time_ms, fetched))
 }
 
-fn encode_batch(value: &Bytes) -> Result<Bytes, WireError> {
+/// Returns one batch of `count` records with this value.
+pub(crate) fn encode_batch(value: &Bytes, count: u32) -> Result<Bytes, WireError> {
     let record = Record {
         transactional: false,
         control: false,
@@ -379,11 +396,21 @@ fn encode_batch(value: &Bytes) -> Result<Bytes, WireError> {
         headers: Default::default(),
     };
 
+    // The encoder begins a new batch unless the sequence numbers grow with the offsets.
+    let records: Vec<Record> = (0..count)
+        .zip(NO_SEQUENCE..)
+        .map(|(offset, sequence)| Record {
+            offset: offset.into(),
+            sequence,
+            ..record.clone()
+        })
+        .collect();
+
     let api = Api::Produce;
     let mut batch = BytesMut::new();
     RecordBatchEncoder::encode(
         &mut batch,
-        [&record],
+        &records,
         &RecordEncodeOptions {
             version: 2,
             compression: Compression::None,
@@ -441,7 +468,7 @@ mod tests {
 
     #[test]
     fn complete_batches_are_decoded_and_incomplete_one_ignored() {
-        let batch = encode_batch(&Bytes::from_static(b"a value")).unwrap();
+        let batch = encode_batch(&Bytes::from_static(b"a value"), 1).unwrap();
         let two = Bytes::from(batch.repeat(2));
         let read = decode_batches(two.clone()).unwrap();
         assert_eq!(read.len(), 2);
