@@ -19,6 +19,7 @@ mod dry_runs;
 mod faults;
 mod gray;
 mod harmless;
+mod lag;
 mod last_copy;
 mod late_requests;
 mod limits;
@@ -102,6 +103,17 @@ const PROXY: Group = Group {
         case!(proxy::crash_is_found),
         case!(proxy::crash_is_found_while_the_proxy_retries),
     ],
+};
+
+/// A group of its own, so that no earlier failure of a follower takes part in the choice.
+const LAG: Group = Group {
+    name: "lag",
+    cases: &[
+        case!(lag::b2_lags_so_b3_leads_everything),
+        case!(lag::b3_lags_so_b2_leads_everything),
+        case!(lag::healthy_followers_share_bursty_partitions),
+    ],
+    ..THREE_BROKERS
 };
 
 /// Six brokers in three racks.
@@ -318,6 +330,7 @@ fn main() -> ExitCode {
         FEW_REPLICAS,
         THREE_BROKERS,
         PROXY,
+        LAG,
         RACKS,
         HOSTS,
         ZONES,
