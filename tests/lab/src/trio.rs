@@ -6,6 +6,7 @@
 //!
 //! Next to a cluster on hosts, each node runs on the host with its number, without proxies.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::net::SocketAddr;
@@ -15,6 +16,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use serde::Deserialize;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
@@ -26,7 +28,7 @@ use crate::wait::Wait;
 use crate::{Host, LabError, Listener, NetworkKind, NodeId, secrets};
 use tanist::adapters::clock;
 use tanist_model::observation::Reachability;
-use tanist_model::operator::view::{BrokerView, IncidentState, StatusView};
+use tanist_model::operator::view::{IncidentState, StatusView};
 use tanist_model::snapshot::MissingData;
 
 /// The values of `node.id` in a new trio.
@@ -394,34 +396,15 @@ impl Trio {
         brokers: usize,
         within: Duration,
     ) -> Result<(), LabError> {
-        let reachable_from_two_nodes = |broker: &&BrokerView| {
-            broker
-                .observations
-                .values()
-                .filter(|seen| seen.reachability == Reachability::Reachable)
-                .count()
-                >= 2
-        };
-        let is_ready = |status: StatusView| {
-            status.leader.is_some()
-                && status
-                    .brokers
-                    .iter()
-                    .filter(reachable_from_two_nodes)
-                    .count()
-                    == brokers
-                && status.incidents.is_empty()
-                && !status
-                    .missing
-                    .iter()
-                    .any(|missing| matches!(missing, MissingData::LogEnds(_)))
-        };
-
         let wait = Wait::begin(
             "the trio to reach every broker, with no open incident",
             within,
         );
-        while !self.first_status().await.is_some_and(is_ready) {
+        while !self
+            .first_status()
+            .await
+            .is_some_and(|status| status.is_ready(brokers))
+        {
             wait.pause(READY_POLL_INTERVAL, || self.log_tails()).await?;
         }
 
@@ -429,7 +412,7 @@ impl Trio {
     }
 
     /// Returns the status of the first node that answers.
-    pub(crate) async fn first_status(&self) -> Option<StatusView> {
+    pub(crate) async fn first_status(&self) -> Option<Readiness> {
         for id in self.running_nodes() {
             if let Some(mut answer) = self.status(id).await {
                 return serde_json::from_value(answer.get_mut("status")?.take()).ok();
@@ -454,6 +437,47 @@ impl Trio {
             .iter()
             .find(|node| node.id == id)
             .ok_or_else(|| LabError::Usage(format!("unknown node n{id}; use 1, 2 or 3")))
+    }
+}
+
+/// The fields of a [`StatusView`] that show whether a trio is ready. The older program of a
+/// benchmark may lack others.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Readiness {
+    pub(crate) leader: Option<NodeId>,
+    brokers: Vec<ObservedBroker>,
+    incidents: Vec<Value>,
+    missing: Vec<MissingData>,
+}
+
+#[derive(Debug, Deserialize)]
+struct ObservedBroker {
+    observations: BTreeMap<String, Observed>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Observed {
+    reachability: Reachability,
+}
+
+impl Readiness {
+    fn is_ready(&self, brokers: usize) -> bool {
+        let reachable_from_two_nodes = self.brokers.iter().filter(|broker| {
+            broker
+                .observations
+                .values()
+                .filter(|seen| seen.reachability == Reachability::Reachable)
+                .count()
+                >= 2
+        });
+
+        self.leader.is_some()
+            && reachable_from_two_nodes.count() == brokers
+            && self.incidents.is_empty()
+            && !self
+                .missing
+                .iter()
+                .any(|missing| matches!(missing, MissingData::LogEnds(_)))
     }
 }
 
