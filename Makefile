@@ -16,7 +16,7 @@ OPTIMISE := $(foreach crate,model core sim,--config profile.dev.package.tanist-$
 ASSERT := $(foreach crate,model text core,--config profile.release.package.tanist-$(crate).debug-assertions=true)
 
 .PHONY: help setup test test-programs test-simulations check soak demo bless simulator checked scenarios simulate injected-bugs differential deny \
-	bench bench-failover bench-node bench-sim release dist dist-test clean
+	bench bench-failover bench-lag bench-node bench-sim release dist dist-test clean
 
 help: ## lists the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 18
@@ -104,6 +104,12 @@ bench-failover bench-node: release ## measures failovers (hours) and the cost of
 	cargo build --locked --release --workspace
 	$(if $(filter bench-failover,$@),$(LAB) bench-clients)
 	$(LAB) $@
+
+bench-lag: simulator ## measures the noise between healthy followers, and failovers beside one that lags (needs root)
+	@LLM=off tests/setup/setup.sh demo
+	cargo build --locked --workspace
+	$(TARGET)/debug/tanist-lab bench-noise
+	$(TARGET)/debug/tanist-lab bench-lag --program $(SIMULATOR) --runs 3
 
 bench-sim: release ## measures the simulator (minutes)
 	tests/setup/bench_sim.py $(TARGET)/release/tanist

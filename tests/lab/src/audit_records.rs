@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time;
 
@@ -15,6 +16,10 @@ const RECORDS_LISTED_MAX: &str = "200";
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 pub(crate) fn parse_entries(output: &CommandOutput) -> Result<Vec<AuditEntry>, LabError> {
+    parse_entries_as(output)
+}
+
+fn parse_entries_as<T: DeserializeOwned>(output: &CommandOutput) -> Result<Vec<T>, LabError> {
     let answer = output.json()?;
     let records = answer
         .pointer("/records/entries")
@@ -44,6 +49,17 @@ pub(crate) async fn read_since(
     node: u8,
     index: u64,
 ) -> Result<Vec<AuditEntry>, LabError> {
+    let mut entries: Vec<AuditEntry> = list_since(trio, node, index).await?;
+    entries.retain(|entry| index < entry.index.0);
+    Ok(entries)
+}
+
+/// Lists the entries after `index`. As plain JSON, they can also be those of an older program.
+pub(crate) async fn list_since<T: DeserializeOwned>(
+    trio: &Trio,
+    node: u8,
+    index: u64,
+) -> Result<Vec<T>, LabError> {
     let next = index.saturating_add(1).to_string();
     let output = trio
         .run_command(
@@ -62,9 +78,7 @@ pub(crate) async fn read_since(
         )
         .await?;
 
-    let mut entries = parse_entries(&output)?;
-    entries.retain(|entry| index < entry.index.0);
-    Ok(entries)
+    parse_entries_as(&output)
 }
 
 /// Reads the records after `index` again and again until `find` returns a value. Returns `None` if

@@ -6,7 +6,9 @@
 pub mod clients;
 pub mod failover;
 pub mod node;
+pub mod noise;
 
 mod environment;
+mod other_work;
 mod page;
 mod results;

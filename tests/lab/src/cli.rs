@@ -11,9 +11,11 @@ use comfy_table::presets::NOTHING;
 use strum::VariantNames;
 
 use crate::admin::error_chain;
+use crate::bench::clients::lag::{self, LagArgs};
 use crate::bench::clients::{self, ClientsArgs};
 use crate::bench::failover::{self, FailoverArgs};
 use crate::bench::node::{self, NodeArgs};
+use crate::bench::noise::{self, NoiseArgs};
 use crate::cluster::Cluster;
 use crate::control::{self, ControlServer, Description, Reply, Request};
 use crate::demo::{self, DemoArgs};
@@ -89,6 +91,11 @@ enum Command {
     /// Measure how long producers that are already connected cannot write, also after failures that
     /// Kafka does not see (needs root)
     BenchClients(ClientsArgs),
+    /// Measure how many acks=1 records are lost if a follower lags, and how soon Tanist sends its
+    /// request (needs root)
+    BenchLag(LagArgs),
+    /// Measure how far the log ends of healthy followers differ (needs root)
+    BenchNoise(NoiseArgs),
     /// Measure how much memory, CPU time and requests a Tanist node needs
     BenchNode(NodeArgs),
     /// Show two failovers by a real trio on a real cluster, and check that no record was lost
@@ -212,6 +219,8 @@ async fn execute(command: Command) -> Result<(), LabError> {
         Command::Down { dir } => send_and_print(&dir, Request::Down).await,
         Command::BenchFailover(args) => failover::run(args).await,
         Command::BenchClients(args) => clients::run(args).await,
+        Command::BenchLag(args) => lag::run(&args),
+        Command::BenchNoise(args) => noise::run(&args),
         Command::BenchNode(args) => node::run(args).await,
         Command::Demo(args) => demo::run(args).await,
         Command::Differential(args) => differential::run(args).await,

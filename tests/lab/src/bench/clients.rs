@@ -4,10 +4,11 @@
 //! `bench-failover` opens new connections, which work as soon as there is a new leader. Real
 //! producers may wait much longer.
 
+pub mod lag;
+
 mod applications;
 mod chart;
 mod measurement;
-mod other_work;
 mod plan;
 mod report;
 mod testbed;
@@ -42,14 +43,24 @@ pub struct ClientsArgs {
     /// Rows to measure
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Row::IN_README)]
     row: Vec<Row>,
+    #[command(flatten)]
+    limits: RunArgs,
+    #[command(flatten)]
+    common: BenchArgs,
+}
+
+/// How many runs are made, and which of them count.
+#[derive(Debug, Args)]
+struct RunArgs {
     /// Number of runs for each fault and row
     #[arg(long, default_value_t = 5)]
     runs: u32,
     /// Start no further run after this time, such as 70m
     #[arg(long, value_parser = humantime::parse_duration)]
     budget: Option<Duration>,
-    #[command(flatten)]
-    common: BenchArgs,
+    /// Do not count a run if other programs used more than this share of the cores
+    #[arg(long, default_value_t = 10)]
+    other_work_percent_max: u64,
 }
 
 /// Runs `bench-clients`. Skips runs that have a result already, and all runs with `--report`.
@@ -66,21 +77,6 @@ pub async fn run(args: ClientsArgs) -> Result<(), LabError> {
         }
         opened => opened?,
     };
-    let measured = site.run(async || measure_missing(&args, &mut results).await)?;
-
-    write_pages(&args.common, &results)?;
-    measured
-}
-
-/// The share of the cores that other programs may use on an idle machine.
-const OTHER_WORK_PERCENT_MAX: u64 = 10;
-
-async fn measure_missing(
-    args: &ClientsArgs,
-    results: &mut Results<Measurement>,
-) -> Result<(), LabError> {
-    let environment = BenchEnvironment::new(&args.common, Vec::new(), WATCH_TIME)?;
-    check_comparable(&results.all(), &environment)?;
 
     let mut faults = args.fault.clone();
     if faults.is_empty() {
@@ -88,10 +84,30 @@ async fn measure_missing(
         faults.push(BrokerFault::ControllerHostLost);
     }
 
+    let environment = BenchEnvironment::new(&args.common, Vec::new(), WATCH_TIME)?;
+    let runs = plan::plan(&args.row, &faults, args.limits.runs)
+        .into_iter()
+        .map(|run| (run, &environment))
+        .collect();
+    let measured = site.run(async || measure_missing(runs, &args.limits, &mut results).await)?;
+
+    write_pages(&args.common, &results)?;
+    measured
+}
+
+async fn measure_missing(
+    runs: Vec<(PlannedRun, &BenchEnvironment)>,
+    args: &RunArgs,
+    results: &mut Results<Measurement>,
+) -> Result<(), LabError> {
+    for (_, environment) in &runs {
+        check_comparable(&results.all(), environment)?;
+    }
+
     let began = clock::now();
     let mut testbed = None;
     let mut failed = Vec::new();
-    for run in results.unmeasured(plan::plan(&args.row, &faults, args.runs), PlannedRun::key) {
+    for (run, environment) in results.unmeasured(runs, |(run, _)| run.key()) {
         if kafka_never_recovers(run, &results.all()) {
             continue;
         }
@@ -101,8 +117,8 @@ async fn measure_missing(
         }
 
         eprintln!("{} s: {}", began.elapsed().as_secs(), run.key());
-        match measure(run, &mut testbed, &environment).await {
-            Ok(measured) if measured.other_work_percent > OTHER_WORK_PERCENT_MAX => {
+        match measure(run, &mut testbed, environment).await {
+            Ok(measured) if measured.other_work_percent > args.other_work_percent_max => {
                 eprintln!("  not counted, because the machine was busy with other work");
                 failed.push(run.key());
             }
@@ -174,13 +190,18 @@ fn check_comparable(all: &[&Measurement], environment: &BenchEnvironment) -> Res
     for stored in all {
         let then = &stored.conditions;
         let now = environment.conditions(stored.run.row.has_trio());
+        let baselines = stored
+            .baseline_commit
+            .as_ref()
+            .zip(environment.baseline_commit.as_ref());
         if then.kafka != now.kafka
             || then.cores != now.cores
             || then.tanist_build != now.tanist_build
+            || baselines.is_some_and(|(then, now)| then != now)
         {
             return Err(LabError::Usage(format!(
                 "cannot continue: the stored run \"{}\" had another Kafka release, number of \
-                 cores or build; choose another file with --results",
+                 cores, build or baseline; choose another file with --results",
                 stored.key
             )));
         }

@@ -19,14 +19,16 @@ const WARM_UP_RECORDS: usize = 1_000;
 pub(super) const WARM_UP_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct BenchEnvironment {
     program: PathBuf,
     pub(super) program_sha256: String,
+    /// Set if the program is an older one, for a comparison.
+    pub(super) baseline_commit: Option<String>,
     pub(super) kafka: String,
     /// Additional Kafka settings for all nodes, each as `KEY=VALUE`.
     pub(super) settings: Vec<String>,
-    /// `release` or `debug`.
+    /// See [`build_type`].
     build: String,
     /// How long each run watches the cluster.
     pub(super) watch_time: Duration,
@@ -59,14 +61,33 @@ impl BenchEnvironment {
             );
         }
 
-        let bytes = fs::read(&program).map_err(LabError::file("read", &program))?;
         Ok(Self {
+            program_sha256: checksum(&program)?,
             program,
-            program_sha256: hex::encode(Sha256::digest(bytes)),
+            baseline_commit: None,
             kafka: args.kafka.clone(),
             settings,
             build,
             watch_time,
+        })
+    }
+
+    /// Returns the same environment with an older program.
+    pub(super) fn for_baseline(&self, program: &Path, commit: &str) -> Result<Self, LabError> {
+        if build_type(program) != self.build {
+            return Err(LabError::Usage(format!(
+                "{} is another kind of build than {}: build both with the same command, and leave \
+                 them in their target folders",
+                program.display(),
+                self.program.display()
+            )));
+        }
+
+        Ok(Self {
+            program: program.to_owned(),
+            program_sha256: checksum(program)?,
+            baseline_commit: Some(commit.to_owned()),
+            ..self.clone()
         })
     }
 
@@ -82,12 +103,7 @@ impl BenchEnvironment {
     }
 
     pub(super) fn conditions(&self, has_trio: bool) -> RunConditions {
-        RunConditions {
-            kafka: self.kafka.clone(),
-            cores: std::thread::available_parallelism().map_or(0, usize::from),
-            tanist_build: has_trio.then(|| self.build.clone()),
-            load_before: load_average(),
-        }
+        RunConditions::now(&self.kafka, has_trio.then(|| self.build.clone()))
     }
 }
 
@@ -110,17 +126,18 @@ pub(super) async fn start_load(options: LoadOptions) -> Result<SteadyLoad, LabEr
     Ok(load)
 }
 
-fn load_average() -> Option<String> {
-    fs::read_to_string("/proc/loadavg")
-        .ok()?
-        .split(' ')
-        .next()
-        .map(str::to_owned)
+fn checksum(program: &Path) -> Result<String, LabError> {
+    let bytes = fs::read(program).map_err(LabError::file("read", program))?;
+    Ok(hex::encode(Sha256::digest(bytes)))
 }
 
-/// Returns the folder that contains a program: `release` or `debug`.
+/// Returns the kind of a build, which its folder shows: `release`, `debug` or `make simulator`.
 fn build_type(program: &Path) -> String {
-    // `make simulator` builds this one with debug checks.
+    if program.ends_with("simulator/debug/tanist") {
+        return "`make simulator`".to_owned();
+    }
+
+    // `make checked` builds this one with debug checks.
     if program.ends_with("checked/release/tanist") {
         return "debug".to_owned();
     }

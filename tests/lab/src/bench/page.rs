@@ -10,6 +10,8 @@ use super::results::{Measurement, RunConditions};
 use crate::LabError;
 use tanist_text::render::count_text;
 
+pub(super) const NO_RESULTS: &str = "No results yet.";
+
 pub(super) fn write(page: &Path, name: &str, section: &str) -> Result<(), LabError> {
     let old = fs::read_to_string(page).map_err(LabError::file("read", page))?;
     let new = replace_section(&old, name, section).ok_or_else(|| {

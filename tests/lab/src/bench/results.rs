@@ -27,11 +27,30 @@ pub(super) trait Measurement: Serialize + DeserializeOwned {
 pub(super) struct RunConditions {
     pub(super) kafka: String,
     pub(super) cores: usize,
-    /// `release` or `debug`, or `None` without Tanist.
+    /// `release`, `debug` or `make simulator`, or `None` without Tanist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) tanist_build: Option<String>,
     /// Load average of the minute before the run.
     pub(super) load_before: Option<String>,
+}
+
+impl RunConditions {
+    pub(super) fn now(kafka: &str, tanist_build: Option<String>) -> Self {
+        Self {
+            kafka: kafka.to_owned(),
+            cores: std::thread::available_parallelism().map_or(0, usize::from),
+            tanist_build,
+            load_before: load_average(),
+        }
+    }
+}
+
+fn load_average() -> Option<String> {
+    fs::read_to_string("/proc/loadavg")
+        .ok()?
+        .split(' ')
+        .next()
+        .map(str::to_owned)
 }
 
 #[derive(Debug, Args)]

@@ -8,6 +8,7 @@ use super::plan::{BrokerFault, PlannedRun, Row};
 use crate::BrokerId;
 use crate::bench::page;
 use crate::bench::results::{self, RunConditions};
+use crate::client::SurvivingLog;
 use tanist_model::finding::FindingKind;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -19,6 +20,8 @@ pub(super) struct Measurement {
     pub(super) conditions: RunConditions,
     /// The checksum of the measured program.
     pub(super) tanist_sha256: String,
+    /// `None` unless the row is [`Row::Baseline`].
+    pub(super) baseline_commit: Option<String>,
     pub(super) lab_build: String,
     /// The share of all cores that other programs took during the fault.
     pub(super) other_work_percent: u64,
@@ -31,6 +34,35 @@ pub(super) struct Measurement {
     pub(super) pauses: Pauses,
     /// What Tanist has found, in this order. `None` without Tanist, or if its node did not answer.
     pub(super) findings: Option<Vec<(BrokerId, FindingKind)>>,
+    /// `None` if no record shows a request of Tanist that Kafka has applied.
+    pub(super) request: Option<RequestTimes>,
+    /// `None` unless a follower lagged.
+    pub(super) loss: Option<Loss>,
+}
+
+/// The times of Tanist's first successful request, since its first sign of the failure.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct RequestTimes {
+    pub(super) sent_ms: u64,
+    pub(super) answered_ms: u64,
+}
+
+/// What a failover has done to the partitions with acks=1 traffic.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Loss {
+    pub(super) records: u64,
+    pub(super) led_by_slow_follower: u64,
+}
+
+impl Loss {
+    pub(super) fn of(logs: &[SurvivingLog], slow: BrokerId) -> Self {
+        let mut loss = Self::default();
+        for log in logs {
+            loss.records += log.lost_records.unsigned_abs();
+            loss.led_by_slow_follower += u64::from(log.leader == slow);
+        }
+        loss
+    }
 }
 
 impl results::Measurement for Measurement {

@@ -5,6 +5,8 @@ use std::time::Duration;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
+use crate::BrokerId;
+use crate::client::BatchLoad;
 use tanist_model::observation::LOG_END_INTERVAL;
 
 /// The default of `broker.heartbeat.interval.ms`.
@@ -31,6 +33,9 @@ pub(super) enum Row {
     /// Like `tanist`, with an `isolate.command` that kills the broker
     #[strum(to_string = "Tanist, with `isolate.command`")]
     Isolate,
+    /// Like `tanist`, with the older program that `bench-lag` was given.
+    #[value(skip)]
+    Baseline,
 }
 
 impl Row {
@@ -73,6 +78,8 @@ pub(super) enum BrokerFault {
     ClientDelay,
     #[strum(to_string = "is killed with 2,000 idle partitions")]
     KillLarge,
+    #[strum(to_string = "is killed while a follower lags")]
+    KillWithLag,
 }
 
 impl BrokerFault {
@@ -130,6 +137,7 @@ impl PlannedRun {
 
         let readings = match self.fault {
             BrokerFault::Kill
+            | BrokerFault::KillWithLag
             | BrokerFault::Hang
             | BrokerFault::HostLost
             | BrokerFault::ControllerHostLost => 1,
@@ -148,6 +156,16 @@ impl PlannedRun {
             _ => LOG_END_INTERVAL,
         };
         period * (self.round * 618 % 1_000) / 1_000
+    }
+
+    /// Returns the follower that lags in [`BrokerFault::KillWithLag`]. They take turns.
+    pub(super) fn slow_follower(self) -> BrokerId {
+        let [odd, even] = BatchLoad::FOLLOWERS;
+        if self.round.is_multiple_of(2) {
+            even
+        } else {
+            odd
+        }
     }
 
     fn is_useful(self) -> bool {

@@ -6,7 +6,7 @@ use clap::ValueEnum;
 
 use super::measurement::{Measurement, Pause, Summary, runs_of};
 use super::plan::{BrokerFault, Row};
-use crate::bench::page;
+use crate::bench::{other_work, page};
 
 /// Relative to both pages.
 pub(super) const CHART_FILE: &str = "docs/images/pauses.svg";
@@ -132,31 +132,34 @@ pub(super) fn details(all: &[&Measurement]) -> String {
         }
     }
 
-    let Some((median, max)) = page::median_and_max(all.iter().map(|run| run.other_work_percent))
-    else {
-        return "No results yet.".to_owned();
-    };
-    let lab_builds: BTreeSet<&str> = all.iter().map(|run| run.lab_build.as_str()).collect();
-    format!(
-        "{writes}\n\n{hosts}\n\n{}\nThe load average includes the benchmark. Other work took \
-         {median} % of the cores in the median run, and at most {max} %.\nBuild of the lab, with \
-         its proxies and librdkafka: {}.",
-        page::describe_conditions(all),
-        Vec::from_iter(lab_builds).join(", ")
-    )
+    match conditions(all) {
+        Some(conditions) => format!("{writes}\n\n{hosts}\n\n{conditions}"),
+        None => page::NO_RESULTS.to_owned(),
+    }
 }
 
-fn cell(pauses: impl Iterator<Item = Pause>) -> String {
+/// Describes the machine and the builds. Returns `None` if there are no runs.
+pub(super) fn conditions(all: &[&Measurement]) -> Option<String> {
+    let other_work = other_work::describe(all.iter().map(|run| run.other_work_percent))?;
+    let lab_builds: BTreeSet<&str> = all.iter().map(|run| run.lab_build.as_str()).collect();
+    Some(format!(
+        "{}\n{other_work}\nBuild of the lab, with its proxies and librdkafka: {}.",
+        page::describe_conditions(all),
+        Vec::from_iter(lab_builds).join(", ")
+    ))
+}
+
+pub(super) fn cell(pauses: impl Iterator<Item = Pause>) -> String {
     Summary::of(pauses).map_or_else(|| "-".to_owned(), |summary| summary.to_string())
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::bench::clients::chart;
     use crate::bench::clients::plan::{PlannedRun, plan};
 
-    fn measured(run: PlannedRun) -> Measurement {
+    pub(crate) fn measured(run: PlannedRun) -> Measurement {
         let line = serde_json::json!({
             "key": run.key(), "row": run.row, "fault": run.fault, "round": run.round,
             "kafka": "4.4.0", "cores": 2, "tanist_sha256": "", "lab_build": "debug",

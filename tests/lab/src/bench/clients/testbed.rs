@@ -5,16 +5,18 @@
 
 use std::time::Duration;
 
+use serde::Deserialize;
+use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time;
 
 use super::applications::{Applications, JAVA_TOPIC, LIBRDKAFKA_TOPIC, PARTITIONS};
-use super::measurement::Measurement;
-use super::other_work::CpuTicks;
+use super::measurement::{Loss, Measurement, RequestTimes};
 use super::plan::{BrokerFault, ClusterKind, PlannedRun, Row};
 use crate::admin::is_fully_in_sync;
 use crate::bench::environment::BenchEnvironment;
-use crate::client::RawProducer;
+use crate::bench::other_work::CpuTicks;
+use crate::client::{BatchLoad, RawProducer, Traffic};
 use crate::folder::Folder;
 use crate::trio::Trio;
 use crate::wait::Wait;
@@ -25,7 +27,7 @@ use crate::{
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{TopicPartition, TopicView};
 use tanist_model::finding::FindingKind;
-use tanist_model::record::Body;
+use tanist_model::record::{FailoverStage, TimelineEntry};
 use tanist_model::timeouts;
 
 /// The broker that fails, unless a host is lost.
@@ -145,6 +147,7 @@ impl Testbed {
         // On a real disk, as in production. It must outlive the processes that write to it.
         let folder = Folder::make(None, None)?;
         let _crowd = self.start_crowd(run.fault);
+        let batch_load = self.start_batch_load(run.fault).await?;
         let (mut applications, trio) = futures::future::try_join(
             Applications::start(&self.cluster, run),
             self.start_trio(run, &folder, environment),
@@ -174,15 +177,31 @@ impl Testbed {
         let conditions = environment.conditions(trio.is_some());
         let ticks = CpuTicks::read()?;
         applications.reset();
-        self.inject(run, host)?;
+        if let Some(load) = &batch_load {
+            load.kill_leader_ahead_of(&self.cluster, run.slow_follower())
+                .await?;
+            self.to_heal = Some(Fault::kill(BatchLoad::LEADER));
+        } else {
+            self.inject(run, host)?;
+        }
+
         let pauses = applications
             .watch(trio.as_ref(), environment.watch_time)
             .await?;
         let other_work_percent = CpuTicks::read()?.other_work_percent_since(ticks);
 
         // A run in which Tanist no longer answers must count too.
-        let findings = match &trio {
-            Some(trio) => findings(trio, next_host(host).0).await.ok(),
+        let records = match &trio {
+            Some(trio) => audit_records::list_since(trio, next_host(host).0, 0)
+                .await
+                .ok(),
+            None => None,
+        };
+        let loss = match batch_load {
+            Some(load) => Some(Loss::of(
+                &load.finish(&self.cluster).await?,
+                run.slow_follower(),
+            )),
             None => None,
         };
 
@@ -193,13 +212,16 @@ impl Testbed {
             run,
             conditions,
             tanist_sha256: environment.program_sha256.clone(),
+            baseline_commit: environment.baseline_commit.clone(),
             lab_build: LAB_BUILD.to_owned(),
             other_work_percent,
             runs_before,
             victim,
             lost_trio_leader,
             pauses,
-            findings,
+            findings: records.as_deref().map(findings),
+            request: records.iter().flatten().find_map(request_times),
+            loss,
         })
     }
 
@@ -222,7 +244,7 @@ impl Testbed {
             BrokerFault::HostLost | BrokerFault::ControllerHostLost => {
                 return self.cluster.lose_host(host).map(|_| ());
             }
-            BrokerFault::Kill | BrokerFault::KillLarge => "kill b1",
+            BrokerFault::Kill | BrokerFault::KillLarge | BrokerFault::KillWithLag => "kill b1",
             BrokerFault::Hang => "hang b1",
             BrokerFault::DiskFreeze | BrokerFault::DiskFreezeCrowded => "disk-freeze b1",
             BrokerFault::ReplicationFreeze => "replication-freeze b1",
@@ -238,6 +260,18 @@ impl Testbed {
         // The command may kill the broker, which healing the fault does not undo.
         self.to_heal = (run.row != Row::Isolate).then_some(fault);
         Ok(())
+    }
+
+    /// Returns `None` if the fault needs no acks=1 traffic.
+    async fn start_batch_load(&self, fault: BrokerFault) -> Result<Option<BatchLoad>, LabError> {
+        if fault != BrokerFault::KillWithLag {
+            return Ok(None);
+        }
+
+        let topic = format!("acks-1-run-{}", self.runs);
+        BatchLoad::start(&self.cluster, &topic, Traffic::FOR_LAG)
+            .await
+            .map(Some)
     }
 
     fn start_crowd(&self, fault: BrokerFault) -> JoinSet<()> {
@@ -363,15 +397,35 @@ async fn make_leader(trio: &Trio, wanted: u8) -> Result<(), LabError> {
     }
 }
 
-async fn findings(trio: &Trio, node: u8) -> Result<Vec<(BrokerId, FindingKind)>, LabError> {
-    let mut findings = Vec::new();
-    for entry in audit_records::read_since(trio, node, 0).await? {
-        if let Body::IncidentOpened(found)
-        | Body::FailedAgain(found)
-        | Body::IncidentReclassified { to: found, .. } = entry.record.body
-        {
-            findings.push((found.broker, found.kind));
-        }
-    }
-    Ok(findings)
+/// Reads single fields, because the records of a baseline can have an older format.
+fn findings(entries: &[Value]) -> Vec<(BrokerId, FindingKind)> {
+    entries
+        .iter()
+        .filter_map(|entry| {
+            let found = [
+                "incident_opened",
+                "failed_again",
+                "incident_reclassified/to",
+            ]
+            .iter()
+            .find_map(|path| entry.pointer(&format!("/record/body/{path}")))?;
+            let broker = BrokerId::deserialize(found.get("broker")?).ok()?;
+            let kind = FindingKind::deserialize(found.get("kind")?).ok()?;
+            Some((broker, kind))
+        })
+        .collect()
+}
+
+/// Returns `None` unless the entry is the outcome of a plan whose first step was done.
+fn request_times(entry: &Value) -> Option<RequestTimes> {
+    let outcome = entry.pointer("/record/body/outcome")?;
+    outcome.pointer("/steps/0/status/done")?;
+
+    let timeline = Vec::<TimelineEntry>::deserialize(outcome.get("timeline")?).ok()?;
+    let [sent, answered] = [FailoverStage::Sent(1), FailoverStage::Answered(1)]
+        .map(|stage| timeline.iter().rfind(|mark| mark.stage == stage));
+    Some(RequestTimes {
+        sent_ms: sent?.after_us / 1_000,
+        answered_ms: answered?.after_us / 1_000,
+    })
 }

@@ -3,6 +3,7 @@
 
 use std::fs;
 
+use super::page;
 use crate::LabError;
 
 /// CPU times of all cores together, in clock ticks.
@@ -59,6 +60,15 @@ impl CpuTicks {
         let idle_or_own = (self.idle + self.own).saturating_sub(earlier.idle + earlier.own);
         total.saturating_sub(idle_or_own) * 100 / total.max(1)
     }
+}
+
+/// Says how busy the machine was during some runs. Returns `None` if there are no runs.
+pub(super) fn describe(percents: impl Iterator<Item = u64>) -> Option<String> {
+    let (median, max) = page::median_and_max(percents)?;
+    Some(format!(
+        "The load average includes the benchmark. Other work took {median} % of the cores in the \
+         median run, and at most {max} %."
+    ))
 }
 
 fn sum_fields(text: &str, first: usize, count: usize) -> u64 {
