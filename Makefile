@@ -88,9 +88,9 @@ simulate: scenarios checked ## plays all scenarios and random worlds (SEEDS=1000
 injected-bugs: release ## finds out which check reports which injected bug, and writes docs/injected-bugs.md
 	$(TARGET)/release/tanist simulate --injected-bugs simulations --seeds $(or $(SEEDS),40) --report docs/injected-bugs.md
 
-differential: setup ## records how real Kafka 4.4.0, 4.3.1, 4.1.0 and 3.9.1 behave, for the simulated one; can be continued
+differential: setup ## records how real Kafka 3.9 to 4.4 behave, for the simulated one; can be continued
 	cargo build --locked --workspace
-	$(TARGET)/debug/tanist-lab differential --kafka 4.4.0,4.3.1,4.1.0,3.9.1 --record tests/fixtures/kafka_behaviour
+	$(TARGET)/debug/tanist-lab differential --kafka 4.4.0,4.3.1,4.2.0,4.1.0,4.0.0,3.9.1 --record tests/fixtures/kafka_behaviour
 
 deny: ## checks licences and sources of the dependencies
 	@command -v cargo-deny >/dev/null || cargo install --quiet --locked cargo-deny

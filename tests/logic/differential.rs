@@ -16,7 +16,7 @@ use tanist_sim::differential::{
     Action, CellBatch, InitialState, Recording, allowed_difference, table,
 };
 
-const RELEASES: [&str; 4] = ["4.4.0", "4.3.1", "4.1.0", "3.9.1"];
+const RELEASES: [&str; 6] = ["4.4.0", "4.3.1", "4.2.0", "4.1.0", "4.0.0", "3.9.1"];
 /// Random times differ between seeds. The results must not.
 const SEEDS: u64 = if cfg!(feature = "soak") { 3 } else { 1 };
 
@@ -81,8 +81,18 @@ fn model_matches_kafka_4_3_1() {
 }
 
 #[test]
+fn model_matches_kafka_4_2_0() {
+    check_release("4.2.0");
+}
+
+#[test]
 fn model_matches_kafka_4_1_0() {
     check_release("4.1.0");
+}
+
+#[test]
+fn model_matches_kafka_4_0_0() {
+    check_release("4.0.0");
 }
 
 #[test]

@@ -27,6 +27,7 @@ mod log_dirs;
 mod lost_host;
 mod proxy;
 mod racks;
+mod releases;
 mod repeated_requests;
 mod replicas;
 mod restarts;
@@ -306,6 +307,20 @@ const MANY_LAST_COPIES: Group = Group {
     ..LAST_COPY
 };
 
+const KAFKA_4_0: Group = Group {
+    name: "kafka-4.0",
+    cluster: || releases::cluster("4.0.0"),
+    trio: |_| mode_auto(),
+    cases: &[case!(releases::kafka_4_0_gets_fast_failovers)],
+};
+
+const KAFKA_4_2: Group = Group {
+    name: "kafka-4.2",
+    cluster: || releases::cluster("4.2.0"),
+    trio: |_| mode_auto(),
+    cases: &[case!(releases::kafka_4_2_gets_fast_failovers)],
+};
+
 /// Such a cluster needs root.
 fn freezable_disks(brokers: i32) -> ClusterOptions {
     ClusterOptions {
@@ -341,6 +356,8 @@ fn main() -> ExitCode {
         LAST_COPY_AFTER_FAILOVER,
         FENCED_LAST_COPY,
         MANY_LAST_COPIES,
+        KAFKA_4_0,
+        KAFKA_4_2,
     ] {
         runner.add_group(group);
     }

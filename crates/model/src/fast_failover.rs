@@ -57,8 +57,12 @@ pub struct KafkaRelease(pub i16);
 impl KafkaRelease {
     /// Kafka 3.9.
     pub const V3_9: Self = Self(21);
+    /// Kafka 4.0.
+    pub const V4_0: Self = Self(25);
     /// Kafka 4.1.
     pub const V4_1: Self = Self(27);
+    /// Kafka 4.2.
+    pub const V4_2: Self = Self(29);
     /// Kafka 4.3.
     pub const V4_3: Self = Self(30);
     /// Kafka 4.4.
@@ -67,10 +71,12 @@ impl KafkaRelease {
     /// own controller code.
     pub const CONFLUENT: Self = Self(-1);
 
-    /// `make differential` has recorded what each of these does with the request.
-    pub const TESTED: [(Self, &str); 4] = [
+    /// `make differential` has recorded what each of these does with the request. Oldest first.
+    pub const TESTED: [(Self, &str); 6] = [
         (Self::V3_9, "3.9"),
+        (Self::V4_0, "4.0"),
         (Self::V4_1, "4.1"),
+        (Self::V4_2, "4.2"),
         (Self::V4_3, "4.3"),
         (Self::V4_4, "4.4"),
     ];

@@ -371,7 +371,7 @@ impl Kafka {
             .filter(|broker| !state.removing.contains(broker))
             .count();
         if factor_change == ReplicationFactorChange::Forbidden
-            && self.version != Version::V3_9
+            && self.version >= Version::V4_1
             && current_count != wanted.len()
         {
             return Err(ResponseError::InvalidReplicationFactor);

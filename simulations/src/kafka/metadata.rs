@@ -135,9 +135,9 @@ impl Kafka {
     ///
     /// Brokers that read the log have a change within [`timing::METADATA_DELAY`]. The model treats
     /// this as immediate, because a copy of the topology for each change would be expensive.
-    /// Brokers of 3.9 need up to 0.5 s, so they get a copy.
+    /// Brokers before 4.1 need up to 0.5 s, so they get a copy.
     pub(super) fn save_stale_views(&mut self) {
-        let delayed = self.version == Version::V3_9;
+        let delayed = self.version < Version::V4_1;
         let needs_view = |broker: &Broker| {
             let is_late = delayed
                 || broker.reading_metadata_since.is_none()

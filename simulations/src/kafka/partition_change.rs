@@ -204,7 +204,7 @@ impl<'a> PartitionChange<'a> {
             .count();
         let complete = match self.kafka.version {
             // KAFKA-15665: the ISR must contain the whole new list.
-            Version::V3_9 | Version::V4_1 => all_of(&replicas),
+            Version::V3_9 | Version::V4_0 | Version::V4_1 | Version::V4_2 => all_of(&replicas),
             // KAFKA-19975: the ISR must contain all added replicas, and the whole new list only if
             // it is shorter.
             Version::V4_3 | Version::V4_4 | Version::Next => {

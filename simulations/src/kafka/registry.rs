@@ -102,12 +102,12 @@ impl Kafka {
 
     fn register_backoff(&self, attempt: u32) -> Duration {
         match self.version {
-            Version::V3_9 => {
+            Version::V3_9 | Version::V4_0 => {
                 let backoff =
                     timing::REGISTER_BACKOFF.saturating_mul(2_u32.saturating_pow(attempt));
                 backoff.min(self.settings.session_timeout)
             }
-            Version::V4_1 | Version::V4_3 | Version::V4_4 | Version::Next => {
+            Version::V4_1 | Version::V4_2 | Version::V4_3 | Version::V4_4 | Version::Next => {
                 self.settings.heartbeat_interval
             }
         }
@@ -130,7 +130,7 @@ impl Kafka {
                 .plus(self.settings.session_timeout);
         match self.version {
             Version::V3_9 => active && registration.fence == FenceState::Unfenced,
-            Version::V4_1 | Version::V4_3 | Version::V4_4 | Version::Next => active,
+            _ => active,
         }
     }
 

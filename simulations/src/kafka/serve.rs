@@ -142,7 +142,7 @@ impl Kafka {
                 );
             }
             ClusterRequest::Shared(Request::CheckReplica { .. })
-                if self.version == Version::V3_9 =>
+                if self.version < Version::V4_1 =>
             {
                 self.answer(
                     socket,

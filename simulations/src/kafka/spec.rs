@@ -57,8 +57,12 @@ pub struct WriteRate {
 pub enum Version {
     /// 3.9.1: no ELR, clients do not see fenced brokers.
     V3_9,
+    /// 4.0.0: clients see fenced brokers. ELR is off, as in a new cluster of this release.
+    V4_0,
     /// 4.1.0: ELR, `AllowReplicationFactorChange` (KIP-860).
     V4_1,
+    /// 4.2.0: `make differential` shows no difference from 4.1.
+    V4_2,
     /// 4.3.1: like 4.1, but reassignments complete as in KAFKA-19975, and log directories can be
     /// cordoned (KIP-1066).
     V4_3,
@@ -73,7 +77,9 @@ impl Version {
     pub fn from_release(release: &str) -> Option<Self> {
         let all = [
             ("3.9.", Self::V3_9),
+            ("4.0.", Self::V4_0),
             ("4.1.", Self::V4_1),
+            ("4.2.", Self::V4_2),
             ("4.3.", Self::V4_3),
             ("4.4.", Self::V4_4),
         ];
@@ -86,7 +92,9 @@ impl Version {
     pub fn release(self) -> KafkaRelease {
         match self {
             Self::V3_9 => KafkaRelease::V3_9,
+            Self::V4_0 => KafkaRelease::V4_0,
             Self::V4_1 => KafkaRelease::V4_1,
+            Self::V4_2 => KafkaRelease::V4_2,
             Self::V4_3 => KafkaRelease::V4_3,
             Self::V4_4 => KafkaRelease::V4_4,
             Self::Next => KafkaRelease(99),
@@ -100,8 +108,10 @@ impl Version {
 
     pub(super) fn metadata_delay(self) -> timing::Range {
         match self {
-            Self::V3_9 => timing::METADATA_DELAY_3_9,
-            Self::V4_1 | Self::V4_3 | Self::V4_4 | Self::Next => timing::METADATA_DELAY,
+            Self::V3_9 | Self::V4_0 => timing::METADATA_DELAY_3_9,
+            Self::V4_1 | Self::V4_2 | Self::V4_3 | Self::V4_4 | Self::Next => {
+                timing::METADATA_DELAY
+            }
         }
     }
 }
@@ -135,7 +145,7 @@ impl Settings {
             controller_socket_timeout: Duration::from_secs(30),
             connection_setup_timeout: Duration::from_secs(10),
             min_isr: 2,
-            elr: version != Version::V3_9,
+            elr: version >= Version::V4_1,
             auto_rebalance: true,
             rebalance_interval: Duration::from_secs(300),
             unclean_election: false,

@@ -401,7 +401,7 @@ fn step_of_an_old_term_sends_no_request() {
 
 #[test]
 fn removed_broker_leaves_the_isr_but_stays_a_replica() {
-    for version in [Version::V3_9, Version::V4_1, Version::V4_3] {
+    for version in [Version::V3_9, Version::V4_0, Version::V4_1, Version::V4_3] {
         let mut bench = ActuatorTest::new(version);
         bench
             .kafka

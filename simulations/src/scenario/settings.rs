@@ -193,8 +193,8 @@ impl WorldSettings {
     ///
     /// Errors: what was expected instead.
     pub(super) fn check_elr(&self, keys: &BTreeSet<&str>) -> Result<(), String> {
-        if self.version == Version::V3_9 && self.elr && keys.contains("elr") {
-            return Err("no elr=on, because eligible leader replicas need Kafka 4.0".to_owned());
+        if self.version < Version::V4_1 && self.elr && keys.contains("elr") {
+            return Err("no elr=on, because eligible leader replicas need version=4.1".to_owned());
         }
         Ok(())
     }
@@ -260,11 +260,13 @@ impl WorldSettings {
             "version" => {
                 self.version = match value {
                     "3.9" => Version::V3_9,
+                    "4.0" => Version::V4_0,
                     "4.1" => Version::V4_1,
+                    "4.2" => Version::V4_2,
                     "4.3" => Version::V4_3,
                     "4.4" => Version::V4_4,
                     "next" => Version::Next,
-                    _ => return Err("3.9, 4.1, 4.3, 4.4 or next".to_owned()),
+                    _ => return Err("3.9, 4.0, 4.1, 4.2, 4.3, 4.4 or next".to_owned()),
                 }
             }
             "fast-failover" => {
@@ -349,7 +351,9 @@ impl fmt::Display for WorldSettings {
 
         match self.version {
             Version::V3_9 => f.write_str(" version=3.9")?,
+            Version::V4_0 => f.write_str(" version=4.0")?,
             Version::V4_1 => f.write_str(" version=4.1")?,
+            Version::V4_2 => f.write_str(" version=4.2")?,
             Version::V4_3 => {}
             Version::V4_4 => f.write_str(" version=4.4")?,
             Version::Next => f.write_str(" version=next")?,

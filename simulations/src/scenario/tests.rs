@@ -77,8 +77,8 @@ fn error_names_line_word_and_expectation() {
         ),
         (
             "world elr=on version=3.9\n",
-            "line 1: \"elr=on\": expected no elr=on, because eligible leader replicas need Kafka \
-             4.0",
+            "line 1: \"elr=on\": expected no elr=on, because eligible leader replicas need \
+             version=4.1",
         ),
         (
             "world\n\nkill b1,b2,b1\n",

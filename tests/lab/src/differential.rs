@@ -163,7 +163,7 @@ async fn run_batches(
 fn simulated_version(kafka: &str) -> Result<Version, LabError> {
     Version::from_release(kafka).ok_or_else(|| {
         LabError::Usage(format!(
-            "the simulator has no model of Kafka {kafka}: use 4.4, 4.3, 4.1 or 3.9"
+            "the simulator has no model of Kafka {kafka}: use a release from 3.9 to 4.4"
         ))
     })
 }
