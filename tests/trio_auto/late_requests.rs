@@ -1,22 +1,25 @@
-//! A failover must cost no replica, even if a broker could pass its request on late.
+//! A failover must cost no replica, even if a broker could pass its request on late. The exception
+//! is a broker that freezes with the request: Tanist must then report and repair each loss.
 //!
 //! Tanist adds lost replicas again, so it is not enough that all are there in the end. The cases
 //! watch them all the time.
 
 use std::convert::Infallible;
+use std::fs;
 use std::future::Future;
 use std::time::Duration;
 
 use tanist::adapters::clock;
 use tanist_lab::trio::NODE_IDS;
-use tanist_lab::{BrokerId, Fault, FaultKind};
+use tanist_lab::{BrokerId, ClusterOptions, Fault, FaultKind, HaproxyOptions};
+use tanist_model::fast_failover::FastFailover;
 use tanist_model::ids::NodeId;
 use tanist_model::operator::AuditEntry;
 use tanist_model::operator::view::StatusView;
 use tanist_model::plan::Action;
 use tanist_model::record::{Body, StepStatus};
 
-use crate::replicas::{Replicas, await_replicas, replicas};
+use crate::replicas::{Replicas, await_no_open_request, await_replicas, replicas};
 use crate::testbed::{LoadedTopic, PATIENCE, Testbed, VICTIM, intents, until};
 
 const ROUNDS: usize = 10;
@@ -31,6 +34,15 @@ const LONG: Duration = Duration::from_secs(70);
 const DELAY_MAX: Duration = Duration::from_secs(4);
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
+
+/// What happens to Tanist's connection while a frozen broker holds the request and its cancel.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Connection {
+    StaysOpen,
+    IsReset,
+    /// The cluster's haproxy ends it.
+    TimesOut,
+}
 
 pub(crate) async fn cut_off_broker_costs_no_replica(testbed: &Testbed) {
     kill_during_cut(testbed, "late", BrokerId(2), UNTIL_FENCED).await;
@@ -50,10 +62,33 @@ pub(crate) async fn cuts_of_any_length_cost_no_replica(testbed: &Testbed) {
     }
 }
 
-pub(crate) async fn broker_that_freezes_with_the_request_costs_no_replica(testbed: &Testbed) {
+pub(crate) async fn race_with_a_frozen_broker_is_repaired(testbed: &Testbed) {
     for round in 1..=ROUNDS {
-        freeze_with_request(testbed, &format!("late-frozen-{round}")).await;
-        forget_pauses(testbed).await;
+        force_race(
+            testbed,
+            &format!("late-frozen-{round}"),
+            Connection::StaysOpen,
+        )
+        .await;
+    }
+}
+
+pub(crate) async fn race_with_a_reset_connection_is_repaired(testbed: &Testbed) {
+    force_race(testbed, "late-reset", Connection::IsReset).await;
+}
+
+pub(crate) async fn race_behind_haproxy_is_repaired(testbed: &Testbed) {
+    force_race(testbed, "late-haproxy", Connection::TimesOut).await;
+}
+
+/// Returns a cluster whose proxy ends an idle connection before Kafka fences a frozen broker.
+pub(crate) fn cluster_with_short_idle_timeout() -> ClusterOptions {
+    ClusterOptions {
+        haproxy: Some(HaproxyOptions {
+            idle_timeout: SHORT,
+            ..HaproxyOptions::default()
+        }),
+        ..ClusterOptions::default()
     }
 }
 
@@ -105,58 +140,148 @@ async fn kill_during_cut(testbed: &Testbed, name: &str, cut_off: BrokerId, cut_f
     testbed.end(loaded).await;
 }
 
-/// Freezes a broker after it has passed Tanist's checks, and before it reads the request. It passes
-/// the request on when Kafka has taken it out of the ISRs, so Kafka begins to remove the replicas
-/// of the victim.
-///
-/// The cancel then races with the broker's return to the ISRs, and sometimes loses
-/// (docs/failures.md). The controller's log shows this race as a reassignment that is completed
-/// between the request and the cancel. Any other loss is a new fault.
-async fn freeze_with_request(testbed: &Testbed, name: &str) {
+/// Forces the race that can cost the victim its replicas (docs/failures.md), and prints how many it
+/// has cost. Tanist must report them and bring them back. No record and no other replica may be lost.
+async fn force_race(testbed: &Testbed, name: &str, connection: Connection) {
     let loaded = testbed.load_topic(name).await;
-    let hold = |holds| {
-        NODE_IDS.map(|node| {
-            testbed
-                .cluster
-                .hold_reassignments(NodeId(node.into()), holds)
-        })
-    };
-    keeps_replicas(testbed, async {
-        hold(true);
-        let kill = Fault::kill(VICTIM);
-        testbed.cluster.inject(&kill).unwrap();
-        let holder = until("the request to be on its way", async || {
-            testbed.cluster.held_reassignment()
-        })
-        .await;
-        let stop = Fault::hang(holder);
-        let began = testbed.cluster.inject(&stop).unwrap();
-        hold(false);
+    let before = replicas(&testbed.cluster.topics().await.unwrap());
 
-        let names_holder = |status: &StatusView| {
-            let mut open = status
-                .incidents
-                .iter()
-                .flat_map(|incident| &incident.open_requests);
-            open.any(|request| request.held_by.contains(&holder))
-        };
-        testbed
-            .await_status(
-                "status to name the broker that holds the request",
-                names_holder,
-            )
-            .await;
-
-        tokio::time::sleep_until((began + UNTIL_FENCED).into()).await;
-        testbed.cluster.heal(&stop).unwrap();
+    let holder = freeze_with_request(testbed, connection).await;
+    if connection == Connection::StaysOpen {
         await_late_answer(testbed, &loaded).await;
-        testbed.cluster.heal(&kill).unwrap();
+    }
+
+    // Tanist cannot repair anything while the victim is dead, so this reading misses no loss.
+    let after = await_end_of_race(testbed, holder).await;
+    let mut lost = Vec::new();
+    for (id, list) in &before {
+        for broker in list.iter().filter(|broker| !after[id].contains(broker)) {
+            assert_eq!(*broker, VICTIM.0, "{id:?} has lost another replica");
+            lost.push(id);
+        }
+    }
+    println!(
+        "{name}: {} of {} partitions have lost a replica",
+        lost.len(),
+        before.len()
+    );
+    if !lost.is_empty() {
+        await_alert_about_loss(testbed).await;
+    }
+
+    let repair = async {
+        testbed.cluster.restart(VICTIM).await.unwrap();
+        let began = clock::now();
+        await_no_open_request(testbed).await;
+        await_replicas(testbed, &before).await;
+        println!(
+            "{name}: all is as before {:?} after the restart",
+            began.elapsed()
+        );
+        testbed.await_calm().await;
+    };
+    tokio::select! {
+        () = repair => {}
+        never = watch_replicas(testbed, &after) => match never {},
+    }
+
+    if lost.is_empty() {
+        assert_no_repair(testbed, &loaded).await;
+    }
+    for (topic, index) in lost {
+        assert!(
+            has_stray_folder(testbed, topic, *index),
+            "the alert names a folder of {topic}-{index} that does not exist"
+        );
+    }
+    let status = testbed.await_status("the status", |_| true).await;
+    assert_eq!(status.fast_failover, FastFailover::Tested);
+
+    testbed.end(loaded).await;
+    forget_pauses(testbed).await;
+}
+
+/// Kills the victim, and freezes another broker after it has passed Tanist's checks and before it
+/// reads the request. That broker continues when Kafka has taken it out of the ISRs, so the request
+/// begins to remove the replicas of the victim. Returns that broker.
+async fn freeze_with_request(testbed: &Testbed, connection: Connection) -> BrokerId {
+    let cluster = &testbed.cluster;
+    let hold = |holds| NODE_IDS.map(|node| cluster.hold_reassignments(NodeId(node.into()), holds));
+
+    hold(true);
+    cluster.inject(&Fault::kill(VICTIM)).unwrap();
+    let holder = until("the request to be on its way", async || {
+        cluster.held_reassignment()
     })
     .await;
+    let stop = Fault::hang(holder);
+    let began = cluster.inject(&stop).unwrap();
+    hold(false);
 
-    assert_no_repair(testbed, &loaded).await;
-    println!("{name}: all replicas kept");
-    testbed.end(loaded).await;
+    let names_holder = |status: &StatusView| {
+        let mut open = status
+            .incidents
+            .iter()
+            .flat_map(|incident| &incident.open_requests);
+        open.any(|request| request.held_by.contains(&holder))
+    };
+    testbed
+        .await_status(
+            "status to name the broker that holds the request",
+            names_holder,
+        )
+        .await;
+
+    let reset = Fault::client_cut(holder);
+    if connection == Connection::IsReset {
+        cluster.inject(&reset).unwrap();
+    }
+
+    tokio::time::sleep_until((began + UNTIL_FENCED).into()).await;
+    for fault in [&reset, &stop] {
+        cluster.heal(fault).unwrap();
+    }
+    holder
+}
+
+/// Returns all replicas once `holder` is in sync again, which completes each removal that was not
+/// cancelled.
+async fn await_end_of_race(testbed: &Testbed, holder: BrokerId) -> Replicas {
+    until("the frozen broker to be in sync again", async || {
+        let topics = testbed.cluster.topics().await.ok()?;
+        // Metadata with the victim in an ISR is from before the freeze.
+        let is_in_sync = topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .all(|partition| {
+                partition.isr.contains(&holder.0) && !partition.isr.contains(&VICTIM.0)
+            });
+        is_in_sync.then(|| replicas(&topics))
+    })
+    .await
+}
+
+async fn await_alert_about_loss(testbed: &Testbed) {
+    let key = format!("lost-replicas-{VICTIM}");
+    let began = clock::now();
+    testbed
+        .await_status("the alert about the lost replicas", |status| {
+            status.alerts.iter().any(|alert| {
+                alert.key == key
+                    && alert.needs_person()
+                    && alert.details.concat().contains("-stray")
+            })
+        })
+        .await;
+    println!("{key} after {:?}", began.elapsed());
+}
+
+fn has_stray_folder(testbed: &Testbed, topic: &str, index: i32) -> bool {
+    let log_dir = format!("node-{}/disk/data-1", VICTIM.0);
+    fs::read_dir(testbed.cluster.folder().join(log_dir))
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .any(|name| name.starts_with(&format!("{topic}-{index}.")) && name.ends_with("-stray"))
 }
 
 /// The metadata cannot always be read during the faults. A loss at such a time would still need a

@@ -84,7 +84,8 @@ const THREE_BROKERS: Group = Group {
         case!(replicas::three_crashes_in_a_row_keep_all_replicas),
         case!(late_requests::cut_off_broker_costs_no_replica).quick(),
         case!(late_requests::cuts_of_any_length_cost_no_replica),
-        case!(late_requests::broker_that_freezes_with_the_request_costs_no_replica),
+        case!(late_requests::race_with_a_frozen_broker_is_repaired),
+        case!(late_requests::race_with_a_reset_connection_is_repaired),
         case!(replicas::random_faults_leave_nothing_behind),
         case!(limits::two_dead_brokers_of_three_need_a_person),
         case!(limits::topics_with_little_redundancy_lose_nothing),
@@ -274,6 +275,13 @@ const REPEATS: Group = Group {
     cases: &[case!(repeated_requests::repeated_failover_costs_no_replica)],
 };
 
+const IDLE_TIMEOUT: Group = Group {
+    name: "idle-timeout",
+    cluster: late_requests::cluster_with_short_idle_timeout,
+    trio: |_| mode_auto(),
+    cases: &[case!(late_requests::race_behind_haproxy_is_repaired)],
+};
+
 /// Each of these cases needs a cluster without topics.
 const LAST_COPY: Group = Group {
     name: "last-copy",
@@ -351,6 +359,7 @@ fn main() -> ExitCode {
         ZONES,
         RESET_CLIENTS,
         REPEATS,
+        IDLE_TIMEOUT,
         LAST_COPY,
         LAST_COPY_KAFKA_3,
         LAST_COPY_AFTER_FAILOVER,
