@@ -263,6 +263,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 | Fact::Unavailable { .. }
                 | Fact::LogDirs(_)
                 | Fact::Offsets(_)
+                | Fact::FreshLogEnds(_)
                 | Fact::Quorum(_)
                 | Fact::Reassignments { .. }
                 | Fact::Topology(_) => false,

@@ -12,7 +12,7 @@ use tanist_model::record::{
 
 use super::choices::{ChoicesText, SUMMARY_LINES_MAX};
 use super::cost::writes_text;
-use super::formatting::{TopicNames, count_text, join_sentences, precise_duration_text, utc_text};
+use super::formatting::{TopicNames, join_sentences, precise_duration_text, utc_text};
 use super::history::{outcome_lines, summary};
 use super::sentences;
 use crate::{Text, text};

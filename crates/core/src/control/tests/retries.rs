@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::fixtures::{auto, failed_over, failing_over, policy, quick_failback};
+use super::fixtures::{auto, failed_over, failing_over, quick_failback};
 use super::world::World;
 use crate::control::event::Event;
 use crate::control::timing::TICK_INTERVAL;
 use crate::decide::fixture::partition;
-use crate::decide::policy::{Limits, Mode, Policy};
+use crate::decide::policy::{Limits, Mode};
 use tanist_model::ids::BrokerId;
 use tanist_model::record::{NotSentReason, OutcomeStatus, StepRefusal, StepStatus};
 
