@@ -409,12 +409,15 @@ pub(super) fn table_text(table: &Table) -> String {
 /// run when it is pasted. The following lines are indented by two more spaces.
 pub(super) fn wrap(line: &(impl ToText + ?Sized), style: Style) -> Text {
     let line = line.to_text();
-    let indent: String = line
-        .plain()
-        .chars()
-        .take_while(|letter| *letter == ' ')
-        .collect();
+    let plain = line.plain();
+    let indent: String = plain.chars().take_while(|letter| *letter == ' ').collect();
     let width = usize::from(style.width.max(20));
+
+    // The row of a table must keep the spaces between its columns.
+    if plain.chars().count() <= width && !plain.ends_with(' ') {
+        return line + "\n";
+    }
+
     let mut text = indent.to_text();
     let mut column = indent.len();
 
