@@ -388,14 +388,18 @@ pub fn is_failing(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bo
 /// unreachable, and either refuses connections or was fenced.
 pub fn has_exited(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = votes::count_votes(broker, snapshot, policy);
-    votes.confirmed_unreachable()
-        && (votes.mostly_refused() || !snapshot.topology.is_active(broker))
+    let may_be_a_proxy = votes.needs_second_sign() && !votes::is_lagging(broker, snapshot, policy);
+    let refuses = votes.mostly_refused() && !may_be_a_proxy;
+
+    votes.confirmed_unreachable() && (refuses || !snapshot.topology.is_active(broker))
 }
 
 /// Returns `true` if the broker refuses connections, and no longer follows the metadata log. Unlike
-/// in [`has_exited`], a frozen process that Kafka has fenced does not count.
+/// in [`has_exited`], a frozen process that Kafka has fenced does not count. Nor does any
+/// broker behind a proxy, which closes connections to a frozen process just as to a dead one.
 pub fn seems_dead(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    is_crashed(&broker_evidence(broker, snapshot, policy))
+    let evidence = broker_evidence(broker, snapshot, policy);
+    is_crashed(&evidence) && !evidence.votes.needs_second_sign()
 }
 
 /// Returns `true` if the broker follows the metadata log, so that it reaches the active controller,

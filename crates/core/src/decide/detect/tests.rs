@@ -3,7 +3,7 @@
 use expect_test::{Expect, expect};
 
 use super::{awaiting_topology, detect};
-use crate::decide::fixture::{PLAIN, REFUSED, parse};
+use crate::decide::fixture::{PLAIN, REFUSED, crashed, parse, refused};
 use tanist_model::ids::BrokerId;
 
 /// Returns one line for each finding.
@@ -395,4 +395,19 @@ fn newer_metadata_is_awaited_after_a_refused_connection() {
     assert!(awaiting("single-source\ntopology-age 60ms\n").is_empty());
     let long = "n1 sees b1 refused 1s\nn2 sees b1 refused 1s\nsingle-source\ntopology-age 2s\n";
     assert!(awaiting(long).is_empty());
+}
+
+#[test]
+fn closed_connections_do_not_prove_the_end_of_a_process() {
+    let broker = BrokerId(1);
+    let closed = "n1 sees b1 closed 400ms\nn2 sees b1 closed 400ms\n";
+
+    let (snapshot, policy) = parse(&refused(closed));
+    assert!(!super::has_exited(broker, &snapshot, &policy));
+
+    let (snapshot, policy) = parse(&crashed(closed));
+    assert!(!super::seems_dead(broker, &snapshot, &policy));
+
+    let (snapshot, policy) = parse(&crashed(""));
+    assert!(super::seems_dead(broker, &snapshot, &policy));
 }
