@@ -107,18 +107,21 @@ impl<N: Network> StepSender<N> {
         let mut planned: BTreeMap<BrokerId, BTreeMap<PartitionId, Option<Offset>>> =
             BTreeMap::new();
         for recovery in recoveries {
+            // A broker that was down and answers pings again may have the best copy, whether or not
+            // it would tell its log end in time.
+            let has_returned = recovery.missing.iter().any(|(broker, why)| {
+                *why != MissingCopy::NoAnswer && self.client.known.answers(*broker)
+            });
+            if has_returned {
+                return Err(ApplyError::Stale(StepRefusal::Stale));
+            }
+
             let known = recovery
                 .copies()
                 .map(|known| (known.copy.broker, Some(known.copy.log_end)));
-            // Brokers that are down are asked only if they answer pings again. A lost host would
-            // use up the lease.
             let silent = recovery
-                .missing
-                .iter()
-                .filter(|(broker, why)| {
-                    **why == MissingCopy::NoAnswer || self.client.known.answers(**broker)
-                })
-                .map(|(broker, _)| (*broker, None));
+                .missing_because(MissingCopy::NoAnswer)
+                .map(|broker| (broker, None));
             for (broker, log_end) in known.chain(silent) {
                 planned
                     .entry(broker)
