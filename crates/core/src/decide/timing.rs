@@ -34,10 +34,6 @@ pub const STOPPED_AFTER: Duration = COPIED_WITHIN.saturating_mul(3);
 /// How long the followers of a broker on trial may take to copy a record from it.
 pub const TRIAL_TIMEOUT: Duration = COPIED_WITHIN.saturating_mul(5);
 
-/// The same while the log keeps growing and no follower copies. Each moment then costs acks=1
-/// records. A follower that has asked the new leader too early needs a little over a second.
-pub const GROWING_TRIAL_TIMEOUT: Duration = COPIED_WITHIN.saturating_add(ROUND_INTERVAL);
-
 /// How long followers may need to find a few new leaders. They wait after each refused request.
 pub const SETTLES_WITHIN: Duration = COPIED_WITHIN.saturating_mul(7);
 

@@ -4,6 +4,8 @@
 //! A trial is part of the broker's replicated record, and not of the plan that began it. So it goes
 //! on if that plan gives way to a failover, or if another node becomes Tanist's leader.
 
+use std::time::Duration;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,13 +17,14 @@ use crate::decide::detect::{has_lost_followers, is_reachable};
 use crate::decide::plan::plan_undo;
 use crate::decide::readings::{IDLE_AFTER, Readings};
 use crate::decide::score::ineligible_broker;
-use crate::decide::timing::{GROWING_TRIAL_TIMEOUT, STILL_MIN, TRIAL_TIMEOUT};
+use crate::decide::timing::{COPIED_WITHIN, ROUND_INTERVAL, STILL_MIN, TRIAL_TIMEOUT};
 use tanist_model::broker_record::{BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial};
 use tanist_model::ids::{Actor, BrokerId, IncidentId, Offset, PartitionId};
 use tanist_model::observation::ProbeRequest;
 use tanist_model::plan::OriginalAssignment;
 use tanist_model::record::Body;
 use tanist_model::time::Timestamp;
+use tanist_model::timeouts::FETCH_BACKOFF;
 use tanist_model::topology::Partition;
 
 /// Records what the evidence changes about each broker with an outage. `failing` are the brokers
@@ -181,7 +184,13 @@ fn grows_alone(
     id: PartitionId,
     (uncopied, read_at): (Offset, Timestamp),
 ) -> bool {
-    let due_at = read_at.plus(GROWING_TRIAL_TIMEOUT);
+    // Each moment costs acks=1 records. But a follower that has asked the new leader too early
+    // waits for its backoff, and must not fail the trial for that.
+    let backoff = readings
+        .broker_setting(FETCH_BACKOFF)
+        .and_then(|ms| ms.parse().ok())
+        .map_or(COPIED_WITHIN, Duration::from_millis);
+    let due_at = read_at.plus(backoff.max(COPIED_WITHIN) + ROUND_INTERVAL);
     let are_all_late = followers.iter().all(|follower| {
         reading(readings, *follower, id).is_some_and(|(end, at)| end < uncopied && at >= due_at)
     });
