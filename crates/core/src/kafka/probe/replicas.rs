@@ -120,7 +120,7 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Reads log ends for a failover. An error gives an empty reading, so that it waits no longer.
+    /// Reads log ends for a failover. Errors give an empty reading, so that it waits no longer.
     pub(super) async fn probe_fresh_log_ends(
         &self,
         read: u64,
@@ -129,7 +129,13 @@ impl<N: Network> Client<N> {
     ) {
         for partitions in requests {
             self.known.count_request(follower, self.network.now());
-            let answer = self.request_offsets(follower, partitions, Vec::new()).await;
+            let mut answer = self
+                .request_offsets(follower, partitions.clone(), Vec::new())
+                .await;
+            if answer.is_none() {
+                // One broken connection must not hide a lag.
+                answer = self.request_offsets(follower, partitions, Vec::new()).await;
+            }
 
             let log_ends = answer.map(|answer| answer.log_ends).unwrap_or_default();
             let reading = FreshLogEndsReading {
