@@ -258,6 +258,32 @@ impl State {
         }
     }
 
+    /// Forgets original orders that turn out to be the temporary lists of a reassignment.
+    ///
+    /// A plan can be made just before Tanist learns of another tool's reassignment. The partition
+    /// is skipped then, but its list with both the old and the new replicas is remembered already.
+    /// Tanist would later take the old replicas for lost, and copy them back.
+    pub(super) fn forget_temporary_orders(&mut self, snapshot: &Snapshot) {
+        for id in &snapshot.reassigning {
+            let (Some(order), Some(partition)) = (
+                self.original_orders.get(id),
+                snapshot.topology.partitions.get(id),
+            ) else {
+                continue;
+            };
+
+            // A late request of Tanist looks like a reassignment too, and does cost replicas.
+            let is_untouched = order.moved_for.iter().all(|broker| {
+                let record = self.brokers.get(broker);
+                partition.isr.contains(broker)
+                    && record.is_none_or(|record| record.open_requests.is_empty())
+            });
+            if is_untouched && self.intents.is_empty() && order.replicas == partition.replicas {
+                self.original_orders.remove(id);
+            }
+        }
+    }
+
     /// Notes that a plan for a broker begins. It counts from its intent on, so that a new Raft
     /// leader does not run `isolate.command` a second time, and ends a trial that it has not begun.
     pub(super) fn begin_plan(
