@@ -12,9 +12,11 @@ use tanist_model::change::{
     ChangeCommand, ChangePlan, ChangePreview, ChangeRequest, ChangeStatus, ChangeSummary,
     ChangeView,
 };
-use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId, Person, Rack, TopicId};
-use tanist_model::observation::{Fact, Observation, TopologyReading};
-use tanist_model::operator::view::{BrokerView, StatusView};
+use tanist_model::ids::{BrokerId, LeaderEpoch, NodeId, PartitionId, Person, Rack, TopicId};
+use tanist_model::observation::{
+    Fact, MetadataLagState, Observation, Reachability, TopologyReading,
+};
+use tanist_model::operator::view::{BrokerView, ObservationView, StatusView};
 use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, UserRole};
 use tanist_model::plan::Risk;
 use tanist_model::time::{LogTime, Timestamp};
@@ -101,12 +103,17 @@ fn site(topology: Topology) -> Site {
     });
 
     monitor.with(|monitor| monitor.sample_brokers(NOW, 0, Duration::from_secs(10)));
+    let answers = ObservationView {
+        reachability: Reachability::Reachable,
+        unchanged_for: Duration::ZERO,
+        metadata_lag: MetadataLagState::CaughtUp,
+    };
     let brokers = (1..=BROKERS).map(|id| BrokerView {
         rack: rack(id),
         partitions_led: 1000,
         replicas: 3000,
         trouble: None,
-        observations: BTreeMap::new(),
+        observations: BTreeMap::from([(NodeId(1), answers)]),
         ..BrokerView::silent(BrokerId(id), Duration::ZERO)
     });
 
