@@ -6,7 +6,8 @@ use tanist_model::plan::LogEndsAge;
 use tanist_model::topology::Partition;
 
 /// Healthy followers differ by what one fetch brings: this much of the partition's traffic, or a
-/// batch of this many records. BENCHMARKS.md has the measurement.
+/// batch of this many records. A larger batch is under way too rarely to unbalance the leaders, and
+/// is worth keeping. BENCHMARKS.md has the measurement.
 const NOISE_MS: u64 = 100;
 const NOISE_RECORDS_MIN: u64 = 100;
 
