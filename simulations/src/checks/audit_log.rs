@@ -144,6 +144,16 @@ impl Checks {
                     .retain(|_, (incident, _)| Some(*incident) != record.incident)
             }
             Body::Decided(decision) => {
+                // The temporary list of another tool's running move is no order to restore.
+                let snapshot = &decision.snapshot;
+                self.pending_undos.retain(|id, (_, order)| {
+                    let partition = snapshot.topology.partitions.get(id);
+                    let is_temporary = self.reassigned_by_others.contains(id)
+                        && snapshot.reassigning.contains(id)
+                        && partition.is_some_and(|known| known.replicas == *order);
+                    !is_temporary
+                });
+
                 let (
                     DecidedAction::Act {
                         cool_down_until, ..
