@@ -12,8 +12,9 @@
 //! | `changes` | changes of topics, replicas and leaders: next steps, effects, lost replicas |
 //! | `failover` | from a finding to a verdict, reviews by the language model, failback |
 //! | `execution`, `leadership_transfer` | the running plan and its verification; the change of the Raft leader |
-//! | `records`, `broker_views` | writes records in batches; each broker as the nodes see it |
+//! | `records` | writes records in batches |
 //! | `context` | what every phase can use |
+//! | `broker_views` | each broker as the nodes see it |
 //! | `observations` | what this node knows without the log |
 //! | `node_records` | what a node asks the leader to record about it |
 //! | `state` | the replicated state |
