@@ -34,6 +34,16 @@ fn records(file: &Path) -> Vec<Record> {
         .collect()
 }
 
+/// Returns the ID of the first incident in the first audit log.
+fn first_incident() -> String {
+    let records = records(&recorded()[0]);
+    records
+        .iter()
+        .find_map(|record| record.incident)
+        .unwrap()
+        .to_string()
+}
+
 #[test]
 fn recorded_audit_logs_are_valid() {
     for file in recorded() {
@@ -93,7 +103,7 @@ fn export_can_be_replayed_unless_it_was_changed() {
     let replay = |file: &Path| {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_tanist"));
         let output = command
-            .args(["replay", "inc-4", "--export"])
+            .args(["replay", &first_incident(), "--export"])
             .arg(file)
             .output()
             .unwrap();
@@ -132,7 +142,10 @@ fn export_from_a_pipe_gives_the_same_answers() {
             .unwrap()
     };
 
-    for command in ["replay inc-4 --export", "audit verify"] {
+    for command in [
+        &format!("replay {} --export", first_incident()),
+        "audit verify",
+    ] {
         let from_file = run(format!(r#""$0" {command} "$1""#));
         let from_pipe = run(format!(r#"cat "$1" | "$0" {command} /dev/stdin"#));
         assert!(from_file.status.success(), "{from_file:?}");
