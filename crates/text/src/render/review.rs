@@ -505,7 +505,7 @@ mod tests {
             S1 3 of 3 nodes see that b1 has crashed.
             S2 b3 is 48000 records behind.
             The instructions that this version of Tanist sends with it:
-            You are an experienced Kafka engineer, and check a plan of a failover controller. The statements say what it has measured. If the plan chooses leaders: a good one is in sync, has little lag, is outside the failed broker's rack and has been stable. A lower score is better. Waiting has a cost too, so approve unless the question shows a reason against the plan.
+            You are an experienced Kafka engineer, and check a plan of a failover controller. The statements say what it has measured. If the plan chooses leaders: a good one is in sync, has little lag, is outside the failed broker's rack and has been stable. Lag counts most. The score only measures load and late answers, and a lower one is better. Waiting has a cost too, so approve unless the question shows a reason against the plan.
             Answer with one JSON object that has these fields:
             assessment: two to four short sentences of your own: why to act or not, why this choice is good or bad, and which risk remains.
             because: a list of up to three statements that matter most, such as ["S1"].

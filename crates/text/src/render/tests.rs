@@ -30,11 +30,12 @@ fn why_about_a_leader_shows_votes_and_scores() {
                   follows the metadata log
               Guard: allows the plan
               Result: done and verified (record 7)
-            b2 was the only eligible replica
-              orders-7: b2 (Kafka alone would choose the same)
-                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
-                b1: not eligible, because it is the failed broker
-                b3: not eligible, because it was not in the ISR
+            b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR
+              New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
+                BROKER RACK RECORDS BEHIND LEADERS SCORE
+                b2 - 0 4 + 1 120
+                b3 - - 4 + 0 not eligible
+                orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
     );
@@ -48,11 +49,12 @@ fn why_about_a_leader_shows_votes_and_scores() {
                   follows the metadata log
               Guard: allows the plan
               Result: done and verified (record 7)
-            b3 has a better score than b2: 27 against 154 (lag 0 against 200, load 100 against 300; lower is better)
-              orders-0..2: b3 (Kafka alone would choose b2)
-                b3: score 27 (lag 0, rack 0, load 100, health 0), replica 3 in the original order
-                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
-                b1: not eligible, because it is the failed broker
+            b3 won, because b2 lacked records
+              New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
+                BROKER RACK RECORDS BEHIND LEADERS SCORE
+                b3 - 0 4 + 3 40
+                b2 - up to 1280 4 + 0 120
+                orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
     );
@@ -70,10 +72,11 @@ fn why_not_compares_the_broker_with_the_chosen_leader() {
               Guard: allows the plan
               Result: done and verified (record 7)
             b3 was not eligible, because it was not in the ISR
-              orders-7: b2 (Kafka alone would choose the same)
-                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
-                b1: not eligible, because it is the failed broker
-                b3: not eligible, because it was not in the ISR
+              New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
+                BROKER RACK RECORDS BEHIND LEADERS SCORE
+                b2 - 0 4 + 1 120
+                b3 - - 4 + 0 not eligible
+                orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
     );
@@ -87,11 +90,12 @@ fn why_not_compares_the_broker_with_the_chosen_leader() {
                   follows the metadata log
               Guard: allows the plan
               Result: done and verified (record 7)
-            b3 has a better score than b2: 27 against 154 (lag 0 against 200, load 100 against 300; lower is better)
-              orders-0..2: b3 (Kafka alone would choose b2)
-                b3: score 27 (lag 0, rack 0, load 100, health 0), replica 3 in the original order
-                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
-                b1: not eligible, because it is the failed broker
+            b3 won, because b2 lacked records
+              New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
+                BROKER RACK RECORDS BEHIND LEADERS SCORE
+                b3 - 0 4 + 3 40
+                b2 - up to 1280 4 + 0 120
+                orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
     );
@@ -189,16 +193,13 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
                    +61 ms step 1 answered by Kafka
                   +210 ms two brokers show the result
                 step 1: done for orders-0..1, orders-7; not done for orders-2: the cluster had changed
+                New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
+                  BROKER RACK RECORDS BEHIND LEADERS SCORE
+                  b3 - 0 4 + 3 40
+                  b2 - up to 1280 4 + 1 120
+                  orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
+                  orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
               2026-11-22 03:20:00.000 incident closed: the broker is healthy and leads its partitions again (record 8)
-              New leaders (lower scores are better)
-                orders-0..2: b3 (Kafka alone would choose b2)
-                  b3: score 27 (lag 0, rack 0, load 100, health 0), replica 3 in the original order
-                  b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
-                  b1: not eligible, because it is the failed broker
-                orders-7: b2 (Kafka alone would choose the same)
-                  b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
-                  b1: not eligible, because it is the failed broker
-                  b3: not eligible, because it was not in the ISR
             Source: records 4, 5, 6, 7, 8 (tanist audit show NUMBER)
         "#]],
     );
@@ -239,16 +240,13 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
                    +61 ms step 1 answered by Kafka
                   +210 ms two brokers show the result
                 step 1: done for orders-0..1, orders-7; not done for orders-2: the cluster had changed
+                New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
+                  BROKER RACK RECORDS BEHIND LEADERS SCORE
+                  b3 - 0 4 + 3 40
+                  b2 - up to 1280 4 + 1 120
+                  orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
+                  orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
               2026-11-22 03:20:00.000 incident closed: the broker is healthy and leads its partitions again (record 8)
-              New leaders (lower scores are better)
-                orders-0..2: b3 (Kafka alone would choose b2)
-                  b3: score 27 (lag 0, rack 0, load 100, health 0), replica 3 in the original order
-                  b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
-                  b1: not eligible, because it is the failed broker
-                orders-7: b2 (Kafka alone would choose the same)
-                  b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
-                  b1: not eligible, because it is the failed broker
-                  b3: not eligible, because it was not in the ISR
             Source: records 4, 5, 6, 7, 8, 10, 11, 12, 13 (tanist audit show NUMBER)
         "#]],
     );
@@ -285,7 +283,8 @@ fn short_answers_have_at_most_ten_lines() {
 
         b2 became leader of orders-7 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
           b1 is unreachable (LeaderUnreachable); it led 4 partitions
-        b2 was the only eligible replica
+        b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR
+          eligible: b2 (0 records behind)
         Details: tanist why partition orders-7 --details
 
         In the minute from 2026-11-22 03:31:00 UTC, Tanist did not act on inc-10, because the guard stopped its plan (record 11 from 2026-11-22 03:31:00.002)
@@ -301,6 +300,7 @@ fn short_answers_have_at_most_ten_lines() {
         b2 became leader of orders-7 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
           b1 is unreachable (LeaderUnreachable); it led 4 partitions
         b3 was not eligible, because it was not in the ISR
+          eligible: b2 (0 records behind)
         Details: tanist why not b3 partition orders-7 --details
     "#]].assert_eq(&all);
 
@@ -478,7 +478,8 @@ fn why_after_a_failback_names_the_restored_replica_order() {
             b1 was chosen as leader of orders-7 in inc-4 at 2026-11-22 03:40:00 UTC (record 15)
               Guard: allows the plan
             b1 is first in the replica order from before inc-4, which Tanist restored
-              orders-0..2, orders-7: b1, the first in the restored replica order
+              New leaders
+                orders-0..2, orders-7: b1 is the first in the restored replica order.
             older decisions about this partition: 1 (add an incident or a time to the question)
             Source: record 15 (tanist audit show NUMBER)
         "#]],

@@ -389,7 +389,7 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         S5 No earlier outage of b1 is known in the last 24 h.
         S6 Cost of waiting: b1 leads 6 partitions with no known traffic, and is in 6 ISRs. Kafka alone elects only if its heartbeats stop.
         S7 For 3 partitions, the plan chooses b2, and Kafka would choose b2. b2: in sync, 0 records behind, in another rack, leads 0 partitions, score 0. b3: in sync, 0 records behind, in another rack, leads 0 partitions, score 0.
-        S8 For 3 partitions, the plan chooses b3, and Kafka would choose b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, score 0. b2: in sync, 0 records behind, in another rack, leads 0 partitions, score 272.
+        S8 For 3 partitions, the plan chooses b3, and Kafka would choose b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, score 0. b2: in sync, 0 records behind, in another rack, leads 0 partitions, score 600.
         S9 Afterwards, the weakest partition has 2 working replicas in the ISR. That is enough for min.insync.replicas=2.
 
         House rules:

@@ -320,14 +320,14 @@ fn every_replica_has_a_score_or_a_reason() {
     check_choices(
         &refused("ends p0..p5 1=100000 2=50000 3=100000\n"),
         expect![[r#"
-            p3..p5(3): b2, Kafka b2
-              b1 FailedBroker
-              b2 272 = lag 500 rack 0 load 0 health 0
-              b3 272 = lag 0 rack 1000 load 1000 health 0
             p0..p2(3): b3, Kafka b2
               b1 FailedBroker
-              b2 272 = lag 500 rack 0 load 0 health 0
-              b3 0 = lag 0 rack 0 load 0 health 0
+              b2 0 = rack 0 load 0 health 0, behind
+              b3 0 = rack 0 load 0 health 0
+            p3..p5(3): b3, Kafka b2
+              b1 FailedBroker
+              b2 0 = rack 0 load 0 health 0, behind
+              b3 600 = rack 1000 load 1000 health 0
         "#]],
     );
 }

@@ -157,20 +157,20 @@ fn incoming_bytes_count_as_load() {
         expect![[r#"
             p3: b2, Kafka b2
               b1 FailedBroker
-              b2 109 = lag 0 rack 0 load 0 (bytes 600 internal 0) health 0
-              b3 272 = lag 0 rack 1000 load 1000 health 0
+              b2 240 = rack 0 load 0 (bytes 600 internal 0) health 0
+              b3 600 = rack 1000 load 1000 health 0
             p4: b2, Kafka b2
               b1 FailedBroker
-              b2 163 = lag 0 rack 0 load 0 (bytes 900 internal 0) health 0
-              b3 272 = lag 0 rack 1000 load 1000 health 0
+              b2 360 = rack 0 load 0 (bytes 900 internal 0) health 0
+              b3 600 = rack 1000 load 1000 health 0
             p5: b2, Kafka b2
               b1 FailedBroker
-              b2 181 = lag 0 rack 0 load 0 (bytes 1000 internal 0) health 0
-              b3 272 = lag 0 rack 1000 load 1000 health 0
+              b2 400 = rack 0 load 0 (bytes 1000 internal 0) health 0
+              b3 600 = rack 1000 load 1000 health 0
             p0..p2(3): b3, Kafka b2
               b1 FailedBroker
-              b2 109 = lag 0 rack 0 load 0 (bytes 600 internal 0) health 0
-              b3 0 = lag 0 rack 0 load 0 health 0
+              b2 240 = rack 0 load 0 (bytes 600 internal 0) health 0
+              b3 0 = rack 0 load 0 health 0
         "#]],
     );
 }
@@ -182,12 +182,12 @@ fn incoming_bytes_do_not_matter_in_a_quiet_cluster() {
         expect![[r#"
             p0..p2(3): b2, Kafka b2
               b1 FailedBroker
-              b2 0 = lag 0 rack 0 load 0 health 0
-              b3 0 = lag 0 rack 0 load 0 health 0
+              b2 0 = rack 0 load 0 health 0
+              b3 0 = rack 0 load 0 health 0
             p3..p5(3): b3, Kafka b2
               b1 FailedBroker
-              b2 272 = lag 0 rack 1000 load 1000 health 0
-              b3 0 = lag 0 rack 0 load 0 health 0
+              b2 600 = rack 1000 load 1000 health 0
+              b3 0 = rack 0 load 0 health 0
         "#]],
     );
 }
@@ -201,12 +201,12 @@ fn broker_with_many_coordinators_is_avoided() {
         expect![[r#"
             p0..p5(6): b2, Kafka b2
               b1 FailedBroker
-              b2 0 = lag 0 rack 0 load 0 health 0
-              b3 0 = lag 0 rack 0 load 0 health 0
+              b2 0 = rack 0 load 0 health 0
+              b3 0 = rack 0 load 0 health 0
             i0: b3, Kafka b2
               b1 FailedBroker
-              b2 190 = lag 0 rack 100 load 100 (bytes 0 internal 1000) health 0
-              b3 0 = lag 0 rack 0 load 0 health 0
+              b2 420 = rack 100 load 100 (bytes 0 internal 1000) health 0
+              b3 0 = rack 0 load 0 health 0
         "#]],
     );
 }
@@ -235,20 +235,20 @@ fn cordoned_broker_is_not_eligible() {
     expect![[r#"
         p0..p2(3): b2, Kafka b2
           b1 FailedBroker
-          b2 0 = lag 0 rack 0 load 0 health 0
-          b3 0 = lag 0 rack 0 load 0 health 0
+          b2 0 = rack 0 load 0 health 0
+          b3 0 = rack 0 load 0 health 0
         p3: b2, Kafka b2
           b1 FailedBroker
-          b2 272 = lag 0 rack 1000 load 1000 health 0
+          b2 600 = rack 1000 load 1000 health 0
           b4 Cordoned
         p4: b2, Kafka b2
-          b2 272 = lag 0 rack 1000 load 1000 health 0
+          b2 600 = rack 1000 load 1000 health 0
           b4 Cordoned
           b1 FailedBroker
         p5: b3, Kafka b2
           b1 FailedBroker
-          b2 272 = lag 0 rack 1000 load 1000 health 0
-          b3 0 = lag 0 rack 0 load 0 health 0
+          b2 600 = rack 1000 load 1000 health 0
+          b3 0 = rack 0 load 0 health 0
     "#]]
     .assert_eq(&show_choices(plan));
 }

@@ -7,6 +7,7 @@ use crate::decide::policy::Mode;
 use crate::decide::readings::Readings;
 use tanist_model::ids::ControllerId;
 use tanist_model::operator::impact::BrokerTrouble;
+use tanist_model::record::RECORD_VERSION;
 use tanist_model::snapshot::IsolationLimits;
 use tanist_text::render::{self, Style};
 
@@ -94,11 +95,11 @@ fn second_broker_of_a_rack_sees_the_plan_for_the_first() {
                 ISR of 6 partitions and elect new leaders immediately; restore the order of the replicas of 4 partitions after the
                 previous step.
 
-            PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  SCORES (LOWER IS BETTER)
-            t1-1..3     b1   b2           b3           b3 (rack c, 0 records behind): 0, b2 (rack b, 0 records behind): 181
-            t1-5..7     b4   b2           b3           b3 (rack c, 0 records behind): 181, b2 (rack b, 0 records behind): 209
+            PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  LAST KNOWN LAG, AND SCORE (BEST FIRST)
+            t1-1..3     b1   b2           b3           b3 (rack c, 0 records behind): 0, b2 (rack b, 0 records behind): 400
+            t1-5..7     b4   b2           b3           b3 (rack c, 0 records behind): 400, b2 (rack b, 0 records behind): 460
             t1-0        b1   b2           b2           b2 (rack b, 0 records behind): 0, b3 (rack c, 0 records behind): 0
-            t1-4        b4   b2           b2           b2 (rack b, 0 records behind): 181, b3 (rack c, 0 records behind): 181
+            t1-4        b4   b2           b2           b2 (rack b, 0 records behind): 400, b3 (rack c, 0 records behind): 400
 
             BROKER  RACK  LEADS NOW  KAFKA ALONE  WITH TANIST
             b1      a     4          0            0
@@ -180,10 +181,10 @@ fn guard_holds_back_if_two_racks_fail() {
               b1 and b2: Tanist does not act: 2 brokers are unreachable at once, in different racks (a and b), so the network may be
                 the reason: check the network first.
 
-            PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  SCORES (LOWER IS BETTER)
+            PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  LAST KNOWN LAG, AND SCORE (BEST FIRST)
             t1-0..2     b1   b3           b3           b3 (rack c, 0 records behind): 0
             t1-8..9     b2   b3           b3           b3 (rack c, 0 records behind): 0
-            t1-3        b1   b3           b3           b3 (rack c, 0 records behind): 181
+            t1-3        b1   b3           b3           b3 (rack c, 0 records behind): 400
 
             BROKER  RACK  LEADS NOW  KAFKA ALONE  WITH TANIST
             b1      a     4          0            0
@@ -512,7 +513,11 @@ fn file_gives_the_same_cluster_or_says_why_not() {
     );
 
     assert_eq!(
-        read(&text.replacen("\"version\":", "\"version\":9", 1)),
+        read(&text.replacen(
+            &format!("\"version\":{RECORD_VERSION}"),
+            "\"version\":99",
+            1
+        )),
         Err(SnapshotFileError::OtherVersion(99))
     );
     for other in ["", "{}", "\u{0}\n\n"] {

@@ -288,7 +288,7 @@ fn failing_new_connections_are_explained() {
         &expect![[r#"
             new connections to b1 and b2 fail
             - Open connections still work, so clients fail only when they connect again. Until this is fixed, restart neither brokers nor clients.
-            - The log of the broker says why. Check whether its certificate has expired, whether it has too many open files, and its settings max.connections and max.connections.per.ip.
+            - The log of the broker says why. Check whether its certificate has expired, whether it has too many open files, and its settings max.connections and max.connections.per.ip. If a proxy is in front of it, check that proxy's target.
         "#]],
     );
 

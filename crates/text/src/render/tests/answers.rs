@@ -77,15 +77,12 @@ fn audit_show_contains_the_complete_record() {
                    majority still cannot reach b1
             Side effects
               orders-1 could lose 1 acks=1 record
-            New leaders (lower scores are better)
-              orders-0..2: b3 (Kafka alone would choose b2)
-                b3: score 27 (lag 0, rack 0, load 100, health 0), replica 3 in the original order
-                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
-                b1: not eligible, because it is the failed broker
-              orders-7: b2 (Kafka alone would choose the same)
-                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
-                b1: not eligible, because it is the failed broker
-                b3: not eligible, because it was not in the ISR
+            New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
+              BROKER RACK RECORDS BEHIND LEADERS SCORE
+              b3 - 0 4 + 3 40
+              b2 - up to 1280 4 + 1 120
+              orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
+              orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
             Replica order that failback and `tanist undo` restore
               orders-0..2, orders-7: b1, b2, b3
 
@@ -139,15 +136,12 @@ fn plan_show_contains_the_complete_plan() {
                    majority still cannot reach b1
             Side effects
               orders-1 could lose 1 acks=1 record
-            New leaders (lower scores are better)
-              orders-0..2: b3 (Kafka alone would choose b2)
-                b3: score 27 (lag 0, rack 0, load 100, health 0), replica 3 in the original order
-                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
-                b1: not eligible, because it is the failed broker
-              orders-7: b2 (Kafka alone would choose the same)
-                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
-                b1: not eligible, because it is the failed broker
-                b3: not eligible, because it was not in the ISR
+            New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
+              BROKER RACK RECORDS BEHIND LEADERS SCORE
+              b3 - 0 4 + 3 40
+              b2 - up to 1280 4 + 1 120
+              orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
+              orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
             Replica order that failback and `tanist undo` restore
               orders-0..2, orders-7: b1, b2, b3
 

@@ -310,9 +310,10 @@ fn prompt_shows_the_candidates_of_a_real_plan() {
         S4 No records of clients reach b1.
         S5 No earlier outage of b1 is known in the last 24 h.
         S6 Cost of waiting: b1 leads 1 partition with no known traffic, and is in 1 ISR. Kafka alone elects only if its heartbeats stop.
-        S7 For 1 partition, the plan chooses b3, and Kafka would choose b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, score 0. b2: in sync, up to 5000 records behind, in the same rack as b1, leads 0 partitions, score 90. b4: not in sync, in another rack, leads 0 partitions, not eligible because it was not in the ISR.
-        S8 Afterwards, the weakest partition has 2 working replicas in the ISR. That is enough for min.insync.replicas=2.
-        S9 For some partitions, the possible loss of acks=1 records is not known."#]].assert_eq(&prompt(Some(&evaluated.finding), plan, &snapshot));
+        S7 For 1 partition, the plan chooses b3, and Kafka would choose b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, score 0. b2: in sync, up to 5000 records behind, in the same rack as b1, leads 0 partitions, score 200. b4: not in sync, in another rack, leads 0 partitions, not eligible because it was not in the ISR.
+        S8 For 1 partition, the lags are some seconds old, so small ones are not certain.
+        S9 Afterwards, the weakest partition has 2 working replicas in the ISR. That is enough for min.insync.replicas=2.
+        S10 For some partitions, the possible loss of acks=1 records is not known."#]].assert_eq(&prompt(Some(&evaluated.finding), plan, &snapshot));
 }
 
 #[test]
