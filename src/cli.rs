@@ -73,7 +73,8 @@ pub fn main() -> ExitStatus {
     };
 
     let output = arguments.output();
-    let command = match arguments.into_command() {
+    let arguments = arguments.with_variables(std::env::vars_os());
+    let command = match arguments.and_then(Arguments::into_command) {
         Ok(command) => command,
         Err(error) => return print_error(&error.into(), output),
     };

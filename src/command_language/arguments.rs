@@ -1,6 +1,7 @@
 //! The command line: clap parses the arguments, and [`Command`] says what they mean. The module
 //! `cli` runs the command.
 
+use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -67,10 +68,10 @@ Exit status:
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Options for all commands")]
 struct CommonArguments {
-    /// Use the node that has this settings file
+    /// Use the node that has this settings file [env: TANIST_CONFIG]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Use the node at this address
+    /// Use the node at this address [env: TANIST_SERVER]
     #[arg(long, global = true, value_name = "unix:PATH|HOST:PORT")]
     server: Option<ApiAddress>,
     /// Show this certificate to the node at HOST:PORT (PEM)
@@ -876,6 +877,8 @@ pub enum UsageError {
          settings of a node"
     )]
     NoCluster,
+    #[error("correct or unset the environment variable TANIST_SERVER: {0}")]
+    ServerVariable(String),
     /// The question of `tanist why` is not clear.
     #[error(transparent)]
     Question(#[from] QuestionError),
@@ -888,6 +891,35 @@ impl Arguments {
     /// Returns the format that `--output` selects for all commands.
     pub fn output(&self) -> OutputFormat {
         self.common.output
+    }
+
+    /// Takes the node from `TANIST_CONFIG` and `TANIST_SERVER`, unless an option names one.
+    ///
+    /// clap would read each variable by itself. A forgotten `TANIST_SERVER` would then win over
+    /// `--config`, and send the command to another cluster.
+    pub fn with_variables(
+        mut self,
+        variables: impl IntoIterator<Item = (OsString, OsString)>,
+    ) -> Result<Self, UsageError> {
+        if self.common.config.is_some() || self.common.server.is_some() {
+            return Ok(self);
+        }
+
+        for (name, value) in variables {
+            if value.is_empty() {
+                continue;
+            }
+            if name == "TANIST_CONFIG" {
+                self.common.config = Some(value.into());
+            } else if name == "TANIST_SERVER" {
+                let address = value
+                    .to_string_lossy()
+                    .parse::<ApiAddress>()
+                    .map_err(|error| UsageError::ServerVariable(error.to_string()))?;
+                self.common.server = Some(address);
+            }
+        }
+        Ok(self)
     }
 
     /// Returns what the command line means.
@@ -1382,6 +1414,29 @@ mod tests {
                 incident: IncidentId(17)
             }
         );
+    }
+
+    #[test]
+    fn options_win_over_both_variables() {
+        let with_variables = |line: &str| {
+            let variables = [("TANIST_CONFIG", "v.toml"), ("TANIST_SERVER", "unix:/v")];
+            Arguments::parse_from(format!("tanist {line}").split(' '))
+                .with_variables(variables.map(|(name, value)| (name.into(), value.into())))
+                .and_then(Arguments::into_command)
+                .unwrap()
+        };
+
+        assert_eq!(
+            with_variables("status"),
+            meant("status --config v.toml --server unix:/v").unwrap()
+        );
+        for line in [
+            "status --config n.toml",
+            "status --server unix:/n",
+            "doctor --bootstrap-server k:1",
+        ] {
+            assert_eq!(with_variables(line), meant(line).unwrap());
+        }
     }
 
     #[test]
