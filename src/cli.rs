@@ -26,6 +26,7 @@ mod query;
 mod recover;
 mod repeat;
 mod restart;
+mod setup;
 mod simulate;
 mod test_alerts;
 mod watch;
@@ -110,6 +111,7 @@ async fn run_command(command: Command, output: OutputFormat) -> anyhow::Result<E
         Command::CreateCertificates { hosts, folder } => {
             certificates::create(&hosts, &folder, output, out)
         }
+        Command::SetUpTrio(arguments) => setup::run(&arguments, output, out).await,
         Command::PauseNode(config) => {
             node_pause::run(node_pause::pause, &load(&config)?, output, out)
         }

@@ -145,7 +145,7 @@ fn read_file(file: &Path) -> Result<String, ConfigError> {
 }
 
 /// Reads settings from text. Errors call the text `file`.
-fn parse(
+pub(crate) fn parse(
     file: &str,
     text: &str,
     variables: impl IntoIterator<Item = Variable>,

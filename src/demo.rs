@@ -25,7 +25,6 @@ use crate::server::http::HttpServer;
 use nodes::SimulatedNodes;
 use tanist_sim::demo::Demo;
 use tanist_sim::reviewer::SimulatedReviewer;
-use tanist_text::render::formatting::shell_word;
 
 /// Simulated time before the first command, so that Tanist has a leader and knows the cluster.
 const WARM_UP: Duration = Duration::from_secs(12);
@@ -94,14 +93,6 @@ pub(super) async fn run_demo(
         }
         None => Ok(ExitStatus::Yes),
     }
-}
-
-/// Returns how the person has called this program. After `cargo run`, `tanist` is not on the PATH.
-fn program() -> String {
-    let called = std::env::args_os()
-        .next()
-        .unwrap_or_else(|| "tanist".into());
-    shell_word(&called.to_string_lossy())
 }
 
 /// Listens on this port of localhost, or on a free one.

@@ -346,7 +346,7 @@ enum CommandArguments {
     /// Check or print settings
     #[command(subcommand)]
     Config(ConfigArguments),
-    /// Prepare the data directory of a node
+    /// Set up a trio, or prepare, save and restore the data of a node
     #[command(subcommand)]
     Node(NodeArguments),
     /// Print the completions for a shell
@@ -665,6 +665,8 @@ enum ConfigArguments {
 
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 enum NodeArguments {
+    /// Write the settings and certificates of a new trio, and show how to start it
+    Setup(SetupArguments),
     /// Prepare an empty data directory for a node that is new or has lost its data
     Init {
         /// Do nothing if it is prepared already
@@ -715,6 +717,25 @@ enum NodeArguments {
     Resume,
 }
 
+/// The arguments of `tanist node setup`.
+#[derive(Debug, Clone, PartialEq, Eq, Args)]
+pub struct SetupArguments {
+    /// The machines of nodes 1, 2 and 3 [default: all three on this machine, to try Tanist]
+    #[arg(
+        long = "for",
+        value_name = "HOST,HOST,HOST",
+        value_delimiter = ',',
+        requires = "bootstrap_server"
+    )]
+    pub hosts: Vec<String>,
+    /// Addresses of brokers, as in Kafka's own tools [default: a trio without Kafka]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub bootstrap_server: Option<String>,
+    /// Create this folder for the files
+    #[arg(long, value_name = "FOLDER", default_value = "tanist-trio")]
+    pub folder: PathBuf,
+}
+
 /// What a command line means.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
@@ -748,6 +769,8 @@ pub enum Command {
     TestAlerts { config: PathBuf, level: AlertLevel },
     /// Check a Kafka cluster. With `acls`, print the rights that Tanist needs there instead.
     Doctor { kafka: KafkaSource, acls: bool },
+    /// Write the files of a new trio.
+    SetUpTrio(SetupArguments),
     /// Create or renew the certificates of the nodes.
     CreateCertificates { hosts: Vec<String>, folder: PathBuf },
     /// Create the pause file of the node that has this settings file.
@@ -1090,6 +1113,7 @@ impl CommandArguments {
 impl NodeArguments {
     fn into_command(self, target: Target) -> Result<Command, UsageError> {
         Ok(match self {
+            Self::Setup(arguments) => Command::SetUpTrio(arguments),
             Self::Init { new_trio: true, .. } => {
                 Command::InitNewTrio(config_for(target, "node init")?)
             }

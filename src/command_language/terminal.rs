@@ -1,7 +1,8 @@
-//! Chooses width, height and colours for text on standard output.
+//! A person's terminal: width, height, colours, and the name of the program there.
 
 use std::io::IsTerminal;
 
+use tanist_text::render::formatting::shell_word;
 use tanist_text::render::{Colour, Style};
 
 /// The width if standard output is not a terminal, in columns. A table fits into it, and so does an
@@ -45,4 +46,12 @@ pub fn stdout_lines() -> Option<u16> {
         .then(|| rustix::termios::tcgetwinsize(&stdout))?
         .ok()?;
     Some(size.ws_row).filter(|lines| *lines > 0)
+}
+
+/// Returns how the person has called this program. After `cargo run`, `tanist` is not on the PATH.
+pub(crate) fn program() -> String {
+    let called = std::env::args_os()
+        .next()
+        .unwrap_or_else(|| "tanist".into());
+    shell_word(&called.to_string_lossy())
 }

@@ -15,11 +15,12 @@ use tokio::task::{JoinHandle, JoinSet};
 use uuid::Uuid;
 
 use super::groups::simulate_groups;
-use super::{listen, program};
+use super::listen;
 use crate::adapters::language_model::LanguageModel;
 use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
 use crate::adapters::store::events::EventFiles;
 use crate::command_language::respondent::request_id;
+use crate::command_language::terminal::program;
 use crate::config::sections::LlmSection;
 use crate::config::{self, Settings};
 use crate::driver::{self, PendingRequest};

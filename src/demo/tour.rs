@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
+use super::DemoOutput;
 use super::nodes::SimulatedNodes;
-use super::{DemoOutput, program};
 use crate::command_language::arguments::read_request;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::simulate::DemoArguments;
-use crate::command_language::terminal;
+use crate::command_language::terminal::{self, program};
 use tanist_sim::demo::{Demo, WritePause};
 use tanist_text::render;
 
