@@ -5,6 +5,7 @@
 //! `client` reaches the node.
 
 mod audit_copy;
+mod audit_export;
 mod backup;
 mod certificates;
 mod chat;
@@ -156,9 +157,7 @@ async fn run_command(command: Command, output: OutputFormat) -> anyhow::Result<E
         }
         Command::VerifyAudit { path, head } => audit_copy::verify(&path, head, output, out),
         Command::ExportAudit { path, from } => audit_copy::export(&path, from, out),
-        Command::ReplayInFile { file, question } => {
-            style.print(&dry_run::replay_in(&file, &question)?, out)
-        }
+        Command::AskExport { query, file } => audit_export::ask(query, &file, style, out).await,
     }
 }
 

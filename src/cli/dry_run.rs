@@ -1,26 +1,20 @@
-//! The parts of `tanist whatif`, `tanist snapshot` and `tanist replay` that run in the terminal:
-//! files, and the progress bar.
+//! The parts of `tanist whatif` and `tanist snapshot` that run in the terminal: files, and the
+//! progress bar.
 
 use std::fs;
 use std::io::Write;
 use std::path::Path;
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 
 use super::client::ApiEndpoint;
-use super::input_file::InputFile;
 use super::progress_bar::ProgressBar;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent as _;
-use tanist_core::decide::replay;
 use tanist_core::decide::what_if::{self, ClusterSnapshot};
-use tanist_model::canonical_json::from_canonical_bytes;
-use tanist_model::chain::ChainHead;
-use tanist_model::chain::export::{ExportCheck, from_line, gap_from_line, verify_export};
-use tanist_model::operator::dry_run::{Replay, WhatIf};
-use tanist_model::operator::{AuditEntry, MissingRecords, OperatorResponse, RequestBody};
-use tanist_model::record::{Body, Record};
+use tanist_model::operator::dry_run::WhatIf;
+use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_text::render::{self, formatting::shell_word};
 
 pub(super) fn what_if_in(file: &Path, question: &WhatIf) -> anyhow::Result<OperatorResponse> {
@@ -88,52 +82,4 @@ pub(super) async fn save(
 
     out.write_all(text.as_bytes())?;
     Ok(ExitStatus::Yes)
-}
-
-/// Verifies the hash chain first. A replay of changed evidence would prove nothing.
-pub(super) fn replay_in(file: &Path, question: &Replay) -> anyhow::Result<OperatorResponse> {
-    let unreadable = || format!("cannot read {}: check the path", file.display());
-    let mut export = InputFile::open(file, &std::env::temp_dir())?;
-    let check = verify_export(export.lines()?, None).with_context(unreadable)?;
-    if !check.is_good() {
-        bail!(
-            "cannot use {} ({check}): run `tanist audit export` again, without --from",
-            file.display()
-        );
-    }
-    if matches!(&check, ExportCheck::Good { header, .. } if header.after != ChainHead::GENESIS) {
-        bail!(
-            "{} lacks the first records: run `tanist audit export` again, without --from",
-            file.display()
-        );
-    }
-
-    let mut entries = Vec::new();
-    let mut missing = MissingRecords::default();
-    for line in export.lines()?.skip(1) {
-        let line = line.with_context(unreadable)?;
-        if let Some(gap) = gap_from_line(&line) {
-            missing.gaps.push(gap);
-            continue;
-        }
-
-        let link = from_line(&line)?;
-        let record: Record = from_canonical_bytes(&link.bytes).with_context(|| {
-            format!(
-                "cannot read record {}: use the version of Tanist that wrote it",
-                link.index
-            )
-        })?;
-        if record.incident == Some(question.incident)
-            || matches!(record.body, Body::PolicyChanged { .. })
-        {
-            entries.push(AuditEntry {
-                index: link.index,
-                hash: Some(link.hash),
-                record,
-            });
-        }
-    }
-
-    Ok(replay::answer(question, &entries).with_notice(missing))
 }

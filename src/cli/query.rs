@@ -141,8 +141,8 @@ pub(super) async fn run_query(
 }
 
 /// Writes all records that match. A problem is an error, so that its text stays out of the file.
-async fn export_csv(
-    node: &mut ApiEndpoint,
+pub(super) async fn export_csv(
+    node: &mut impl Respondent,
     search: AuditSearch,
     style: OutputStyle,
     out: &mut (impl Write + Send),

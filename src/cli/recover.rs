@@ -11,6 +11,7 @@ use anyhow::{Context as _, ensure};
 use nix::unistd::{Uid, User};
 use uuid::Uuid;
 
+use super::audit_export::copy_records;
 use super::backup;
 use super::init::{find_cluster_id, prepare, print_prepared, refuse_if_old_node_runs};
 use super::input_file::InputFile;
@@ -23,7 +24,6 @@ use crate::command_language::output::OutputFormat;
 use crate::config::Settings;
 use crate::node::audit_options;
 use crate::node::data_dir::{raft_dir, read_cluster_id};
-use crate::node::services::history::new_record;
 use tanist_core::consensus::wire::EntryKind;
 use tanist_core::consensus::{
     HardState, LogPosition, RecoveredState, SnapshotData, TrioId, raft_id,
@@ -31,7 +31,6 @@ use tanist_core::consensus::{
 use tanist_core::control::state::{State, UnappliedEntry};
 use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::ChainHead;
-use tanist_model::chain::export::{from_line, gap_from_line};
 use tanist_model::ids::{ClusterId, Person, Term};
 use tanist_model::record::{Body, RECORD_VERSION, Record};
 
@@ -144,7 +143,7 @@ async fn restore(settings: &Settings, path: &Path) -> anyhow::Result<ClusterId> 
     refuse_if_old_node_runs(settings, &cluster).await?;
 
     let (audit, _) = AuditStore::open(audit, ChainHead::GENESIS).await?;
-    let term = copy_records(&mut file, state.head, &audit)
+    let term = copy_records(backup::record_lines(&mut file)?, state.head, &audit)
         .await
         .with_context(|| {
             format!(
@@ -180,46 +179,6 @@ async fn restore(settings: &Settings, path: &Path) -> anyhow::Result<ClusterId> 
     let first = with_record(settings, log, store_id, body)?;
     prepare(settings, &cluster, store_id, &first)?;
     Ok(cluster)
-}
-
-/// Copies the records of a backup up to `last` into the audit log, and returns their highest term.
-async fn copy_records(
-    file: &mut InputFile,
-    last: ChainHead,
-    audit: &AuditStore,
-) -> anyhow::Result<Term> {
-    let mut term = Term(1);
-    let mut copied = ChainHead::GENESIS;
-    for line in backup::record_lines(file)? {
-        let line = line?;
-        if let Some(gap) = gap_from_line(&line) {
-            if gap.end.index > last.index {
-                break;
-            }
-            copied = gap.end;
-            audit.add_gap(gap).await?;
-            continue;
-        }
-
-        let link = from_line(&line)?;
-        if link.index > last.index {
-            break;
-        }
-
-        let record: Record = from_canonical_bytes(&link.bytes)?;
-        copied = link.head();
-        term = term.max(record.term);
-        audit
-            .append(vec![new_record(copied, link.bytes, &record)])
-            .await?;
-    }
-
-    ensure!(
-        copied == last,
-        "the backup has changed since its check, and lacks record {}",
-        last.index
-    );
-    Ok(term)
 }
 
 /// Returns the log of the new trio, which ends with the record of the recovery.

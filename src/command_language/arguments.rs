@@ -28,7 +28,7 @@ use tanist_model::notification::AlertLevel;
 use tanist_model::operator::audit::AuditSearch;
 use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::chat::Sentence;
-use tanist_model::operator::dry_run::{Replay, WhatIf};
+use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::event::{EventFilter, PastPartition};
 use tanist_model::operator::group::GroupQuery;
 use tanist_model::operator::moment::{Day, Moment};
@@ -189,6 +189,8 @@ enum CommandArguments {
         /// Also show votes, steps, scores and records
         #[arg(long)]
         details: bool,
+        #[command(flatten)]
+        source: RecordSource,
     },
     /// Ask a question or request a change in plain English, for example: tanist ask "can I restart
     /// broker 2?"
@@ -385,6 +387,23 @@ impl ClusterArguments {
     }
 }
 
+/// Where a command reads the audit log.
+#[derive(Debug, Args)]
+pub(super) struct RecordSource {
+    /// Use a file of `tanist audit export` instead of a node
+    #[arg(long, value_name = "FILE")]
+    export: Option<PathBuf>,
+}
+
+impl RecordSource {
+    pub(super) fn ask(self, query: Query, target: Target) -> Command {
+        match self.export {
+            Some(file) => Command::AskExport { query, file },
+            None => Command::Ask { query, target },
+        }
+    }
+}
+
 /// The arguments of `tanist watch`.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct WatchClusterArguments {
@@ -562,12 +581,16 @@ enum AuditArguments {
         /// Print all matching records as CSV, for a spreadsheet
         #[arg(long, conflicts_with = "limit")]
         csv: bool,
+        #[command(flatten)]
+        source: RecordSource,
     },
     /// Show a complete record
     Show {
         /// Number of the record
         #[arg(value_name = "NUMBER")]
         index: RecordIndex,
+        #[command(flatten)]
+        source: RecordSource,
     },
     /// Check that no record was changed, removed or inserted
     Verify {
@@ -794,8 +817,8 @@ pub enum Command {
     },
     /// Try a failure on the snapshot in this file.
     WhatIfInFile { file: PathBuf, question: WhatIf },
-    /// Replay decisions from this export of the audit log.
-    ReplayInFile { file: PathBuf, question: Replay },
+    /// Answer a request about the audit log from this export.
+    AskExport { query: Query, file: PathBuf },
     /// Verify this export of the audit log, or the audit log in this folder.
     VerifyAudit {
         path: PathBuf,
@@ -1000,15 +1023,7 @@ impl CommandArguments {
             Self::Simulate(arguments) => {
                 return Ok(Command::Simulate(arguments.into_simulation()));
             }
-            Self::Audit(AuditArguments::Verify {
-                path: Some(path),
-                head,
-            }) => return Ok(Command::VerifyAudit { path, head }),
-            Self::Audit(AuditArguments::Export {
-                path: Some(path),
-                from,
-            }) => return Ok(Command::ExportAudit { path, from }),
-            Self::Audit(command) => command.into_query(),
+            Self::Audit(arguments) => return Ok(arguments.into_command(target)),
             Self::Approve { id, reason } => Query::Single(id.approve(reason)),
             Self::Reject { id, reason } => Query::Single(id.reject(reason)),
             Self::Plan(PlanArguments::List) => Query::Single(RequestBody::PlanList),
@@ -1041,12 +1056,16 @@ impl CommandArguments {
                 }
             }
             Self::Restart(arguments) => arguments.into_query(),
-            Self::Why { question, details } => {
+            Self::Why {
+                question,
+                details,
+                source,
+            } => {
                 let mut question: WhyQuestion = question.join(" ").parse()?;
                 if details {
                     question.detail = Detail::Full;
                 }
-                Query::Single(RequestBody::Why { question })
+                return Ok(source.ask(Query::Single(RequestBody::Why { question }), target));
             }
             Self::Ask { sentence } => Query::Ask(sentence.join(" ").parse()?),
             Self::Chat => Query::Chat,
@@ -1320,14 +1339,40 @@ impl MaintenanceArguments {
 }
 
 impl AuditArguments {
-    fn into_query(self) -> Query {
-        Query::Single(match self {
-            Self::List { search, csv: true } => return Query::Csv(search),
-            Self::List { search, csv: false } => RequestBody::AuditList(search),
-            Self::Show { index } => RequestBody::AuditShow { index },
-            Self::Verify { head, .. } => RequestBody::AuditVerify { head },
-            Self::Export { from, .. } => return Query::Export { from },
-        })
+    fn into_command(self, target: Target) -> Command {
+        match self {
+            Self::List {
+                search,
+                csv,
+                source,
+            } => {
+                let query = if csv {
+                    Query::Csv(search)
+                } else {
+                    Query::Single(RequestBody::AuditList(search))
+                };
+                source.ask(query, target)
+            }
+            Self::Show { index, source } => {
+                source.ask(Query::Single(RequestBody::AuditShow { index }), target)
+            }
+            Self::Verify {
+                path: Some(path),
+                head,
+            } => Command::VerifyAudit { path, head },
+            Self::Verify { path: None, head } => Command::Ask {
+                query: Query::Single(RequestBody::AuditVerify { head }),
+                target,
+            },
+            Self::Export {
+                path: Some(path),
+                from,
+            } => Command::ExportAudit { path, from },
+            Self::Export { path: None, from } => Command::Ask {
+                query: Query::Export { from },
+                target,
+            },
+        }
     }
 }
 

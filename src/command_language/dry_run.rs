@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::arguments::{ClusterArguments, Command, Query, Target};
+use super::arguments::{ClusterArguments, Command, Query, RecordSource, Target};
 use tanist_model::checkup::BrokerFailure;
 use tanist_model::ids::IncidentId;
 use tanist_model::operator::RequestBody;
@@ -60,9 +60,8 @@ pub(super) struct ReplayArguments {
     /// detect.timeout=6s
     #[arg(long, value_name = "NAME=VALUE")]
     set: Vec<TriedSetting>,
-    /// Use a file of `tanist audit export` instead of a node
-    #[arg(long, value_name = "FILE")]
-    export: Option<PathBuf>,
+    #[command(flatten)]
+    source: RecordSource,
 }
 
 impl WhatIfArguments {
@@ -111,12 +110,7 @@ impl ReplayArguments {
             incident: self.incident,
             set: self.set,
         };
-        match self.export {
-            Some(file) => Command::ReplayInFile { file, question },
-            None => Command::Ask {
-                query: Query::Single(RequestBody::Replay(question)),
-                target,
-            },
-        }
+        self.source
+            .ask(Query::Single(RequestBody::Replay(question)), target)
     }
 }

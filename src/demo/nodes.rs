@@ -2,9 +2,7 @@
 //! Only their controllers and monitors live in the simulation.
 
 use std::collections::BTreeMap;
-use std::fs::DirBuilder;
 use std::net::SocketAddr;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +10,6 @@ use std::time::Duration;
 use anyhow::Context;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
-use uuid::Uuid;
 
 use super::groups::simulate_groups;
 use super::listen;
@@ -112,10 +109,7 @@ impl SimulatedNodes {
             ..Settings::example()
         };
         demo.adapt(&mut settings.policy);
-        let name = Uuid::new_v4().simple().to_string();
-        let folder = TemporaryFolder(
-            std::env::temp_dir().join(format!("tanist-demo-{}", name.get(..8).unwrap_or(&name))),
-        );
+        let folder = TemporaryFolder::create("tanist-demo")?;
         let identity = Identity {
             node: NodeId(1),
             cluster: cluster(),
@@ -126,11 +120,6 @@ impl SimulatedNodes {
             identity,
             answer_within: AUDIT_QUERY_TIMEOUT,
         };
-        DirBuilder::new()
-            .mode(0o700)
-            .create(&folder.0)
-            .with_context(|| format!("cannot create {}", folder.0.display()))?;
-
         let (audit, _) = AuditStore::open(options, ChainHead::GENESIS).await?;
         let heads = watch::Sender::default();
         let mut nodes = BTreeMap::new();

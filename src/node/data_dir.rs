@@ -1,5 +1,7 @@
 //! The data directory of a node, and temporary ones.
 
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 
 use anyhow::Context;
@@ -19,6 +21,19 @@ pub(crate) fn raft_dir(settings: &Settings) -> PathBuf {
 
 /// A folder that is deleted after use.
 pub(crate) struct TemporaryFolder(pub(crate) PathBuf);
+
+impl TemporaryFolder {
+    /// Creates a folder that only this user can read. Its name is short enough for sockets in it.
+    pub(crate) fn create(prefix: &str) -> anyhow::Result<Self> {
+        let (random, ..) = uuid::Uuid::new_v4().as_fields();
+        let path = std::env::temp_dir().join(format!("{prefix}-{random:08x}"));
+        DirBuilder::new()
+            .mode(0o700)
+            .create(&path)
+            .with_context(|| format!("cannot create {}: check TMPDIR", path.display()))?;
+        Ok(Self(path))
+    }
+}
 
 impl Drop for TemporaryFolder {
     fn drop(&mut self) {

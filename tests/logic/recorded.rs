@@ -145,6 +145,10 @@ fn export_from_a_pipe_gives_the_same_answers() {
     for command in [
         &format!("replay {} --export", first_incident()),
         "audit verify",
+        "audit list --export",
+        "audit list --csv --export",
+        "audit show 2 --export",
+        &format!("why {} --export", first_incident()),
     ] {
         let from_file = run(format!(r#""$0" {command} "$1""#));
         let from_pipe = run(format!(r#"cat "$1" | "$0" {command} /dev/stdin"#));

@@ -589,8 +589,18 @@ impl RequestBody {
         self.rule().role == UserRole::Reader
     }
 
-    /// Replaces times such as "5 min ago" by what they mean now, in UTC.
+    /// Replaces times such as "5 min ago" by what they mean now, in UTC. "Why tuesday" becomes the
+    /// list of that day.
     pub fn fix_times(&mut self, now: DateTime) {
+        if let Self::Why { question } = self
+            && let Some(day) = question.only_day()
+        {
+            *self = Self::AuditList(Box::new(AuditSearch {
+                on: Some(day),
+                ..AuditSearch::default()
+            }));
+        }
+
         let moment = match self {
             Self::Why { question } => question.moment.as_mut(),
             Self::PastPartition(past) => Some(&mut past.at),

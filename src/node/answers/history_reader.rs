@@ -23,6 +23,7 @@ use tanist_model::canonical_json::from_canonical_bytes;
 use tanist_model::chain::export::ExportHeader;
 use tanist_model::chain::{ChainHead, ChainedRecord};
 use tanist_model::ids::{ClusterId, NodeId, RecordIndex};
+use tanist_model::operator::audit::AuditSearch;
 use tanist_model::operator::moment::Period;
 use tanist_model::operator::{
     AuditEntry, MissingRecords, NotFound, OperatorResponse, RequestBody, RequestRefusal,
@@ -84,7 +85,7 @@ impl HistoryReader {
     /// Answers requests about the audit log. Returns `None` for all other requests.
     ///
     /// `session_timeout` is Kafka's `broker.session.timeout.ms`.
-    pub(super) async fn answer(
+    pub(crate) async fn answer(
         &self,
         body: &RequestBody,
         session_timeout: Duration,
@@ -101,6 +102,29 @@ impl HistoryReader {
         };
 
         Some(answered.unwrap_or_else(history_unavailable))
+    }
+
+    pub(crate) async fn list(&self, search: &AuditSearch, now_ms: u64) -> OperatorResponse {
+        match self.search(search, now_ms).await {
+            Ok(list) => OperatorResponse::Records(Box::new(list)),
+            Err(error) => history_unavailable(error),
+        }
+    }
+
+    /// Adds which records an answer from the audit log could not use.
+    pub(crate) async fn with_missing_records(&self, answer: OperatorResponse) -> OperatorResponse {
+        // Exports and verifications contain their gaps.
+        if matches!(
+            answer,
+            OperatorResponse::ExportPage { .. } | OperatorResponse::Verified(_)
+        ) {
+            return answer;
+        }
+
+        match self.missing_records().await {
+            Ok(missing) => answer.with_notice(missing),
+            Err(error) => history_unavailable(error),
+        }
     }
 
     /// Returns whether this node is empty and waits until the other nodes admit it.

@@ -28,7 +28,6 @@ use tanist_model::change::{ChangeCommand, ChangeWait};
 use tanist_model::checkup::{CheckupSettings, ModeSource};
 use tanist_model::ids::IncidentId;
 use tanist_model::observation::ProbeError;
-use tanist_model::operator::audit::AuditSearch;
 use tanist_model::operator::chat::{Focus, ModelTurn, Sentence};
 use tanist_model::operator::event::{PastPartition, PastState};
 use tanist_model::operator::group::GroupQuery;
@@ -85,16 +84,6 @@ pub(crate) struct RequestHandler {
 
 impl RequestHandler {
     pub(crate) async fn handle(&self, mut request: OperatorRequest) -> OperatorResponse {
-        // The answer to "why tuesday" is the list of that day.
-        if let RequestBody::Why { question } = &request.body
-            && let Some(day) = question.only_day()
-        {
-            request.body = RequestBody::AuditList(Box::new(AuditSearch {
-                on: Some(day),
-                ..AuditSearch::default()
-            }));
-        }
-
         request.body.fix_times(self.clock.utc());
         let body = request.body.clone();
         let answer = match self.find_answer(request).await {
@@ -120,25 +109,9 @@ impl RequestHandler {
         };
         let answer = unknown.map_or(answer, OperatorResponse::NotFound);
         if body.rule().answered_by == AnsweredBy::AuditLog {
-            self.with_missing_records(answer).await
+            self.history_reader.with_missing_records(answer).await
         } else {
             answer
-        }
-    }
-
-    /// Adds which records an answer from the audit log could not use.
-    async fn with_missing_records(&self, answer: OperatorResponse) -> OperatorResponse {
-        // Exports and verifications contain their gaps.
-        if matches!(
-            answer,
-            OperatorResponse::ExportPage { .. } | OperatorResponse::Verified(_)
-        ) {
-            return answer;
-        }
-
-        match self.history_reader.missing_records().await {
-            Ok(missing) => answer.with_notice(missing),
-            Err(error) => history_unavailable(error),
         }
     }
 
@@ -197,7 +170,9 @@ impl RequestHandler {
                         .incidents(period, *limit, now_ms, session_timeout);
                 incidents.await.unwrap_or_else(history_unavailable)
             }
-            RequestBody::AuditList(search) => self.list_records(search).await,
+            RequestBody::AuditList(search) => {
+                self.history_reader.list(search, self.clock.wall_ms()).await
+            }
             RequestBody::ConsumerGroups { incident } => {
                 self.consumer_groups(&request, *incident).await
             }
@@ -292,14 +267,6 @@ impl RequestHandler {
         }
 
         OperatorResponse::People(self.people.view())
-    }
-
-    async fn list_records(&self, search: &AuditSearch) -> OperatorResponse {
-        let now_ms = self.clock.wall_ms();
-        match self.history_reader.search(search, now_ms).await {
-            Ok(list) => OperatorResponse::Records(Box::new(list)),
-            Err(error) => history_unavailable(error),
-        }
     }
 
     async fn past_partition(&self, past: PastPartition) -> OperatorResponse {

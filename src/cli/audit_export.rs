@@ -1,0 +1,186 @@
+//! Answers `audit list`, `audit show`, `why` and `replay` from an export, without a node.
+//!
+//! The records go into a temporary audit log, so that the code of a node gives the answers.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::path::Path;
+
+use anyhow::{Context as _, bail, ensure};
+use tokio::sync::watch;
+
+use super::input_file::InputFile;
+use super::query::export_csv;
+use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
+use crate::command_language::address::AskError;
+use crate::command_language::arguments::Query;
+use crate::command_language::exit::ExitStatus;
+use crate::command_language::output::{OutputFormat, OutputStyle};
+use crate::command_language::respondent::Respondent;
+use crate::node::answers::history_reader::HistoryReader;
+use crate::node::data_dir::TemporaryFolder;
+use crate::node::node_clock::NodeClock;
+use crate::node::services::history::new_record;
+use crate::node::{AUDIT_QUERY_TIMEOUT, stop_signal};
+use tanist_model::canonical_json::from_canonical_bytes;
+use tanist_model::chain::ChainHead;
+use tanist_model::chain::export::{ExportCheck, from_line, gap_from_line, verify_export};
+use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
+use tanist_model::ids::{ClusterId, NodeId, Term};
+use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
+use tanist_model::record::Record;
+use tanist_text::render::formatting::shell_word;
+
+pub(super) async fn ask(
+    query: Query,
+    file: &Path,
+    style: OutputStyle,
+    out: &mut (impl Write + Send),
+) -> anyhow::Result<ExitStatus> {
+    let mut input = InputFile::open(file, &std::env::temp_dir())?;
+    let (cluster, head) = verify(&mut input, file)?;
+
+    // Ctrl+C must not leave a copy of the records behind.
+    let stopped = stop_signal()?;
+    let folder = TemporaryFolder::create("tanist-export")?;
+    let mut export = tokio::select! {
+        export = Export::load(&mut input, cluster, head, &folder.0) => export?,
+        () = stopped => return Ok(ExitStatus::No),
+    };
+
+    let status = match query {
+        Query::Csv(search) => export_csv(&mut export, *search, style, out).await,
+        Query::Single(body) => {
+            let status = style.print(&export.ask(&body).await?, out);
+            if style.format == OutputFormat::Table && file.is_file() {
+                let file = shell_word(&file.to_string_lossy());
+                writeln!(
+                    io::stderr(),
+                    "The export ends with record {}. To ask it more, add: --export {file}",
+                    head.index
+                )?;
+            }
+            status
+        }
+        _ => bail!("this command needs a node: remove --export"),
+    };
+    export.0.store.close().await?;
+    status
+}
+
+/// Returns the cluster and the last record. Answers from changed evidence would prove nothing.
+fn verify(input: &mut InputFile, file: &Path) -> anyhow::Result<(ClusterId, ChainHead)> {
+    let file = file.display();
+    let check = verify_export(input.lines()?, None)
+        .with_context(|| format!("cannot read {file}: check the path"))?;
+
+    let ExportCheck::Good { header, head, .. } = check else {
+        bail!("cannot use {file} ({check}): run `tanist audit export` again, without --from");
+    };
+    ensure!(
+        header.after == ChainHead::GENESIS,
+        "{file} lacks the first records: run `tanist audit export` again, without --from"
+    );
+    Ok((ClusterId(header.cluster), head))
+}
+
+struct Export(HistoryReader);
+
+impl Export {
+    async fn load(
+        input: &mut InputFile,
+        cluster: ClusterId,
+        head: ChainHead,
+        folder: &Path,
+    ) -> anyhow::Result<Self> {
+        let node = NodeId(1);
+        let options = AuditOptions {
+            dir: folder.join("audit"),
+            identity: Identity {
+                node,
+                cluster: cluster.clone(),
+            },
+            answer_within: AUDIT_QUERY_TIMEOUT,
+        };
+        let (store, _) = AuditStore::open(options, ChainHead::GENESIS).await?;
+        let after_header = input.lines()?.skip(1);
+        copy_records(after_header, head, &store).await?;
+
+        let (_, heads) = watch::channel(BTreeMap::from([(node, head)]));
+        Ok(Self(HistoryReader::new(
+            node,
+            Vec::new(),
+            cluster,
+            store,
+            heads,
+        )))
+    }
+}
+
+impl Respondent for Export {
+    async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+        let clock = NodeClock::Machine;
+        let mut body = body.clone();
+        body.fix_times(clock.utc());
+
+        let answer = match &body {
+            RequestBody::AuditList(search) => self.0.list(search, clock.wall_ms()).await,
+            // The records do not have the brokers' session timeout.
+            _ => self
+                .0
+                .answer(&body, DEFAULT_SESSION_TIMEOUT)
+                .await
+                .unwrap_or(OperatorResponse::Refused(RequestRefusal::Unanswered)),
+        };
+        Ok(self.0.with_missing_records(answer).await)
+    }
+
+    async fn ask_or_preview(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+        self.ask(body).await
+    }
+}
+
+/// Copies exported records up to `last` into an audit log, and returns their highest term.
+pub(super) async fn copy_records(
+    lines: impl Iterator<Item = io::Result<Vec<u8>>>,
+    last: ChainHead,
+    audit: &AuditStore,
+) -> anyhow::Result<Term> {
+    let mut term = Term(1);
+    let mut copied = ChainHead::GENESIS;
+    for line in lines {
+        let line = line?;
+        if let Some(gap) = gap_from_line(&line) {
+            if gap.end.index > last.index {
+                break;
+            }
+            copied = gap.end;
+            audit.add_gap(gap).await?;
+            continue;
+        }
+
+        let link = from_line(&line)?;
+        if link.index > last.index {
+            break;
+        }
+
+        let record: Record = from_canonical_bytes(&link.bytes).with_context(|| {
+            format!(
+                "cannot read record {}: use the version of Tanist that wrote it",
+                link.index
+            )
+        })?;
+        copied = link.head();
+        term = term.max(record.term);
+        audit
+            .append(vec![new_record(copied, link.bytes, &record)])
+            .await?;
+    }
+
+    ensure!(
+        copied == last,
+        "the file has changed since its check, and lacks record {}",
+        last.index
+    );
+    Ok(term)
+}
