@@ -7,7 +7,7 @@ pub mod arguments;
 pub mod assistant;
 mod change;
 pub mod conversation;
-mod demotion;
+pub(crate) mod demotion;
 pub mod dry_run;
 pub mod exit;
 pub mod output;

@@ -41,6 +41,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "change",
             "demote",
             "promote",
+            "failback",
             "maintenance",
             "restart-check",
             "restart",
@@ -73,7 +74,12 @@ pub(super) fn program() -> Command {
 /// Lets clap list a part of the commands, so that their descriptions fit the terminal.
 fn group_text(program: &Command, heading: &str, names: &[&'static str]) -> String {
     let entry = |name: &&'static str| {
-        Some(Command::new(name).about(program.find_subcommand(name)?.get_about()?.clone()))
+        let command = program.find_subcommand(name)?;
+        let mut about = command.get_about()?.to_string();
+        for alias in command.get_visible_aliases() {
+            about.push_str(&format!(" [also: {alias}]"));
+        }
+        Some(Command::new(name).about(about))
     };
     let mut group = Command::new("tanist")
         .subcommands(names.iter().filter_map(entry))

@@ -13,13 +13,14 @@ use super::repeat::watch;
 use super::{dry_run, mcp};
 use crate::command_language::address::AskError;
 use crate::command_language::arguments::{ListAmount, Listing, Query};
+use crate::command_language::demotion::incident_to_undo;
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::people::{create_token, token_request};
 use crate::command_language::respondent::Respondent;
 use crate::command_language::terminal;
 use tanist_core::decide::change::write_reassignment;
-use tanist_model::change::{ChangeCommand, ChangeStatus};
+use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeStatus};
 use tanist_model::ids::RecordIndex;
 use tanist_model::operator::MissingRecords;
 use tanist_model::operator::audit::AuditSearch;
@@ -44,32 +45,15 @@ pub(super) async fn run_query(
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
     let answer = match query {
-        Query::Single(body) => {
-            let answer = node.ask_or_preview(&body).await?;
-            if matches!(&body, RequestBody::Change(ChangeCommand::Propose { .. }))
-                && is_preview(&answer)
-            {
-                out.write_all(style.render(&answer)?.as_bytes())?;
-                // Scripts must notice that Tanist has not accepted the request.
-                return Ok(ExitStatus::No);
-            }
-
-            match (&body, &answer) {
-                (
-                    RequestBody::BeginMaintenance { brokers, .. },
-                    OperatorResponse::Maintenance(_),
-                ) => {
-                    style.print(&answer, out)?;
-                    return await_maintenance(&mut node, brokers, style, out).await;
-                }
-                (
-                    RequestBody::Change(ChangeCommand::Propose { .. }),
-                    OperatorResponse::Change(view),
-                ) if view.plan.request.demotes_or_promotes() => {
-                    return follow_change(&mut node, view, style, out).await;
-                }
-                _ => answer,
-            }
+        Query::Single(body) => return run_request(body, &mut node, style, out).await,
+        Query::Failback(broker) => {
+            let body = match incident_to_undo(&mut node, broker).await? {
+                Some(incident) => RequestBody::Undo { incident },
+                None => RequestBody::Change(ChangeCommand::propose(ChangeRequest::Promote {
+                    brokers: [broker].into(),
+                })),
+            };
+            return run_request(body, &mut node, style, out).await;
         }
         Query::Alerts => match node.ask(&RequestBody::Status).await? {
             OperatorResponse::Status(view) => {
@@ -138,6 +122,34 @@ pub(super) async fn run_query(
     };
 
     style.print(&answer, out)
+}
+
+/// Sends one request and writes its answer. If it demotes or promotes, waits for the leaders.
+async fn run_request(
+    body: RequestBody,
+    node: &mut ApiEndpoint,
+    style: OutputStyle,
+    out: &mut (impl Write + Send),
+) -> anyhow::Result<ExitStatus> {
+    let answer = node.ask_or_preview(&body).await?;
+    if matches!(&body, RequestBody::Change(ChangeCommand::Propose { .. })) && is_preview(&answer) {
+        out.write_all(style.render(&answer)?.as_bytes())?;
+        // Scripts must notice that Tanist has not accepted the request.
+        return Ok(ExitStatus::No);
+    }
+
+    match (&body, &answer) {
+        (RequestBody::BeginMaintenance { brokers, .. }, OperatorResponse::Maintenance(_)) => {
+            style.print(&answer, out)?;
+            await_maintenance(node, brokers, style, out).await
+        }
+        (RequestBody::Change(ChangeCommand::Propose { .. }), OperatorResponse::Change(view))
+            if view.plan.request.demotes_or_promotes() =>
+        {
+            follow_change(node, view, style, out).await
+        }
+        _ => style.print(&answer, out),
+    }
 }
 
 /// Writes all records that match. A problem is an error, so that its text stays out of the file.

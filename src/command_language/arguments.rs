@@ -278,7 +278,11 @@ enum CommandArguments {
     Change(ChangeArguments),
     /// Move the leadership away from brokers, and keep it away (copies no data)
     ///
+    /// This is a failover by hand, and `tanist failover` is another name for it. It lasts until
+    /// `tanist failback`, `tanist promote` or --until ends it.
+    ///
     /// To see only the plan: tanist change demote BROKER --dry-run
+    #[command(visible_alias = "failover")]
     Demote {
         #[command(flatten)]
         arguments: DemoteArguments,
@@ -293,6 +297,14 @@ enum CommandArguments {
         /// Tell your colleagues why. With house rules, the language model compares the plan with it
         #[arg(long)]
         reason: Option<Reason>,
+    },
+    /// Give a broker its leadership back, after a demotion or a failure
+    ///
+    /// For a demoted broker, this is `tanist promote`. Otherwise, it is `tanist undo` for the
+    /// broker's incident, with the usual trial.
+    Failback {
+        /// The broker, for example b3
+        broker: BrokerId,
     },
     /// Elect the best surviving copy of partitions without a leader (can lose records)
     ///
@@ -852,6 +864,8 @@ pub enum KafkaSource {
 pub enum Query {
     /// A request with one answer.
     Single(RequestBody),
+    /// Promote this broker, or undo its incident.
+    Failback(BrokerId),
     /// Print the open alerts.
     Alerts,
     /// Print a list once.
@@ -1117,6 +1131,7 @@ impl CommandArguments {
             Self::Recover {
                 arguments, reason, ..
             } => propose(arguments.into(), reason),
+            Self::Failback { broker } => Query::Failback(broker),
             Self::Undo { incident } => Query::Single(RequestBody::Undo { incident }),
             Self::Isolate { broker } => Query::Single(RequestBody::Isolate { broker }),
             Self::Pause { reason } => Query::Single(RequestBody::Pause { reason }),

@@ -9,10 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::arguments::read_request;
 use super::assistant::use_tool;
+use super::demotion::incident_to_undo;
 use super::output::{OutputFormat, OutputStyle};
 use super::respondent::Respondent;
-use tanist_model::change::ChangeCommand;
 use tanist_model::change::advice::Remedy;
+use tanist_model::change::{ChangeCommand, ChangeRequest};
+use tanist_model::ids::BrokerId;
 use tanist_model::operator::chat::{ChatMessage, Focus, Interpretation, Meaning, ModelTurn};
 use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
 use tanist_model::review::NoReview;
@@ -329,7 +331,7 @@ pub(crate) async fn show(
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<OperatorResponse> {
-    let request = match &answer {
+    let mut request = match &answer {
         OperatorResponse::Interpreted(found) => match &found.meaning {
             Meaning::Command(command) => Some(read_request(command)?.with_reason(reason)),
             Meaning::Unclear(_) | Meaning::NotUnderstood => None,
@@ -340,6 +342,29 @@ pub(crate) async fn show(
     // Programs get the same JSON as from the ordinary commands.
     if request.is_none() || style.format == OutputFormat::Table {
         out.write_all(style.render(&answer)?.as_bytes())?;
+    }
+
+    // "Give b1 its leadership back" means the same as `tanist failback b1`.
+    if let Some(broker) = request.as_ref().and_then(promoted_broker)
+        && let Some(incident) = incident_to_undo(session, broker).await?
+    {
+        let undo = actions::undo(incident).plain();
+        // An undo cannot be suggested, so it could start without an approval.
+        if starts == ChangeStart::AfterApproval {
+            writeln!(
+                out,
+                "{broker} is not demoted, but has an incident. Run: {undo}"
+            )?;
+            return Ok(answer);
+        }
+
+        if style.format == OutputFormat::Table {
+            writeln!(
+                out,
+                "{broker} is not demoted, but has an incident, so this means: {undo}"
+            )?;
+        }
+        request = Some(RequestBody::Undo { incident });
     }
 
     let request = match request {
@@ -370,6 +395,17 @@ pub(crate) async fn show(
     }
 
     Ok(last)
+}
+
+/// Returns the broker if the request promotes exactly one.
+fn promoted_broker(request: &RequestBody) -> Option<BrokerId> {
+    match request {
+        RequestBody::Change(ChangeCommand::Propose {
+            request: ChangeRequest::Promote { brokers },
+            ..
+        }) if brokers.len() == 1 => brokers.first().copied(),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

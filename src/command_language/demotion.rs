@@ -1,4 +1,4 @@
-//! The arguments of `tanist demote` and `tanist promote`.
+//! The arguments of `tanist demote` and `tanist promote`, and the meaning of `tanist failback`.
 
 use std::time::Duration;
 
@@ -6,10 +6,13 @@ use clap::Args;
 use jiff::civil::Time;
 use jiff::tz::TimeZone;
 
+use super::address::AskError;
+use super::respondent::Respondent;
 use tanist_model::change::ChangeRequest;
 use tanist_model::demotion::DemotionEnd;
-use tanist_model::ids::BrokerId;
+use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::maintenance::MAINTENANCE_MAX;
+use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_model::time::truncate_to_ms;
 
 #[derive(Debug, Args)]
@@ -46,6 +49,26 @@ impl From<PromoteArguments> for ChangeRequest {
             brokers: brokers.into_iter().collect(),
         }
     }
+}
+
+/// Returns the incident whose undo gives this broker its leadership back. `None` means that a
+/// promotion is the way. If that has nothing to do either, its refusal says so.
+pub(crate) async fn incident_to_undo(
+    node: &mut impl Respondent,
+    broker: BrokerId,
+) -> Result<Option<IncidentId>, AskError> {
+    let OperatorResponse::Status(status) = node.ask(&RequestBody::Status).await? else {
+        return Ok(None);
+    };
+    if status.demotions.contains_key(&broker) {
+        return Ok(None);
+    }
+
+    let own = status
+        .incidents
+        .iter()
+        .filter(|incident| incident.broker == broker);
+    Ok(own.map(|incident| incident.id).max())
 }
 
 fn time_until(text: &str) -> Result<Duration, String> {

@@ -72,7 +72,9 @@ const VALUES: [&str; 6] = ["gzip", "snappy", "lz4", "zstd", "auto", "observe"];
 
 const BROKER_WORDS: [&str; 6] = ["broker", "brokers", "node", "nodes", "server", "machine"];
 /// A number after one of these words is a broker.
-const BROKER_VERBS: [&str; 6] = ["restart", "reboot", "bounce", "drain", "demote", "promote"];
+const BROKER_VERBS: [&str; 8] = [
+    "failover", "failback", "restart", "reboot", "bounce", "drain", "demote", "promote",
+];
 const RACK_WORDS: [&str; 5] = ["rack", "racks", "zone", "zones", "az"];
 const IT: [&str; 5] = ["it", "that", "them", "its", "this"];
 

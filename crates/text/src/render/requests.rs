@@ -75,7 +75,7 @@ fn sentence(request: &ChangeRequest) -> String {
         }
         ChangeRequest::Demote { brokers, end } => {
             let end = match end {
-                DemotionEnd::OnRequest => String::new(),
+                DemotionEnd::OnRequest => " until somebody gives it back".to_owned(),
                 DemotionEnd::After { lasts } => format!(" for {}", duration_text(*lasts)),
                 DemotionEnd::AfterWork => " until the planned work is over".to_owned(),
             };
