@@ -97,7 +97,7 @@ impl fmt::Display for Refusal {
                 "a data directory is out of date: stop its node, move the directory away, and run \
                  `tanist node init`"
             }
-            Reason::OtherTrio => "only one trio may run: follow \"Two trios\" in docs/install.md",
+            Reason::OtherTrio => "only one trio may run: follow \"Two trios\" in docs/backups.md",
             Reason::ConfigDiffers => {
                 "settings differ that must be equal on all nodes: compare `tanist config print` \
                  on both nodes"

@@ -1613,7 +1613,7 @@ pub fn empty_nodes_wait(empty: &BTreeSet<NodeId>) -> AlertText {
         vec![
             "Tanist cannot act. An empty node can only join while both other nodes run.".into(),
             "Start the Tanist nodes that are down. If two have lost their data, follow \"Lost \
-             disks\" in docs/install.md."
+             disks\" in docs/backups.md."
                 .into(),
         ],
     )
@@ -1629,7 +1629,7 @@ pub fn two_trios(me: NodeId, others: &BTreeSet<NodeId>) -> AlertText {
              can change Kafka."
                 .into(),
             "Choose the trio to keep, and let the other nodes join it with empty data \
-             directories. Follow \"Two trios\" in docs/install.md."
+             directories. Follow \"Two trios\" in docs/backups.md."
                 .into(),
         ],
     )

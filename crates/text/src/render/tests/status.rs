@@ -159,7 +159,7 @@ fn status_begins_with_a_lost_majority_and_a_pause() {
             no broker is known yet, no open incidents, no alerts (03:32:00 UTC)
             TANIST CANNOT ACT: it has no leader, because two of its three nodes must reach each other. Start the nodes
               that are down and check the network between them. If nodes have lost their data, see "Lost disks" in
-              docs/install.md.
+              docs/backups.md.
             PAUSED by the file PAUSE in the data directory of n1. To continue, delete this file:
               `tanist node resume --config FILE` does this.
 
