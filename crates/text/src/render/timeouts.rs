@@ -1,5 +1,5 @@
 //! The timeouts that shorten the outage after a lost host, for `tanist doctor` and `tanist advise`.
-//! The figures are those of `docs/lost-host.md`.
+//! The figures are those of "Lost hosts" in `docs/lab-notes.md`.
 
 use super::Style;
 use super::changes::labelled;

@@ -1,4 +1,4 @@
-//! The evidence for each gray failure. `docs/failures.md` says the same for operators.
+//! The evidence for each gray failure. `docs/failover-rules.md` says the same for operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
