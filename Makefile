@@ -85,8 +85,8 @@ checked:
 simulate: scenarios checked ## plays all scenarios and random worlds (SEEDS=1000 MINUTES=10), and compares them with Kafka alone
 	tests/setup/random_worlds.py $(TARGET)/checked/release/tanist $(or $(SEEDS),1000) $(or $(MINUTES),10) BENCHMARKS.md
 
-injected-bugs: release ## finds out which check reports which injected bug, and writes docs/injected-bugs.md
-	$(TARGET)/release/tanist simulate --injected-bugs simulations --seeds $(or $(SEEDS),40) --report docs/injected-bugs.md
+injected-bugs: release ## finds out which check reports which injected bug, and writes docs/internals/injected-bugs.md
+	$(TARGET)/release/tanist simulate --injected-bugs simulations --seeds $(or $(SEEDS),40) --report docs/internals/injected-bugs.md
 
 differential: setup ## records how real Kafka 3.9 to 4.4 behave, for the simulated one; can be continued
 	cargo build --locked --workspace

@@ -1,6 +1,6 @@
 #!/bin/sh
 # An example for isolate.command: resets the connections to a lost broker on the hosts of its
-# clients, which then ask for the new leaders. See docs/isolate.md.
+# clients, which then ask for the new leaders. See docs/guides/isolate.md.
 #
 #   isolate.command = ["/etc/tanist/reset-clients.sh", "kafka-{broker}:9092", "app-1", "app-2"]
 #

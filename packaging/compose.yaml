@@ -1,5 +1,5 @@
 # Three Kafka brokers and three Tanist nodes, to try a failover on one machine. Do not use this in production.
-# Run these commands in this folder. docs/try-on-kafka.md explains them.
+# Run these commands in this folder. docs/guides/try-on-kafka.md explains them.
 #
 #   docker compose up --detach                      # then open http://localhost:7403
 #   docker compose kill kafka-2

@@ -136,7 +136,7 @@ async fn first_command_plays_a_failover_and_ends() {
         "n2 refused",
         "confirm the failure",
         "two brokers show the result",
-        // docs/scores.md calculates this example.
+        // docs/reference/scores.md calculates this example.
         "BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE",
         "b3      c     0               1 + 2    0 to 600",
         "b2      b     up to 10",

@@ -17,7 +17,7 @@ tests:
             exp_annotations:
               summary: 4 Kafka partitions have no leader
               description: "Clients can neither read nor write them. Start their brokers with their disks if you can. Otherwise, recover first, and replace brokers or disks only afterwards. See the brokers and the command: tanist status"
-              runbook: docs/alerts.md#kafka-alerts
+              runbook: docs/reference/alerts.md#kafka-alerts
       - { alertname: KafkaPartitionsOffline, eval_time: 2m30s }
 
   - name: a node without connection to Kafka raises no alert while another one has metadata
@@ -34,7 +34,7 @@ tests:
             exp_annotations:
               summary: No Tanist node has had metadata from Kafka for 4m 31s
               description: "Either all brokers are down, or Tanist can no longer reach them or log in. See the reason: tanist status"
-              runbook: docs/alerts.md#tanist-alerts
+              runbook: docs/reference/alerts.md#tanist-alerts
 
   - name: a rolling restart raises no alert
     interval: 1m
@@ -67,7 +67,7 @@ tests:
             exp_annotations:
               summary: A Kafka controller has been down for 10 minutes
               description: "If more controllers fail, no partition can get a new leader. See which one is down, and start it: tanist risks"
-              runbook: docs/alerts.md#kafka-alerts
+              runbook: docs/reference/alerts.md#kafka-alerts
 
   - name: a lost replica is reported, but topics without a copy to spare are not
     interval: 1m
@@ -84,7 +84,7 @@ tests:
             exp_annotations:
               summary: 5 Kafka partitions will refuse acks=all writes if one more replica fails
               description: "Restart no broker until its replicas are in sync again: tanist partitions --at-min-isr"
-              runbook: docs/alerts.md#kafka-alerts
+              runbook: docs/reference/alerts.md#kafka-alerts
 
   - name: a broker that keeps leaving its ISRs is named
     interval: 1m
@@ -99,7 +99,7 @@ tests:
             exp_annotations:
               summary: Kafka broker 2 keeps falling out of sync
               description: "It has lost and regained the ISR 30 times in 30 minutes. Check its garbage collection, disk and network: tanist brokers"
-              runbook: docs/alerts.md#kafka-alerts
+              runbook: docs/reference/alerts.md#kafka-alerts
 
   - name: silence of all Tanist nodes pages for the cluster that lost them
     interval: 1m
@@ -115,7 +115,7 @@ tests:
             exp_annotations:
               summary: Prometheus reaches no Tanist node
               description: "Tanist does not protect this Kafka cluster, so only Kafka itself replaces failed leaders. On each Tanist machine, run: systemctl status tanist"
-              runbook: docs/alerts.md#tanist-alerts
+              runbook: docs/reference/alerts.md#tanist-alerts
 
   - name: a Prometheus that never reached a Tanist node also pages
     interval: 1m
@@ -128,7 +128,7 @@ tests:
             exp_annotations:
               summary: Prometheus reaches no Tanist node
               description: "Tanist does not protect this Kafka cluster, so only Kafka itself replaces failed leaders. On each Tanist machine, run: systemctl status tanist"
-              runbook: docs/alerts.md#tanist-alerts
+              runbook: docs/reference/alerts.md#tanist-alerts
 
   - name: a disk that is nearly full, or will be full tomorrow, is reported
     interval: 5m
@@ -147,12 +147,12 @@ tests:
             exp_annotations:
               summary: The disk of Kafka broker 1 is 90% full
               description: "The broker stops when /data is full. Shorten the retention of large topics (tanist change config), or add space"
-              runbook: docs/alerts.md#kafka-alerts
+              runbook: docs/reference/alerts.md#kafka-alerts
           - exp_labels: { severity: warning, broker: "2", dir: /data }
             exp_annotations:
               summary: The disk of Kafka broker 2 is 76.8% full
               description: "The broker stops when /data is full. Shorten the retention of large topics (tanist change config), or add space"
-              runbook: docs/alerts.md#kafka-alerts
+              runbook: docs/reference/alerts.md#kafka-alerts
 
   - name: a node that cannot log in to Kafka and a certificate that expires soon are reported once
     interval: 1m
@@ -172,7 +172,7 @@ tests:
             exp_annotations:
               summary: 1 of three Tanist nodes cannot log in to Kafka
               description: "They may not notice that a broker fails. See the cause and what to correct: tanist status"
-              runbook: docs/alerts.md#tanist-alerts
+              runbook: docs/reference/alerts.md#tanist-alerts
       - alertname: TanistCertificateExpires
         eval_time: 20m
         exp_alerts:
@@ -180,7 +180,7 @@ tests:
             exp_annotations:
               summary: A certificate that Tanist needs has expired or expires soon
               description: "Renew it now. Otherwise, Tanist and perhaps other clients cannot connect then. See which one: tanist risks"
-              runbook: docs/alerts.md#tanist-alerts
+              runbook: docs/reference/alerts.md#tanist-alerts
 
   - name: a plan that waits pages only while a broker is down
     interval: 30s
@@ -197,4 +197,4 @@ tests:
             exp_annotations:
               summary: A Tanist plan waits for your approval
               description: "A broker has failed, and the plan expires after 10 minutes. Read it and approve or reject it: tanist plan list"
-              runbook: docs/alerts.md#tanist-alerts
+              runbook: docs/reference/alerts.md#tanist-alerts

@@ -1,8 +1,8 @@
 //! Finds out which check detects each injected bug, where, and whether another check would have
 //! detected it too.
 //!
-//! The result is the page `docs/injected-bugs.md`. `tests/logic/injected_bugs.rs` reads it and
-//! plays every row again.
+//! The result is the page `docs/internals/injected-bugs.md`. `tests/logic/injected_bugs.rs` reads
+//! it and plays every row again.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

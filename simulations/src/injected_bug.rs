@@ -9,7 +9,7 @@ use strum::{Display, EnumMessage, IntoStaticStr, VariantArray};
 
 use super::kafka::spec::ClusterSpec;
 
-/// The comment of each bug is also its description in `docs/injected-bugs.md`.
+/// The comment of each bug is also its description in `docs/internals/injected-bugs.md`.
 #[derive(
     Debug,
     Clone,
@@ -173,7 +173,7 @@ impl InjectedBug {
     /// All bugs except [`Self::None`].
     pub const ALL: &'static [Self] = Self::VARIANTS.split_at(1).1;
 
-    /// Returns the name for the command line and for `docs/injected-bugs.md`.
+    /// Returns the name for the command line and for `docs/internals/injected-bugs.md`.
     pub fn name(self) -> &'static str {
         self.into()
     }

@@ -414,7 +414,7 @@ enum PeopleArguments {
     Role {
         /// The user name, the name in the certificate, or the name at the identity provider
         name: PersonName,
-        /// docs/people.md says what each role may do
+        /// docs/guides/people.md says what each role may do
         #[arg(
             value_parser = PossibleValuesParser::new(UserRole::VARIANTS)
                 .try_map(|role| role.parse::<UserRole>())

@@ -68,7 +68,7 @@ pub(crate) fn authority(folder: &Path, today: Date) -> anyhow::Result<Issuer<'st
     anyhow::ensure!(
         !certificate.exists() && !first_node.exists(),
         "cannot renew the certificates, because {} is missing: put it back. If it is lost, follow \
-         \"Change the authority\" in docs/certificates.md",
+         \"Change the authority\" in docs/guides/certificates.md",
         private.display()
     );
 

@@ -43,7 +43,7 @@ pub(crate) fn read_cluster_id(settings: &Settings) -> anyhow::Result<ClusterId> 
         Some(configured) if *configured != stored => anyhow::bail!(
             "{} belongs to Kafka cluster {stored}, but node.cluster is {configured}: correct \
              node.data_dir or node.cluster, or follow \"Kafka was recreated\" in \
-             docs/troubleshooting.md",
+             docs/guides/troubleshooting.md",
             settings.node.data_dir.display()
         ),
         Some(_) | None => Ok(stored),

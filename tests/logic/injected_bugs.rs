@@ -1,5 +1,5 @@
-//! Plays every row of `docs/injected-bugs.md` again: the named check must detect the injected bug,
-//! and the run must pass without the bug.
+//! Plays every row of `docs/internals/injected-bugs.md` again: the named check must detect the
+//! injected bug, and the run must pass without the bug.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,7 +17,7 @@ fn root() -> &'static Path {
 }
 
 fn read_page() -> Vec<DetectedBug> {
-    let text = std::fs::read_to_string(root().join("docs/injected-bugs.md"))
+    let text = std::fs::read_to_string(root().join("docs/internals/injected-bugs.md"))
         .expect("cannot read the page");
     parse_page(&text).expect("cannot parse the page: run `make injected-bugs`")
 }
@@ -49,7 +49,7 @@ fn page_is_complete_and_up_to_date() {
     assert!(bugs.len() >= 25);
     // `make bless` updates descriptions. `make injected-bugs` finds out again which check detects
     // which bug.
-    expect_file!["../../docs/injected-bugs.md"].assert_eq(&render_page(&rows));
+    expect_file!["../../docs/internals/injected-bugs.md"].assert_eq(&render_page(&rows));
 }
 
 #[test]

@@ -140,8 +140,9 @@ async fn kill_during_cut(testbed: &Testbed, name: &str, cut_off: BrokerId, cut_f
     testbed.end(loaded).await;
 }
 
-/// Forces the race that can cost the victim its replicas (docs/lab-notes.md), and prints how many it
-/// has cost. Tanist must report them and bring them back. No record and no other replica may be lost.
+/// Forces the race that can cost the victim its replicas (docs/internals/lab-notes.md), and prints
+/// how many it has cost. Tanist must report them and bring them back. No record and no other
+/// replica may be lost.
 async fn force_race(testbed: &Testbed, name: &str, connection: Connection) {
     let loaded = testbed.load_topic(name).await;
     let before = replicas(&testbed.cluster.topics().await.unwrap());

@@ -84,7 +84,7 @@ async fn check_recommended_settings(testbed: &Testbed, name: &str, victim: Victi
 }
 
 /// Counts how often coordinators have waited in vain for a broker to end a transaction. No failover
-/// shortens that wait, so transactions then miss their goal (`docs/lost-host.md`).
+/// shortens that wait, so transactions then miss their goal (`docs/guides/lost-host.md`).
 fn marker_timeouts(cluster: &Cluster) -> usize {
     let mut count = 0;
     for broker in cluster.brokers() {

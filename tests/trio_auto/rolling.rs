@@ -104,8 +104,8 @@ impl<'a> Machines<'a> {
     }
 }
 
-/// Returns a cluster with the setting that `docs/install.md` recommends. Without it, a follower
-/// waits for a second if it asks a new leader too early.
+/// Returns a cluster with the setting that `docs/guides/install.md` recommends. Without it, a
+/// follower waits for a second if it asks a new leader too early.
 fn recommended() -> ClusterOptions {
     ClusterOptions {
         settings: vec!["replica.fetch.backoff.ms=100".to_owned()],

@@ -63,7 +63,7 @@ pub fn run(
         writeln!(
             out,
             "Some brokers may coordinate no group or transaction of this run. If one of them \
-             fails, applications can pause for longer than you see here (docs/measure.md)."
+             fails, applications can pause for longer than you see here (docs/guides/measure.md)."
         )?;
     }
 

@@ -148,7 +148,7 @@ pub enum BrokerFailure {
     FollowersCutOff,
 }
 
-/// How long the nodes need to agree on these gray failures (`docs/failover-rules.md`).
+/// How long the nodes need to agree on these gray failures (`docs/reference/failover-rules.md`).
 const DISK_STALL_NOTICED_AFTER: Duration = Duration::from_secs(3);
 const CUT_OFF_FOLLOWERS_NOTICED_AFTER: Duration = Duration::from_secs(6);
 

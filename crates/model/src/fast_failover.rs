@@ -2,8 +2,8 @@
 //! need not wait for it.
 //!
 //! Kafka does not document the request for this. If it arrives late, it can cost a partition its
-//! replica on the failed broker. `docs/kafka-behaviour.md` explains the request, and how Tanist
-//! prevents that.
+//! replica on the failed broker. `docs/internals/kafka-behaviour.md` explains the request, and how
+//! Tanist prevents that.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -31,7 +31,7 @@ pub struct Finding {
     pub unreachable_for: Duration,
 }
 
-/// The failure kinds. `docs/failures.md` describes how each is handled.
+/// The failure kinds. `docs/guides/failures.md` describes how each is handled.
 #[derive(
     Debug,
     Clone,

@@ -1,7 +1,7 @@
 //! The timeouts that Tanist recommends, each as its name and its value in milliseconds.
 //!
 //! A host that loses its power or network closes no connection. Clients and brokers then wait for
-//! their own timeouts, whatever Tanist does. `docs/lost-host.md` has the gain and the price.
+//! their own timeouts, whatever Tanist does. `docs/guides/lost-host.md` has the gain and the price.
 
 use std::collections::BTreeSet;
 

@@ -6,7 +6,8 @@ use tanist_model::snapshot::Snapshot;
 
 use super::{Checks, Scene, Violation};
 
-/// The noise that docs/scores.md promises: this share of a second's traffic, or this many records.
+/// The noise that docs/reference/scores.md promises: this share of a second's traffic, or this many
+/// records.
 const NOISE_DIVISOR: u64 = 10;
 const NOISE_RECORDS_MIN: u64 = 100;
 

@@ -52,7 +52,8 @@ pub struct WriteRate {
     pub acks_one_per_s: u32,
 }
 
-/// The simulated release. Each has measured differences, which `docs/kafka-behaviour.md` explains.
+/// The simulated release. Each has measured differences, which `docs/internals/kafka-behaviour.md`
+/// explains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Version {
     /// 3.9.1: no ELR, clients do not see fenced brokers.

@@ -6,8 +6,8 @@
 //!
 //! The model is simpler than Kafka in three ways. Changed settings apply at once. Of the traffic to
 //! ISR members, only the writes of [`WriteRate`](super::spec::WriteRate) count. And these writes
-//! free the quota as soon as they stop, not within a window. `docs/kafka-behaviour.md` compares
-//! elections under a throttle with real brokers.
+//! free the quota as soon as they stop, not within a window. `docs/internals/kafka-behaviour.md`
+//! compares elections under a throttle with real brokers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

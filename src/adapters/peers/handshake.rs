@@ -97,7 +97,9 @@ impl fmt::Display for Refusal {
                 "a data directory is out of date: stop its node, move the directory away, and run \
                  `tanist node init`"
             }
-            Reason::OtherTrio => "only one trio may run: follow \"Two trios\" in docs/backups.md",
+            Reason::OtherTrio => {
+                "only one trio may run: follow \"Two trios\" in docs/guides/backups.md"
+            }
             Reason::ConfigDiffers => {
                 "settings differ that must be equal on all nodes: compare `tanist config print` \
                  on both nodes"

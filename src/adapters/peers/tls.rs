@@ -154,7 +154,7 @@ pub(super) fn certificate_refusal(error: &io::Error, own: NodeId, peer: NodeId) 
     let detail = match alert {
         AlertDescription::CertificateExpired => format!(
             "the certificate of {owner} has expired or is not valid yet: renew it as \
-             docs/certificates.md describes, or correct the clock of {checker}"
+             docs/guides/certificates.md describes, or correct the clock of {checker}"
         ),
         // Another authority with the same name shows as a wrong signature.
         AlertDescription::UnknownCA | AlertDescription::DecryptError => format!(

@@ -334,7 +334,7 @@ fn membership_problems(members: &Members, configured: &BTreeSet<NodeId>) -> Vec<
         return vec![
             "The other two Tanist nodes have not admitted this node yet: check that both run \
              and that their settings list it. If one of them has lost its data too, follow \"Lost \
-             disks\" in docs/backups.md."
+             disks\" in docs/guides/backups.md."
                 .to_owned(),
         ];
     }

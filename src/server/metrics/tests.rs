@@ -1,4 +1,4 @@
-//! Checks the text of `/metrics`, and that `docs/metrics.md` describes all metrics.
+//! Checks the text of `/metrics`, and that `docs/reference/metrics.md` describes all metrics.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -489,7 +489,7 @@ fn all_metrics_are_documented() {
     }
 
     let text = format!("{METRICS_PAGE}{rows}");
-    expect_file!["../../../docs/metrics.md"].assert_eq(&text);
+    expect_file!["../../../docs/reference/metrics.md"].assert_eq(&text);
 }
 
 const METRICS_PAGE: &str = "\

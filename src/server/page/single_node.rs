@@ -48,7 +48,7 @@ pub(super) fn next_steps(site: &Site) -> Markup {
         section.part id="next-steps" {
             (parts::heading(
                 "Next steps",
-                "Each step is useful by itself. docs/install.md has the details.",
+                "Each step is useful by itself. docs/guides/install.md has the details.",
             ))
             @if let Some(socket) = watch_arguments.and(site.options.settings.get("api.socket")) {
                 p.soft {

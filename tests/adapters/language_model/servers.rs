@@ -1,4 +1,4 @@
-//! Tests each kind of quirk that `docs/llm.md` lists.
+//! Tests each kind of quirk that `docs/guides/llm.md` lists.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;

@@ -175,8 +175,8 @@ settings! {
         promotion: BTreeMap<BrokerId, PromotionRule>, default BTreeMap::new();
         /// How much it counts that a follower's rack would lead more than its share of the
         /// partitions. Increase it to spread the leaders more evenly over the racks. The three
-        /// weights only decide among followers that do not lag. docs/scores.md explains them, and
-        /// `tanist replay --set` tries another weight on a past failover.
+        /// weights only decide among followers that do not lag. docs/reference/scores.md explains
+        /// them, and `tanist replay --set` tries another weight on a past failover.
         #[serde(skip_serializing_if = "equals::<RACK_WEIGHT>")]
         rack_weight: u32, default RACK_WEIGHT, within 0..=100;
         /// How much it counts that a broker would get more than its share of the leaders or the

@@ -285,7 +285,8 @@ impl<N: Network> StepSender<N> {
             // The request sets whole lists of replicas, whatever lists Kafka has by then. A request
             // that is built from an outdated list can undo a finished reassignment. It can also
             // leave replicas in their places, which can halt Kafka's controller
-            // (`docs/kafka-behaviour.md`). So a partition is left out if the brokers disagree.
+            // (`docs/internals/kafka-behaviour.md`). So a partition is left out if the brokers
+            // disagree.
             let stale = ready
                 .iter()
                 .filter(|partition| !agree_on_replicas(&answers, partition.id))

@@ -481,7 +481,7 @@ mod tests {
             If a whole host is lost
             A host that loses its power or network closes no connection. New leaders then do not help running
               applications until their own timeouts end. Tanist cannot see the settings of clients. Details:
-              docs/lost-host.md
+              docs/guides/lost-host.md
 
             # Producers and consumers: Java
             request.timeout.ms=3000
@@ -522,7 +522,7 @@ mod tests {
             If a whole host is lost
             A host that loses its power or network closes no connection. New leaders then do not help running
               applications until their own timeouts end. Tanist cannot see the settings of clients. Details:
-              docs/lost-host.md
+              docs/guides/lost-host.md
 
             # Producers and consumers: Java
             request.timeout.ms=3000
@@ -549,7 +549,7 @@ mod tests {
             If a whole host is lost
             A host that loses its power or network closes no connection. New leaders then do not help running
               applications until their own timeouts end. Tanist cannot see the settings of clients. Details:
-              docs/lost-host.md
+              docs/guides/lost-host.md
 
             # Producers and consumers: Java
             request.timeout.ms=3000

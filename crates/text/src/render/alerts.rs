@@ -933,7 +933,7 @@ pub(super) fn own_timeouts(brokers: &[BrokerId]) -> String {
     format!(
         "Clients with open connections to {} may wait for their own timeouts, even after a \
          failover: by default 30 s in Java and 60 s in librdkafka, and longer in consumer groups. \
-         To shorten that, see docs/lost-host.md.",
+         To shorten that, see docs/guides/lost-host.md.",
         join_and(brokers)
     )
 }
@@ -1224,7 +1224,7 @@ pub fn cluster(
 /// What to do if the brokers have another cluster ID than the data of a node.
 pub const OTHER_CLUSTER_REMEDY: &str = "If kafka.bootstrap.servers is wrong, correct it. If Kafka \
     was recreated, all nodes need empty data directories: follow \"Kafka was recreated\" in \
-    docs/troubleshooting.md.";
+    docs/guides/troubleshooting.md.";
 
 /// Describes brokers that have another cluster ID than the data of the nodes.
 pub fn other_cluster() -> AlertText {
@@ -1515,7 +1515,7 @@ pub fn controller_unreachable() -> AlertText {
         vec![
             "If the active controller hangs or has lost its host, brokers keep forwarding to it \
              for controller.socket.timeout.ms (30 s by default). The next controller replaces \
-             failed leaders meanwhile. See docs/lost-host.md."
+             failed leaders meanwhile. See docs/guides/lost-host.md."
                 .into(),
             "If this lasts longer, Kafka may have no active controller, and then no partition can \
              get a new leader. Start the Kafka controllers that are down, and check the network \
@@ -1613,7 +1613,7 @@ pub fn empty_nodes_wait(empty: &BTreeSet<NodeId>) -> AlertText {
         vec![
             "Tanist cannot act. An empty node can only join while both other nodes run.".into(),
             "Start the Tanist nodes that are down. If two have lost their data, follow \"Lost \
-             disks\" in docs/backups.md."
+             disks\" in docs/guides/backups.md."
                 .into(),
         ],
     )
@@ -1629,7 +1629,7 @@ pub fn two_trios(me: NodeId, others: &BTreeSet<NodeId>) -> AlertText {
              can change Kafka."
                 .into(),
             "Choose the trio to keep, and let the other nodes join it with empty data \
-             directories. Follow \"Two trios\" in docs/backups.md."
+             directories. Follow \"Two trios\" in docs/guides/backups.md."
                 .into(),
         ],
     )

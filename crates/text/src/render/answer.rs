@@ -373,7 +373,7 @@ fn refusal_text(why: &RequestRefusal) -> Text {
         RequestRefusal::ObserveOnly => sentences::observe_only(),
         RequestRefusal::NoSecondNode => {
             "Tanist stays paused until a second node has joined: follow \"Lost disks\" in \
-             docs/backups.md"
+             docs/guides/backups.md"
                 .into()
         }
         RequestRefusal::PausedByFile { node } => {

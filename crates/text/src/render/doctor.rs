@@ -423,7 +423,7 @@ mod tests {
 
             If a whole host is lost
             A host that loses its power or network closes no connection. New leaders then do not help running applications
-              until their own timeouts end. Tanist cannot see the settings of clients. Details: docs/lost-host.md
+              until their own timeouts end. Tanist cannot see the settings of clients. Details: docs/guides/lost-host.md
 
             # Producers and consumers: Java
             request.timeout.ms=3000
@@ -499,7 +499,7 @@ mod tests {
 
             If a whole host is lost
             A host that loses its power or network closes no connection. New leaders then do not help running applications
-              until their own timeouts end. Tanist cannot see the settings of clients. Details: docs/lost-host.md
+              until their own timeouts end. Tanist cannot see the settings of clients. Details: docs/guides/lost-host.md
 
             # Producers and consumers: Java
             request.timeout.ms=3000
@@ -559,7 +559,7 @@ mod tests {
 
             If a whole host is lost
             A host that loses its power or network closes no connection. New leaders then do not help running applications
-              until their own timeouts end. Tanist cannot see the settings of clients. Details: docs/lost-host.md
+              until their own timeouts end. Tanist cannot see the settings of clients. Details: docs/guides/lost-host.md
 
             # Producers and consumers: Java
             request.timeout.ms=3000

@@ -125,7 +125,7 @@ pub(super) fn remedy(why: ProbeError, cluster: Option<&ClusterId>) -> String {
                 .unwrap_or_default();
             format!(
                 "this node belongs to cluster{own}: correct its bootstrap servers, or follow \
-                 \"Kafka was recreated\" in docs/troubleshooting.md"
+                 \"Kafka was recreated\" in docs/guides/troubleshooting.md"
             )
         }
         ProbeError::NoAnswer => {

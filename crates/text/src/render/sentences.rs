@@ -38,7 +38,7 @@ pub fn observe_only() -> Text {
 }
 
 pub(super) const SINGLE_NODE: &str = "A single node only observes. To act, Tanist needs three \
-    nodes, because two must see a failure (docs/install.md).";
+    nodes, because two must see a failure (docs/guides/install.md).";
 
 /// Says what is wrong with a broker: "b1 has crashed".
 pub(super) fn problem(kind: FindingKind, broker: BrokerId) -> String {

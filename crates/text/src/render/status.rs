@@ -308,7 +308,7 @@ pub(super) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
             None => text!(
                 "{cannot_act}: it has no leader, because two of its three nodes must reach each \
                  other. Start the nodes that are down and check the network between them. If \
-                 nodes have lost their data, see \"Lost disks\" in docs/backups.md."
+                 nodes have lost their data, see \"Lost disks\" in docs/guides/backups.md."
             ),
         });
     }
@@ -338,7 +338,8 @@ pub(super) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Ve
             )
         }
         PauseView::UntilSecondNode => text!(
-            "{paused} until a second node has joined. Follow \"Lost disks\" in docs/backups.md."
+            "{paused} until a second node has joined. Follow \"Lost disks\" in \
+             docs/guides/backups.md."
         ),
         PauseView::FileUnreadable { node } => text!(
             "{paused} because {node} cannot check whether the file PAUSE exists. Check the disk \

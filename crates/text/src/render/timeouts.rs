@@ -1,5 +1,5 @@
 //! The timeouts that shorten the outage after a lost host, for `tanist doctor` and `tanist advise`.
-//! The figures are those of "Lost hosts" in `docs/lab-notes.md`.
+//! The figures are those of "Lost hosts" in `docs/internals/lab-notes.md`.
 
 use super::Style;
 use super::changes::labelled;
@@ -9,7 +9,7 @@ use tanist_model::timeouts::{BrokerTimeout, FETCH_BACKOFF, JAVA, LIBRDKAFKA};
 
 const INTRODUCTION: &str = "A host that loses its power or network closes no connection. New \
     leaders then do not help running applications until their own timeouts end. Tanist cannot see \
-    the settings of clients. Details: docs/lost-host.md";
+    the settings of clients. Details: docs/guides/lost-host.md";
 
 const CLIENTS_GAIN: &str = "In trials with librdkafka and mode auto, writes paused for about 5 s \
     instead of 61 s. With these settings and Kafka alone, they paused for about 10 s. \

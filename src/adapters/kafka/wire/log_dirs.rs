@@ -1,7 +1,7 @@
 //! `DescribeLogDirs`: a broker's log directories, their errors and their replicas.
 //!
 //! The field `OffsetLag` is not decoded, because it is practically always 0 (see
-//! `docs/kafka-behaviour.md`).
+//! `docs/internals/kafka-behaviour.md`).
 
 use std::time::Duration;
 

@@ -96,8 +96,8 @@ fn stall_text(node: NodeId, stored: ChainHead) -> String {
     if stored == ChainHead::GENESIS {
         return format!(
             "{node} has stored no record yet. If `tanist status` on {node} says that it is not \
-             admitted, follow \"Lost disks\" in docs/backups.md. Otherwise check its disk and its \
-             log, and start all nodes that are stopped."
+             admitted, follow \"Lost disks\" in docs/guides/backups.md. Otherwise check its disk \
+             and its log, and start all nodes that are stopped."
         );
     }
 

@@ -2,7 +2,8 @@
 //!
 //! The request names each partition three times: first without the failed broker, then with all of
 //! them in two orders. In the last list, **every replica must have another place than now.**
-//! Otherwise Kafka's controllers can halt. `docs/kafka-behaviour.md` explains the request.
+//! Otherwise Kafka's controllers can halt. `docs/internals/kafka-behaviour.md` explains the
+//! request.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -263,9 +264,9 @@ fn places_to_turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> 
 /// Kafka stores the log directory of each replica beside the list, and leaves the directories out
 /// of a record if they did not change. Directories that brokers have not reported yet all look the
 /// same. If such replicas only trade places with each other, the partition ends up with fewer
-/// directories than replicas, and the controller halts (`docs/kafka-behaviour.md`). In one cycle, a
-/// single known directory is enough to change the list of directories. Turning is one cycle if the
-/// two numbers are coprime.
+/// directories than replicas, and the controller halts (`docs/internals/kafka-behaviour.md`). In
+/// one cycle, a single known directory is enough to change the list of directories. Turning is one
+/// cycle if the two numbers are coprime.
 fn is_single_cycle(places: usize, count: usize) -> bool {
     let has_common_divisor =
         (2..=count).any(|divisor| places.is_multiple_of(divisor) && count.is_multiple_of(divisor));

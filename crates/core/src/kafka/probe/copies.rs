@@ -1,7 +1,7 @@
 //! Reads the surviving copies of partitions without a leader, so that people can recover them.
 //!
 //! Only a leader tells its epochs when asked. Other replicas reveal them in their answer to a
-//! `Fetch`, one epoch at a time (`docs/kafka-behaviour.md`).
+//! `Fetch`, one epoch at a time (`docs/internals/kafka-behaviour.md`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -159,7 +159,7 @@ fn status_begins_with_a_lost_majority_and_a_pause() {
             no broker is known yet, no open incidents, no alerts (03:32:00 UTC)
             TANIST CANNOT ACT: it has no leader, because two of its three nodes must reach each other. Start the nodes
               that are down and check the network between them. If nodes have lost their data, see "Lost disks" in
-              docs/backups.md.
+              docs/guides/backups.md.
             PAUSED by the file PAUSE in the data directory of n1. To continue, delete this file:
               `tanist node resume --config FILE` does this.
 
@@ -201,7 +201,7 @@ fn status_says_how_to_get_missing_data() {
           the log directories, the log end offsets of b1 and b2 (access denied): run
             `tanist doctor --acls --config FILE` to see how to give this node's user the missing rights
           the cluster metadata (different cluster): this node belongs to cluster MkU3OEVBNTcwNTJENDM2Qg: correct its
-            bootstrap servers, or follow "Kafka was recreated" in docs/troubleshooting.md
+            bootstrap servers, or follow "Kafka was recreated" in docs/guides/troubleshooting.md
           the active controller and the metadata lag (no answer): check that Kafka is running, and that this node can
             reach its addresses
 

@@ -73,7 +73,7 @@ impl Overview {
 
     pub(super) fn readme_section(&self) -> String {
         format!(
-            "{}\nThe [recommended settings](docs/lost-host.md) are shorter timeouts. Tuned Kafka \
+            "{}\nThe [recommended settings](docs/guides/lost-host.md) are shorter timeouts. Tuned Kafka \
              has them too, and a session timeout of 3 s.\n[BENCHMARKS.md](BENCHMARKS.md) has a \
              chart and the details.",
             self.table()

@@ -1,4 +1,5 @@
-//! The evidence for each gray failure. `docs/failover-rules.md` says the same for operators.
+//! The evidence for each gray failure. `docs/reference/failover-rules.md` says the same for
+//! operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
