@@ -25,10 +25,10 @@ pub(super) enum Row {
     #[strum(to_string = "Kafka alone, tuned")]
     Tuned,
     /// Tanist in mode `auto`, with default settings everywhere
-    #[strum(to_string = "Tanist, default settings")]
+    #[strum(to_string = "Tanist auto, default timeouts")]
     Tanist,
     /// Tanist in mode `auto`, with the timeouts that it recommends for brokers and clients
-    #[strum(to_string = "Tanist, recommended settings")]
+    #[strum(to_string = "Tanist auto, short timeouts")]
     Recommended,
     /// Like `tanist`, with an `isolate.command` that kills the broker
     #[strum(to_string = "Tanist, with `isolate.command`")]

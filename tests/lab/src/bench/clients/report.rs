@@ -56,16 +56,22 @@ impl Overview {
         Some(Self { rows, caption })
     }
 
+    /// Returns a table with a line for each fault, and a column for each [`Row`].
     fn table(&self) -> String {
-        let faults = BrokerFault::IN_README.map(|fault| fault.to_string());
+        let columns = Row::IN_README.map(|row| row.to_string());
         let mut text = format!(
-            "| connected producers wait, if a broker | {} |\n| --- |{}\n",
-            faults.join(" | "),
-            " --- |".repeat(faults.len())
+            "| connected producers wait, if a broker | {} |\n|---|{}\n",
+            columns.join(" | "),
+            "---|".repeat(columns.len())
         );
-        for (row, cells) in &self.rows {
-            let cells: Vec<String> = cells.iter().map(ToString::to_string).collect();
-            text.push_str(&format!("| {row} | {} |\n", cells.join(" | ")));
+        for (index, fault) in BrokerFault::IN_README.into_iter().enumerate() {
+            let cells: Vec<String> = self
+                .rows
+                .iter()
+                .filter_map(|(_, cells)| cells.get(index))
+                .map(ToString::to_string)
+                .collect();
+            text.push_str(&format!("| {fault} | {} |\n", cells.join(" | ")));
         }
 
         format!("{text}\n{}", self.caption)
@@ -73,9 +79,8 @@ impl Overview {
 
     pub(super) fn readme_section(&self) -> String {
         format!(
-            "{}\nThe [recommended settings](docs/guides/lost-host.md) are shorter timeouts. Tuned Kafka \
-             has them too, and a session timeout of 3 s.\n[BENCHMARKS.md](BENCHMARKS.md) has a \
-             chart and the details.",
+            "{}\nTanist ran in mode `auto`. The [timeouts](docs/guides/lost-host.md) are those of \
+             clients and brokers.\nTuned Kafka has the short ones, and a session timeout of 3 s.",
             self.table()
         )
     }
@@ -183,7 +188,7 @@ pub(super) mod tests {
             (25, "A figure alone is a single run"),
             (49, "of 2 to 3 runs"),
             (72, "of 3 runs"),
-            (72, "| Kafka alone | 2.0 s (3.0 s) |"),
+            (72, "| is killed | 2.0 s (3.0 s) |"),
             (72, "over 64 s (over 64 s)"),
             (72, "at most 3 %"),
         ] {
