@@ -22,7 +22,7 @@ from pathlib import Path
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or "target")
 CARGO_TEST = ["cargo", "test", "--locked", "--workspace", "--features", "soak"]
 MAKE = ["make", "--no-print-directory"]
-TESTED_MARKDOWN = {"README.md", "docs/internals/injected-bugs.md", "docs/reference/metrics.md"}
+TESTED_MARKDOWN = {"README.md", "docs/tutorial.md", "docs/internals/injected-bugs.md", "docs/reference/metrics.md"}
 # The lab needs some seconds to unfreeze and unmount its disks. SIGKILL would leave them frozen.
 CLEANUP_SECONDS_MAX = 15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
