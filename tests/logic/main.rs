@@ -10,6 +10,7 @@ mod skip;
 mod balance;
 mod consensus;
 mod differential;
+mod documents;
 mod injected_bugs;
 mod layers;
 mod recorded;
