@@ -29,9 +29,9 @@ use tanist_core::consensus::{
     HardState, LogPosition, RecoveredState, SnapshotData, TrioId, raft_id,
 };
 use tanist_core::control::state::{State, UnappliedEntry};
-use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
+use tanist_model::canonical_json::to_canonical_bytes;
 use tanist_model::chain::ChainHead;
-use tanist_model::ids::{ClusterId, Person, Term};
+use tanist_model::ids::{ClusterId, Person};
 use tanist_model::record::{Body, RECORD_VERSION, Record};
 
 /// Prepares the first node of a new trio from a backup, or without one from the node's own data.
@@ -245,6 +245,7 @@ fn person() -> Person {
 mod tests {
     use super::*;
     use tanist_core::consensus::{LogEntry, Members, NotAdmitted};
+    use tanist_model::ids::Term;
     use tanist_model::ids::{NodeId, RaftIndex};
 
     #[tokio::test]

@@ -248,6 +248,7 @@ fn host_steps(arguments: &SetupArguments) -> String {
             "  sudo install -g tanist -m 640 {from} /etc/tanist/{to} && rm {from}\n"
         ));
     }
+    text.push_str("  sudo -u tanist tanist node init --config /etc/tanist/tanist.toml\n");
     text.push_str("  sudo systemctl enable --now tanist\n  sudo tanist status\n");
     text
 }
