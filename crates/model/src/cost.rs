@@ -691,14 +691,14 @@ fn unreachable_brokers(snapshot: &Snapshot) -> BTreeSet<BrokerId> {
 }
 
 /// Returns whether a step changes a leader or an ISR, and not only the order of replicas.
-fn affects_clients(step: &Step) -> bool {
+pub fn affects_clients(step: &Step) -> bool {
     let mut moves = step.action.moves().iter();
     matches!(step.action, Action::RemoveFromIsr { .. })
         || moves.any(|moved| moved.leader != Some(moved.new_leader))
 }
 
 /// Returns the time from a stage until the brokers showed the result of a step.
-fn time_until_verified(outcome: &Outcome, from: FailoverStage, step: u16) -> Option<Duration> {
+pub fn time_until_verified(outcome: &Outcome, from: FailoverStage, step: u16) -> Option<Duration> {
     let start = outcome.timeline.iter().find(|entry| entry.stage == from)?;
     let verified = outcome
         .timeline

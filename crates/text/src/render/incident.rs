@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tanist_model::cost::{Cost, silence_before};
+use tanist_model::cost::{Cost, WriteStop, affects_clients, silence_before, time_until_verified};
 use tanist_model::finding::{Ballot, Finding};
 use tanist_model::ids::{BrokerId, NodeId, RecordIndex};
 use tanist_model::observation::Reachability;
@@ -15,7 +15,7 @@ use tanist_model::operator::incident::{
 };
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{
-    Body, Decision, FailoverStage, Inaction, Outcome, Record, TimelineEntry,
+    Body, Decision, FailoverStage, Inaction, Outcome, OutcomeStatus, Record, TimelineEntry,
 };
 
 use super::Style;
@@ -35,6 +35,10 @@ use crate::{Text, actions, text};
 
 /// The name of the stage at which the plan is ready.
 const CONFIRMED: &str = "Confirmed";
+
+/// Records have whole milliseconds, and timelines microseconds. Two times of one event can differ
+/// by this much.
+const ROUNDING_MAX: Duration = Duration::from_millis(2);
 
 /// An incident with everything that its records say about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -181,6 +185,41 @@ pub fn incident_story(
         report,
         session_timeout,
     })
+}
+
+/// Says in a clause what Tanist has measured in the last failure of these records: when brokers
+/// showed the new leaders. Adds how long writes stopped if that is, or may be, another time.
+pub(super) fn measured_text(records: &[&Record], writes: WriteStop) -> String {
+    let Some(shown) = failures_in(records).next_back().and_then(new_leaders_after) else {
+        return writes_text(writes);
+    };
+
+    let leaders = format!("the new leaders showed after {}", duration_text(shown));
+    match writes {
+        WriteStop::Lasted(time) if time.abs_diff(shown) <= ROUNDING_MAX => leaders,
+        _ => format!("{leaders}; {}", writes_text(writes)),
+    }
+}
+
+/// Returns the time from the broker's last sign of life until brokers showed all its successors.
+/// `None` unless the first failover that changed Kafka was completed.
+fn new_leaders_after(failure: &[&Record]) -> Option<Duration> {
+    let (decision, outcome) = failover_plans(failure.iter().copied())
+        .into_iter()
+        .find(|(_, outcome)| outcome.is_some_and(|outcome| !outcome.changed_nothing()))?;
+    let outcome = outcome.filter(|outcome| outcome.status == OutcomeStatus::Done)?;
+    if decision.finding.as_ref()?.partitions_led == 0 {
+        return None;
+    }
+
+    let last_step = decision
+        .plan
+        .as_ref()?
+        .steps
+        .iter()
+        .rfind(|step| affects_clients(step))?;
+    let took = time_until_verified(outcome, FailoverStage::Suspected, last_step.number)?;
+    Some(silence_before(decision) + took)
 }
 
 fn headline(report: &IncidentReport) -> String {

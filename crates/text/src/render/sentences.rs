@@ -568,7 +568,7 @@ pub fn reachability(reachability: Reachability) -> &'static str {
     }
 }
 
-/// Says what one node has seen, and for how long: "n1 refused for 15 ms".
+/// Says what one node has seen, and for how long: "n1 could not connect for 15 ms".
 pub fn vote(node: NodeId, vote: &Vote) -> String {
     if let Some(seen) = vote.gray_failure {
         return format!("{node} {}", gray_vote(seen));
@@ -576,6 +576,9 @@ pub fn vote(node: NodeId, vote: &Vote) -> String {
 
     let seen = vote.reachability.map(reachability);
     let says = match vote.ballot {
+        Ballot::Unreachable if vote.reachability == Some(Reachability::Refused) => {
+            "could not connect".to_owned()
+        }
         Ballot::Unreachable => seen.unwrap_or("unreachable").to_owned(),
         Ballot::Reachable => "reachable".to_owned(),
         Ballot::Undecided => format!("undecided, {}", seen.unwrap_or("no clear answer")),
@@ -589,6 +592,9 @@ pub fn vote(node: NodeId, vote: &Vote) -> String {
         Ballot::NoReport => return format!("{node} sent no report"),
     };
 
+    if vote.unchanged_for.as_millis() == 0 {
+        return format!("{node} {says}");
+    }
     format!("{node} {says} for {}", duration_text(vote.unchanged_for))
 }
 

@@ -11,9 +11,9 @@ use tanist_model::record::{
 };
 
 use super::choices::{ChoicesText, SUMMARY_LINES_MAX};
-use super::cost::writes_text;
 use super::formatting::{TopicNames, join_sentences, precise_duration_text, utc_text};
 use super::history::{outcome_lines, summary};
+use super::incident::measured_text;
 use super::sentences;
 use crate::{Text, text};
 
@@ -102,8 +102,9 @@ fn result(own: &[&(RecordIndex, Record)], names: &TopicNames) -> String {
         .find(|(_, record)| matches!(record.body, Body::FailedOverTogether(_)));
     let joint = joint.map(|(_, record)| summary(record, names).plain());
 
+    let records: Vec<&Record> = own.iter().map(|(_, record)| record).collect();
     let mut meter = CostMeter::default();
-    for (_, record) in own {
+    for record in &records {
         meter.note(record);
     }
     let writes = meter.writes();
@@ -111,7 +112,7 @@ fn result(own: &[&(RecordIndex, Record)], names: &TopicNames) -> String {
     let parts = [
         problem,
         joint.or(outcome.map(outcome_text)).or_else(decision),
-        (writes != WriteStop::Unknown).then(|| writes_text(writes)),
+        (writes != WriteStop::Unknown).then(|| measured_text(&records, writes)),
         Some(end.unwrap_or("the incident is still open").to_owned()),
     ];
 

@@ -11,11 +11,11 @@ use tanist_model::plan::RecordsAtRisk;
 use tanist_model::record::{Body, DecidedAction, Decision, Record};
 
 use super::super::change_status::{change_record, why_stopped};
-use super::super::cost::{cost_notes, kafka_alone_with_source, writes_text};
+use super::super::cost::{cost_notes, kafka_alone_with_source};
 use super::super::formatting::{
     TopicNames, count_text, escape, join_and, quoted, reason_suffix, utc_seconds,
 };
-use super::super::incident::{interventions_text, response_text};
+use super::super::incident::{interventions_text, measured_text, response_text};
 use super::super::requests::request_text;
 use super::super::review::{hold_reason, review_lines};
 use super::super::sentences;
@@ -233,7 +233,7 @@ fn incident_story(
     if let Some(cost) = &cost {
         lines.push(text!(
             "  impact: {}; {} led {}",
-            writes_text(cost.writes),
+            measured_text(own, cost.writes),
             first.broker,
             count_text(first.partitions_led, "partition")
         ));
