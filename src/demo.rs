@@ -65,7 +65,7 @@ pub(super) async fn run_demo(
     );
     let mut out = DemoOutput { output, to };
     out.write_line(&format!(
-        "A simulated Kafka cluster with 4 brokers, {} partitions, busy clients and 3 Tanist nodes.",
+        "A simulated Kafka with 4 brokers and {} partitions, and 3 Tanist nodes.",
         show.partitions
     ))?;
 

@@ -110,7 +110,9 @@ impl Drop for RunningDemo {
 
 /// Runs the README's first command without a terminal, and returns what it has printed.
 async fn first_command(more: &[&str]) -> String {
+    let folder = tempfile::tempdir().expect("can create a folder");
     let running = tokio::process::Command::new(env!("CARGO_BIN_EXE_tanist"))
+        .current_dir(&folder)
         .arg("demo")
         .args(more)
         .stdin(Stdio::null())
@@ -131,31 +133,48 @@ async fn first_command_plays_a_failover_and_ends() {
 
     let mut rest = printed.as_str();
     for part in [
-        "b2 copies nothing",
+        "b2 falls 2 s behind",
         "b1 is killed",
-        "n2 refused",
-        "confirm the failure",
-        "two brokers show the result",
+        "cannot connect to b1",
         // docs/reference/scores.md calculates this example.
         "BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE",
         "b3      c     0               1 + 2    0 to 600",
         "b2      b     up to 10",
         "orders-0, orders-4: b3 won, because b2 lacked records. Kafka alone would choose b2.",
-        "WHAT HAPPENED",
-        "complete and unchanged",
-        "ms with Tanist",
-        " s with Kafka alone",
-        "none with acks=all",
+        "The guard allows the plan",
         "--llm-url",
-        "demo --browser",
+        "The new leaders showed",
+        "is intact",
+        "--export tanist-demo.ndjson",
+        "with Tanist  Kafka alone",
+        "lost acks=1 records",
         "make demo",
+        "demo --browser",
     ] {
         let Some((_, after)) = rest.split_once(part) else {
             panic!("{part:?} is missing or too early in\n{printed}")
         };
         rest = after;
     }
-    assert!(printed.lines().count() <= 80, "{printed}");
+    assert!(printed.lines().count() <= 32, "{printed}");
+    assert!(!printed.contains('\u{1b}'), "a pipe gets no colours");
+}
+
+#[tokio::test]
+async fn details_have_the_record_with_the_same_time() {
+    let printed = first_command(&["--details"]).await;
+    let (_, rest) = printed.split_once("on two brokers after ").expect("a time");
+    let (time, details) = rest.split_once(".\n").expect("a sentence");
+
+    for part in [
+        &format!("the new leaders showed after {time};"),
+        "could not connect",
+        "two brokers show the result",
+        "WHAT HAPPENED",
+        "complete and unchanged",
+    ] {
+        assert!(details.contains(part), "{part:?} is missing in\n{printed}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

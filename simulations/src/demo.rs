@@ -459,7 +459,16 @@ impl Demo {
         lines
     }
 
-    /// Says whether acknowledged records were lost, and how often Tanist changed the cluster.
+    /// Returns how many `acks=1` records were lost with Tanist, and how many with Kafka alone.
+    pub fn lost_acks_one(&self) -> [u64; 2] {
+        [&self.player, &self.alone].map(|player| {
+            player
+                .world()
+                .map_or(0, |world| world.kafka().truth().lost_unreplicated())
+        })
+    }
+
+    /// Says whether `acks=all` records were lost, and how often Tanist changed the cluster.
     pub fn summary(&self) -> String {
         let Some(world) = self.player.world() else {
             return String::new();
@@ -468,18 +477,8 @@ impl Demo {
         let lost = world.kafka().truth().lost_ranges().len();
         let seconds = world.now().since(Timestamp(0)).as_secs();
 
-        let [with_tanist, kafka_alone] = [&self.player, &self.alone].map(|player| {
-            player
-                .world()
-                .map_or(0, |world| world.kafka().truth().lost_unreplicated())
-        });
         let lost = if lost > 0 {
             format!("ACKNOWLEDGED RECORDS WERE LOST in {lost} places")
-        } else if self.settings.writes_acks_one > 0 {
-            format!(
-                "Lost records: none with acks=all, {with_tanist} with acks=1 \
-                 (Kafka alone: {kafka_alone})"
-            )
         } else {
             "No acknowledged record was lost".to_owned()
         };

@@ -15,6 +15,9 @@ const SIMULATED_HOURS_MAX: u64 = 23_990;
 
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct DemoArguments {
+    /// Also print the whole record of the failover, and the audit log
+    #[arg(long, conflicts_with_all = ["browser", "port"])]
+    pub details: bool,
     /// Break the cluster yourself, in a browser or by typing commands
     #[arg(long)]
     pub browser: bool,

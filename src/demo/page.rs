@@ -18,6 +18,7 @@ use crate::server::page::incident::Scale;
 use crate::server::page::parts::{self, Sign};
 use crate::server::page::{OPEN_PAGES_MAX, forms, frame, updates, wants_updates};
 use crate::server::routes::secure;
+use tanist_model::checkup::CLIENT_TIMEOUT;
 use tanist_model::ids::NodeId;
 use tanist_model::operator::incident::IncidentResponse;
 use tanist_sim::demo::{
@@ -273,6 +274,19 @@ fn title(view: &DemoView) -> Markup {
     html! { title { (headline.trim_end_matches('.')) " | Tanist demo" } }
 }
 
+/// Returns a sentence to append if this fault leaves requests unanswered. The demo measures at the
+/// brokers, so its times are then true only for new clients.
+fn running_clients(fault: &str) -> String {
+    if !matches!(fault, "hang" | "disk-stall") {
+        return String::new();
+    }
+    format!(
+        " These times are for new clients: running ones wait for their own timeout, by default up \
+         to {} s.",
+        CLIENT_TIMEOUT.as_secs()
+    )
+}
+
 /// Says what happened last, and how long writes stopped.
 fn verdict(view: &DemoView) -> (Sign, String, String) {
     let Some(race) = &view.race else {
@@ -334,7 +348,10 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
                     short(with),
                     short(alone)
                 ),
-                format!("{broker} is back, and {next}."),
+                format!(
+                    "{broker} is back, and {next}.{}",
+                    running_clients(race.kind.into())
+                ),
             ),
             _ => (
                 Sign::Good,
@@ -362,7 +379,7 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
                 None | Some(IncidentResponse::Unfinished) => String::new(),
                 Some(_) => "Kafka itself did that: Tanist did not act.".to_owned(),
             };
-            let more = format!("{who} {kafka}");
+            let more = format!("{who} {kafka}{}", running_clients(race.kind.into()));
             (
                 Sign::Good,
                 format!("{happened}, and writes were back after {}.", short(time)),
@@ -665,7 +682,7 @@ fn results(view: &DemoView) -> Markup {
                 } }
                 tbody { @for fault in &FAULTS { tr {
                     th scope="row" { (fault.button) }
-                    td.wide { (fault.effect) }
+                    td.wide { (fault.effect) (running_clients(fault.name)) }
                     td.num { b { (measured(fault.name, 0)) } }
                     td.num { (measured(fault.name, 1)) }
                 } } }

@@ -1,18 +1,37 @@
-//! `tanist demo` without options: kills one broker, shows what `why` and `audit` say about it, and
-//! ends.
+//! `tanist demo` without options: kills one broker, tells the failover on one screen, and leaves
+//! the audit log in a file.
 
+use std::fs;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
+use clap::builder::styling::{AnsiColor, Style as TextStyle};
 
 use super::DemoOutput;
 use super::nodes::SimulatedNodes;
 use crate::command_language::arguments::read_request;
 use crate::command_language::exit::ExitStatus;
+use crate::command_language::output::OutputFormat;
 use crate::command_language::simulate::DemoArguments;
 use crate::command_language::terminal::{self, program};
+use tanist_model::chain::export::{ExportCheck, read_lines, verify_export};
+use tanist_model::ids::RecordIndex;
+use tanist_model::observation::Reachability;
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::record::Body;
 use tanist_sim::demo::{Demo, WritePause};
-use tanist_text::render;
+use tanist_text::render::formatting::{join_and, wrap};
+use tanist_text::render::{self, Colour, IncidentStory, Style, count_text};
+
+/// The demo leaves its audit log in this file of the current folder.
+const EXPORT_FILE: &str = "tanist-demo.ndjson";
+
+/// Columns for the name of each part of the story.
+const LABEL_WIDTH: u16 = 11;
+
+const FAILURE: TextStyle = AnsiColor::Red.on_default().bold();
+const RESPONSE: TextStyle = AnsiColor::Cyan.on_default().bold();
+const RESULT: TextStyle = AnsiColor::Green.on_default().bold();
 
 /// How far the simulation runs before the nodes get its new records.
 const STEP: Duration = Duration::from_millis(100);
@@ -45,63 +64,195 @@ pub(super) async fn play(
     nodes: &mut SimulatedNodes,
     out: &mut DemoOutput<'_>,
 ) -> anyhow::Result<()> {
-    if shows_lag(show) {
-        out.write_line(&format!(
-            "Follower b2 copies nothing for {}. It falls behind, but Kafka keeps it in the ISR.",
-            render::duration(FALLS_BEHIND_FOR)
-        ))?;
-        demo.execute("fetch-freeze b2");
-        demo.advance(FALLS_BEHIND_FOR);
-        demo.execute("heal b2");
-    }
-
-    out.write_line(
-        "Broker b1 is killed. The nodes run Tanist's real code: they vote, score and elect.",
-    )?;
-    demo.execute("kill b1");
-    demo.advance(RECORDED_WITHIN);
+    out.write_part("Crash", FAILURE, &crash(show, demo))?;
     nodes.exchange(demo).await?;
-
-    if let Some(model) = &show.llm_model {
-        out.write_line(&format!(
-            "The leaders have moved. Waiting for the review of {model} ..."
-        ))?;
-        await_review(demo, nodes).await?;
-    }
-
     let story = demo
         .view()
         .story
         .context("Tanist has not noticed the dead broker: please report this bug")?;
-    let why = format!("tanist why {} --details", story.report.id);
-    for command in [why.as_str(), "tanist audit list", "tanist audit verify"] {
-        show_answer(command, demo, nodes, out).await?;
-    }
 
-    let [with_tanist, kafka_alone] = write_pauses(demo)
-        .context("writes have not come back: please report this bug")?
-        .map(render::duration);
-    out.write_line("")?;
-    out.write_line(&format!(
-        "After the crash, writes stopped for {with_tanist} with Tanist, and for {kafka_alone} with \
-         Kafka alone."
-    ))?;
-    out.write_line("Clients can use the new leaders before Tanist has confirmed them.")?;
-    out.write_line(
-        "These times are simulated. Real brokers and clients need longer: see BENCHMARKS.md.",
+    out.write_part("Vote", RESPONSE, &vote(&story))?;
+    let scores = story.choices.table() + &story.choices.sentences.join("\n");
+    out.write_part("Scores", RESPONSE, &scores)?;
+
+    if let Some(model) = &show.llm_model {
+        out.write_part(
+            "",
+            RESPONSE,
+            &format!("Waiting for the review of {model} ..."),
+        )?;
+        await_review(demo, nodes).await?;
+    }
+    let no_failover = "Tanist has not moved the leaders: please report this bug";
+    out.write_part(
+        "Review",
+        RESPONSE,
+        &review(&story, demo).context(no_failover)?,
     )?;
-    out.write_line(&demo.summary())?;
+    out.write_part(
+        "Election",
+        RESPONSE,
+        &election(&story).context(no_failover)?,
+    )?;
 
-    let program = program();
-    out.write_line("")?;
-    if show.llm_model.is_none() {
-        out.write_line(&format!(
-            "Let an LLM review it:  {program} demo --llm-url http://localhost:11434/v1 \
-             --llm-model qwen3:8b"
-        ))?;
+    let why = format!("why {} --details", story.report.id);
+    let export = export(demo, nodes).await?;
+    out.write_part("Audit log", RESPONSE, &save(&export, &why)?)?;
+    if show.details {
+        for command in [why.as_str(), "audit list", "audit verify"] {
+            show_answer(&format!("tanist {command}"), demo, nodes, out).await?;
+        }
     }
-    out.write_line(&format!("Break it in a browser: {program} demo --browser"))?;
-    out.write_line("See it on real Kafka:  make demo")
+
+    out.write_part("Result", RESULT, &result(show, demo)?)?;
+    let next = format!("Break it yourself:\n$ {} demo --browser", program());
+    out.write_part("Next", RESPONSE, &next)
+}
+
+/// Kills the broker, lets Tanist respond, and returns what was done.
+fn crash(show: &DemoArguments, demo: &mut Demo) -> String {
+    let mut text = String::new();
+    if shows_lag(show) {
+        demo.execute("fetch-freeze b2");
+        demo.advance(FALLS_BEHIND_FOR);
+        demo.execute("heal b2");
+        text = format!(
+            "Follower b2 falls {} behind, but Kafka counts it as in sync.\n",
+            render::duration(FALLS_BEHIND_FOR)
+        );
+    }
+
+    demo.execute("kill b1");
+    demo.advance(RECORDED_WITHIN);
+    text + "Leader b1 is killed."
+}
+
+fn vote(story: &IncidentStory) -> String {
+    let nodes = story
+        .votes
+        .iter()
+        .filter(|vote| vote.reachability == Some(Reachability::Refused))
+        .map(|vote| vote.node);
+    format!(
+        "Nodes {} cannot connect to {}. That is a majority.",
+        join_and(nodes),
+        story.report.broker
+    )
+}
+
+fn review(story: &IncidentStory, demo: &Demo) -> Option<String> {
+    let mut lines = vec![format!("The guard {}.", story.plan.as_ref()?.guard)];
+    let review = demo
+        .records_after(RecordIndex(0))
+        .find_map(|record| match &record.body {
+            Body::Review(review) => Some(review),
+            _ => None,
+        });
+
+    match review {
+        Some(review) => {
+            lines.extend(render::review_lines(review));
+            lines.push("By default, a failover does not wait for the LLM.".to_owned());
+        }
+        None => lines.push("For an LLM's opinion, add --llm-url URL --llm-model NAME.".to_owned()),
+    }
+    Some(lines.join("\n"))
+}
+
+fn election(story: &IncidentStory) -> Option<String> {
+    Some(format!(
+        "The nodes stored the plan through Raft, and {}.\n\
+         The new leaders showed on two brokers after {}.",
+        render::response_text(&story.report),
+        render::duration(story.stages.last()?.after)
+    ))
+}
+
+/// Returns what `tanist audit export` would print.
+async fn export(demo: &mut Demo, nodes: &mut SimulatedNodes) -> anyhow::Result<String> {
+    let mut text = String::new();
+    let mut page = Some(RecordIndex(1));
+    while let Some(from) = page {
+        let request = RequestBody::AuditExport {
+            from,
+            with_header: text.is_empty(),
+        };
+        let OperatorResponse::ExportPage { lines, next } = nodes.ask(request, demo).await? else {
+            bail!("cannot export the audit log: please report this bug");
+        };
+        text.extend(lines.into_iter().map(|line| line + "\n"));
+        page = next;
+    }
+    Ok(text)
+}
+
+/// Verifies and saves the export, and returns how to read it. In a folder that is not writable, as
+/// in a container, the demo goes on without the file.
+fn save(export: &str, why: &str) -> anyhow::Result<String> {
+    let check = verify_export(read_lines(export.as_bytes()), None)?;
+    let ExportCheck::Good { head, .. } = check else {
+        bail!("the audit log is not valid ({check}): please report this bug");
+    };
+
+    let records = count_text(head.index.0, "record");
+    let reading = match fs::write(EXPORT_FILE, export) {
+        Ok(()) => format!("Read them:\n$ {} {why} --export {EXPORT_FILE}", program()),
+        Err(error) => format!("Cannot write {EXPORT_FILE} ({error}): use another folder."),
+    };
+    Ok(format!(
+        "The hash chain of its {records} is intact. {reading}"
+    ))
+}
+
+fn result(show: &DemoArguments, demo: &mut Demo) -> anyhow::Result<String> {
+    let pauses = write_pauses(demo).context("writes have not come back: please report this bug")?;
+    let mut rows = vec![
+        (
+            "Simulated clients",
+            ["with Tanist", "Kafka alone"].map(str::to_owned),
+        ),
+        ("could not write for", pauses.map(render::duration)),
+    ];
+    if shows_lag(show) {
+        rows.push((
+            "lost acks=1 records",
+            demo.lost_acks_one().map(|lost| lost.to_string()),
+        ));
+    }
+
+    let mut text = String::new();
+    for (name, [with_tanist, kafka_alone]) in rows {
+        text.push_str(&format!("{name:<20}{with_tanist:>13}{kafka_alone:>13}\n"));
+    }
+    Ok(text + "Real clients need longer. `make demo` shows that on real Kafka.")
+}
+
+impl DemoOutput<'_> {
+    /// Writes one part of the story beside its label. Lines that begin with `$` are commands, and
+    /// are never broken.
+    fn write_part(&mut self, label: &str, colour: TextStyle, text: &str) -> anyhow::Result<()> {
+        let terminal = terminal::stdout_style();
+        let colour = match (self.output, terminal.colour) {
+            (OutputFormat::Table, Colour::Ansi) => colour,
+            _ => TextStyle::new(),
+        };
+        let beside_label = Style::plain(terminal.width.saturating_sub(LABEL_WIDTH));
+        let width = usize::from(LABEL_WIDTH);
+
+        self.write_line("")?;
+        let mut margin = format!("{colour}{label:width$}{colour:#}");
+        for paragraph in text.lines() {
+            let lines = match paragraph.strip_prefix("$ ") {
+                Some(command) => command.to_owned(),
+                None => wrap(paragraph, beside_label).plain(),
+            };
+            for line in lines.lines() {
+                self.write_line(&format!("{margin}{line}"))?;
+                margin = " ".repeat(width);
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Runs the simulation in real time while the model thinks, so that the audit log shows how long

@@ -61,19 +61,19 @@ impl ChoicesText {
         rows
     }
 
+    /// Returns the candidates as a table of plain text.
+    pub fn table(&self) -> String {
+        let mut candidates = table(Style::plain(u16::MAX), &CANDIDATES_HEAD);
+        candidates.add_rows(self.cells());
+        table_text(&candidates)
+    }
+
     /// Returns a heading with indented lines below it, or nothing if the plan chooses no leader.
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
         if !self.rows.is_empty() {
-            let mut candidates = table(Style::plain(u16::MAX), &CANDIDATES_HEAD);
-            candidates.add_rows(self.cells());
-
             lines.push(format!("New leaders ({CANDIDATES_LEGEND})"));
-            lines.extend(
-                table_text(&candidates)
-                    .lines()
-                    .map(|row| format!("  {row}")),
-            );
+            lines.extend(self.table().lines().map(|row| format!("  {row}")));
         } else if !self.sentences.is_empty() {
             lines.push("New leaders".to_owned());
         }

@@ -407,7 +407,7 @@ pub(super) fn table_text(table: &Table) -> String {
 
 /// Breaks a line at spaces so that it fits, but never within a command, because a part of it would
 /// run when it is pasted. The following lines are indented by two more spaces.
-pub(super) fn wrap(line: &(impl ToText + ?Sized), style: Style) -> Text {
+pub fn wrap(line: &(impl ToText + ?Sized), style: Style) -> Text {
     let line = line.to_text();
     let plain = line.plain();
     let indent: String = plain.chars().take_while(|letter| *letter == ' ').collect();
