@@ -1,5 +1,6 @@
 //! `tanist simulate`: runs a scenario or random faults and reports the result.
 
+mod examples;
 mod outage_summary;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,10 @@ pub(super) async fn simulate(
     to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
     match what {
+        Simulation::List => {
+            write!(to, "{}", examples::list(output))?;
+            Ok(ExitStatus::Yes)
+        }
         Simulation::Scenario {
             file,
             output: answers,
@@ -72,8 +77,15 @@ fn scenario(
     output: OutputFormat,
     to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
-    let text =
-        std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let text = match examples::text_of(file) {
+        Some(text) if !file.is_file() && answers != ScenarioOutput::RewriteFile => text.to_owned(),
+        _ => std::fs::read_to_string(file).with_context(|| {
+            format!(
+                "cannot read {}: name a file, or a scenario that `tanist simulate` lists",
+                file.display()
+            )
+        })?,
+    };
     let began = clock::now();
     let (played, course) = match answers {
         ScenarioOutput::WithSummary => replay_measured(&text),

@@ -13,6 +13,9 @@ use tanist_sim::random::RandomWorld;
 /// after the faults.
 const SIMULATED_HOURS_MAX: u64 = 23_990;
 
+/// The heading of the options that only `--help` shows.
+const DEVELOPERS: &str = "Options for developers of Tanist";
+
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct DemoArguments {
     /// Also print the whole record of the failover, and the audit log
@@ -49,21 +52,23 @@ pub struct DemoArguments {
 /// The options of `tanist simulate`.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct SimulateArguments {
-    /// Run this scenario
+    /// Run this built-in scenario or file [default: list the built-in ones]
     #[arg(
-        value_name = "FILE",
-        required_unless_present_any = ["random", "injected_bugs"],
+        value_name = "SCENARIO",
         conflicts_with_all = ["random", "injected_bugs"]
     )]
     file: Option<PathBuf>,
     /// Write the output into the scenario file, below its commands
-    #[arg(long, conflicts_with_all = ["random", "injected_bugs"])]
+    #[arg(long, requires = "file", conflicts_with_all = ["random", "injected_bugs"])]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     rewrite: bool,
     /// Leave out the outage summary, which needs a second run without Tanist
-    #[arg(long, conflicts_with_all = ["rewrite", "random", "injected_bugs"])]
+    #[arg(long, requires = "file", conflicts_with_all = ["rewrite", "random", "injected_bugs"])]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     no_summary: bool,
     /// Inject random faults instead of running a scenario file
     #[arg(long)]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     random: bool,
     /// Seed of the first random run; the same seed gives the same run
     #[arg(
@@ -72,6 +77,7 @@ pub struct SimulateArguments {
         requires = "random",
         conflicts_with = "file"
     )]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     seed: u64,
     /// Number of random runs; stops at the first failure
     #[arg(
@@ -80,6 +86,7 @@ pub struct SimulateArguments {
         conflicts_with = "file",
         value_parser = clap::value_parser!(u64).range(1..)
     )]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     seeds: u64,
     /// Inject faults for this many simulated minutes
     #[arg(
@@ -88,6 +95,7 @@ pub struct SimulateArguments {
         conflicts_with_all = ["hours", "file"],
         value_parser = clap::value_parser!(u64).range(..=SIMULATED_HOURS_MAX * 60)
     )]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     minutes: u64,
     /// Inject faults for this many simulated hours
     #[arg(
@@ -96,6 +104,7 @@ pub struct SimulateArguments {
         conflicts_with = "file",
         value_parser = clap::value_parser!(u64).range(..=SIMULATED_HOURS_MAX)
     )]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     hours: Option<u64>,
     /// Simulate this many brokers
     #[arg(
@@ -105,6 +114,7 @@ pub struct SimulateArguments {
         conflicts_with = "file",
         value_parser = clap::value_parser!(u16).range(1..=400)
     )]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     brokers: u16,
     /// Simulate this many partitions
     #[arg(
@@ -114,6 +124,7 @@ pub struct SimulateArguments {
         conflicts_with = "file",
         value_parser = clap::value_parser!(u32).range(1..=400_000)
     )]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     partitions: u32,
     /// Add this deliberate bug to Tanist, to see whether the checks find it
     #[arg(
@@ -123,26 +134,33 @@ pub struct SimulateArguments {
         conflicts_with = "file",
         value_parser = parse_injected_bug
     )]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     injected_bug: InjectedBug,
     /// Report which check finds which deliberate bug, in the scenarios of this folder and in random
     /// runs
     #[arg(long, value_name = "FOLDER", conflicts_with = "random")]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     injected_bugs: Option<PathBuf>,
     /// Write this report to a file
     #[arg(long, value_name = "FILE", requires = "injected_bugs")]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     report: Option<PathBuf>,
     /// If a run fails, write its shortest form to this scenario file
     #[arg(long, requires = "random", value_name = "FILE")]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     save: Option<PathBuf>,
     /// Print the whole random run as a scenario
     #[arg(long, requires = "random", conflicts_with_all = ["seeds", "save"])]
+    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     timeline: bool,
 }
 
 /// What the arguments mean.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Simulation {
-    /// Run a scenario.
+    /// List the built-in scenarios.
+    List,
+    /// Run a scenario. `file` can be the name of a built-in one.
     Scenario {
         file: PathBuf,
         output: ScenarioOutput,
@@ -202,6 +220,10 @@ impl SimulateArguments {
                 span,
                 report: self.report,
             };
+        }
+
+        if !self.random {
+            return Simulation::List;
         }
 
         let world = RandomWorld {

@@ -14,5 +14,6 @@ mod documents;
 mod injected_bugs;
 mod layers;
 mod recorded;
+mod scenarios;
 mod second_failures;
 mod simulation;

@@ -1,0 +1,39 @@
+//! Plays short scenarios, and compares the output with their files. `make check` plays all of them
+//! on an optimised build.
+
+use std::path::Path;
+
+use expect_test::expect_file;
+use tanist_sim::scenario::replay;
+
+fn play(name: &str) {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("simulations/{name}.scn"));
+    let played = replay(&std::fs::read_to_string(&file).unwrap()).unwrap();
+
+    assert!(played.failures.is_empty(), "{}", played.text);
+    expect_file![file].assert_eq(&played.text);
+}
+
+macro_rules! scenarios {
+    ($($test:ident: $name:literal,)*) => {$(
+        #[test]
+        fn $test() {
+            play($name);
+        }
+    )*};
+}
+
+scenarios! {
+    crashed_leader_is_replaced: "examples/crash",
+    lagging_follower_does_not_lead: "examples/lagging-follower",
+    hung_leader_is_replaced: "examples/hang",
+    leader_with_a_stalled_disk_is_replaced: "examples/stalled-disk",
+    leader_without_followers_is_replaced: "examples/followers-cut-off",
+    failed_rack_is_replaced: "examples/rack-failure",
+    next_tanist_leader_does_the_failover: "examples/tanist-leader-dies",
+    too_many_failures_are_left_to_kafka: "examples/too-many-failures",
+    frozen_forwarder_costs_no_replica: "crash/broker-freezes-with-the-failover",
+    single_reset_moves_nothing: "network/connections-reset-once",
+    pause_file_stops_the_failover: "operators/pause-file",
+    untested_release_gets_no_fast_failover: "policy/untested-kafka-release",
+}
