@@ -5,9 +5,6 @@ SHELL := bash
 .DEFAULT_GOAL := help
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
-# Tests that this machine cannot run add a line to this file (tests/common/skip.rs).
-SKIPPED := $(TARGET)/tmp/skipped.txt
-TEST_LOG := $(TARGET)/tmp/tests.log
 LAB := $(TARGET)/release/tanist-lab
 # The program with optimised simulations, which run six times faster. It shares all dependencies with the debug build.
 SIMULATOR := $(TARGET)/simulator/debug/tanist
@@ -15,46 +12,22 @@ OPTIMISE := $(foreach crate,model core sim,--config profile.dev.package.tanist-$
 # Random worlds need the speed of a release build, and `debug_assert!`.
 ASSERT := $(foreach crate,model text core,--config profile.release.package.tanist-$(crate).debug-assertions=true)
 
-.PHONY: help setup test test-programs test-simulations check soak demo bless simulator checked scenarios simulate injected-bugs differential deny \
+.PHONY: help setup test check soak demo bless simulator checked scenarios simulate injected-bugs differential deny \
 	bench bench-failover bench-lag bench-node bench-sim release dist dist-test clean
 
 help: ## lists the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 18
 
-setup: ## installs what the tests need
+setup: ## installs what all tests need
+	@tests/setup/setup.sh all
+
+test: ## runs format, Clippy and `cargo test`, a failover and a change on real Kafka, and one page in a browser
 	@tests/setup/setup.sh test
+	@tests/setup/run.sh test
 
-# Clippy compiles in place of rustc. A separate `cargo clippy` would check all dependencies a second time.
-test check: export RUSTC_WORKSPACE_WRAPPER := clippy-driver
-test check: export CLIPPY_ARGS := --deny=warnings
-# Compiles the program and all tests at once, which keeps all cores busy. Later steps only run them.
-COMPILE_TESTS := cargo test --locked --workspace --tests --bench core --bench balance --no-run
-
-# The compiler needs only a few packages. The others, and the language model, are downloaded while it works.
-test: ## runs every check and test, with a few cases on real Kafka clusters
-	@LLM=off tests/setup/setup.sh demo
-	cargo fmt --all --check
-	tests/setup/setup.sh test & trap wait EXIT; $(COMPILE_TESTS); wait $$!
-	@mkdir -p $(TARGET)/tmp && : >$(SKIPPED) && : >$(TEST_LOG)
-	$(MAKE) --no-print-directory --keep-going --jobs="$$(nproc)" test-programs test-simulations
-	@sort $(SKIPPED) | uniq -c | sed 's/^/skipped on this machine: /'
-
-test-programs:
-	cargo test --locked --workspace --no-fail-fast 2>&1 | tee $(TEST_LOG)
-
-# The other tests mostly wait for Kafka, so the simulations run beside them, at the lowest priority. Their build holds Cargo's
-# lock for minutes, so it begins when `cargo test` has had that lock, which its first line shows.
-test-simulations:
-	@head --lines=1 <(tail --follow --pid=$$$$ $(TEST_LOG)) >/dev/null
-	nice -n 19 $(MAKE) --no-print-directory scenarios EXCEPT=long
-	nice -n 19 tests/setup/random_worlds.py $(SIMULATOR) 100 1
-
-check: ## checks format, lints, unit tests and scenarios; needs no cluster
-	cargo fmt --all --check
-	$(COMPILE_TESTS)
-	cargo test --locked --workspace --lib
-	cargo test --locked --workspace --test logic layers
-	$(MAKE) --no-print-directory scenarios
+check: setup scenarios ## adds all scenarios, 100 random worlds, a real language model, Prometheus, all pages, and more on Kafka
+	tests/setup/random_worlds.py $(SIMULATOR) 100 1
+	@tests/setup/run.sh check
 
 soak: setup ## runs every case on real clusters, 1,000 random worlds and all injected bugs; takes hours, and continues where it stopped (BUDGET=minutes ONLY=regex)
 	@exec tests/setup/soak.py $(if $(BUDGET),--budget=$(BUDGET)) --only='$(value ONLY)'
@@ -67,17 +40,17 @@ demo: ## starts a real Kafka cluster and Tanist, and kills a leader (KEEP=1 keep
 
 bless: simulator ## writes the expected output of tests and scenarios; read the diff before you commit it
 	UPDATE_EXPECT=1 cargo test --locked --workspace --lib
-	find simulations -name '*.scn' -print0 | xargs -0 -P "$$(nproc)" -n 1 $(SIMULATOR) simulate --rewrite
+	find simulations -name '*.scn' -print0 | xargs -0 -P "$$(getconf _NPROCESSORS_ONLN)" -n 1 $(SIMULATOR) simulate --rewrite
 	@git diff --stat
 
 # Clippy has checked this code in the debug build.
 simulator:
-	RUSTC_WORKSPACE_WRAPPER= CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --workspace --bin tanist --target-dir $(TARGET)/simulator $(OPTIMISE)
+	RUSTC_WORKSPACE_WRAPPER= CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --bin tanist --target-dir $(TARGET)/simulator $(OPTIMISE)
 
-scenarios: simulator ## plays all scenarios and compares the output with the files (EXCEPT=folder)
+scenarios: simulator ## plays all scenarios and compares the output with the files
 	@mkdir -p $(TARGET)/tmp
-	find simulations -name '*.scn' -not -path 'simulations/$(EXCEPT)/*' -print0 | \
-		xargs -0 -P "$$(nproc)" -n 1 $(SIMULATOR) simulate --no-summary -o json >$(TARGET)/tmp/scenarios.ndjson
+	find simulations -name '*.scn' -print0 | \
+		xargs -0 -P "$$(getconf _NPROCESSORS_ONLN)" -n 1 $(SIMULATOR) simulate --no-summary -o json >$(TARGET)/tmp/scenarios.ndjson
 
 checked:
 	CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --release --target-dir $(TARGET)/checked $(ASSERT)

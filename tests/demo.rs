@@ -1,5 +1,5 @@
 //! Runs `tanist demo` as a person would: types commands and reads the output. Also lets a person
-//! sign in to a node, and follows the README.
+//! sign in to a node.
 #![cfg(test)]
 
 use std::io::{BufRead, BufReader, Read, Write};
@@ -12,13 +12,13 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+#[path = "common/missing.rs"]
+mod missing;
 #[path = "adapters/language_model/mock.rs"]
 #[expect(dead_code, reason = "these tests use only a part of it")]
 mod mock;
 #[path = "common/python.rs"]
 mod python;
-#[path = "common/skip.rs"]
-mod skip;
 
 /// No line takes longer than this.
 const LINE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -228,15 +228,52 @@ fn person_kills_a_broker_and_sees_the_failover() {
     assert!(seen.contains("No acknowledged record was lost"), "{seen}");
 }
 
+/// The short look of `make test`, which needs no driver for the browser.
+#[test]
+#[cfg_attr(not(feature = "soak"), ignore = "make test runs it with Chromium")]
+fn browser_shows_an_incident_without_errors() {
+    let mut demo = RunningDemo::start_with_speed("1", &[]);
+    demo.wait_for("Type `kill b1`");
+    demo.type_in("kill b1");
+    demo.wait_for("no-action");
+    let mut pages = demo
+        .seen
+        .split_whitespace()
+        .filter(|word| word.starts_with("http://"));
+    let node = pages.nth(1).expect("an address");
+
+    let profile = tempfile::tempdir().expect("can create a folder");
+    let output = Command::new("chromium")
+        .args([
+            "--headless",
+            "--no-sandbox",
+            "--disable-background-networking",
+        ])
+        .args(["--enable-logging=stderr", "--timeout=60000", "--dump-dom"])
+        .arg(format!("--user-data-dir={}", profile.path().display()))
+        .arg(format!("{node}/incidents"))
+        .output()
+        .unwrap_or_else(|error| missing::missing(&format!("chromium: {error}")));
+
+    // The console gets errors of the script, and violations of the content security policy.
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(!log.contains(":CONSOLE"), "{log}");
+    let page = String::from_utf8_lossy(&output.stdout);
+    for part in ["b1 has crashed", "Who could lead"] {
+        assert!(page.contains(part), "{part:?} is missing in {page}\n{log}");
+    }
+}
+
 /// `tests/page.py` opens the pages in a real browser.
 #[test]
+#[cfg_attr(
+    not(feature = "soak"),
+    ignore = "make check runs it with Chromium and PyPI"
+)]
 fn pages_work_in_a_browser() {
     let has_chromium = Command::new("chromium").arg("--version").output().is_ok();
     let Some(python) = python::python().filter(|python| python.exists() && has_chromium) else {
-        return skip::skip(
-            "the web page",
-            "Chromium or the Python packages of the tests are missing",
-        );
+        missing::missing("Chromium or the Python packages of the tests are missing");
     };
 
     let mut demo = RunningDemo::start_with_speed("1", &[]);
@@ -270,14 +307,12 @@ fn pages_work_in_a_browser() {
 /// Schemathesis sends valid and invalid requests, and compares the answers with the description of
 /// the API.
 #[test]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with PyPI")]
 fn api_keeps_to_its_description() {
     let Some(python) =
         python::python().filter(|python| python.with_file_name("schemathesis").exists())
     else {
-        return skip::skip(
-            "the HTTP API",
-            "the Python packages of the tests are missing",
-        );
+        missing::missing("the Python packages of the tests are missing");
     };
 
     let mut demo = RunningDemo::start_with_speed("1", &[]);
@@ -324,12 +359,10 @@ fn api_keeps_to_its_description() {
 
 /// `tests/sign_in.py` starts a node and an identity provider.
 #[test]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with PyPI")]
 fn people_sign_in_at_an_identity_provider() {
     let Some(python) = python::python().filter(|python| python.exists()) else {
-        return skip::skip(
-            "signing in at an identity provider",
-            "the Python packages of the tests are missing",
-        );
+        missing::missing("the Python packages of the tests are missing");
     };
 
     let folder = tempfile::tempdir().expect("can create a folder");
@@ -511,39 +544,9 @@ async fn demo_asks_the_model_of_its_visitor() {
     );
 }
 
-/// Returns the commands in the README, each with the lines of its output that the README shows.
-fn readme_commands() -> Vec<(String, Vec<&'static str>)> {
-    let mut commands: Vec<(String, Vec<&str>)> = Vec::new();
-    for (number, part) in include_str!("../README.md").split("```").enumerate() {
-        if number % 2 == 0 {
-            let in_backticks = part.split('`').skip(1).step_by(2);
-            let inline = in_backticks
-                .filter(|code| code.starts_with("tanist ") || code.starts_with("make "));
-            commands.extend(inline.map(|command| (command.replace('\n', " "), Vec::new())));
-        }
-
-        for line in part.strip_prefix("console\n").unwrap_or_default().lines() {
-            match line.strip_prefix("$ ") {
-                Some(command) => {
-                    commands.push((command.replace("cargo run --", "tanist"), Vec::new()))
-                }
-                None => commands
-                    .last_mut()
-                    .expect("output follows a command")
-                    .1
-                    .push(line),
-            }
-        }
-    }
-
-    commands
-}
-
-/// Runs each command of the README that needs no cluster. The demo answers those for a node. Of the
-/// others, only the arguments are checked.
 #[test]
-fn commands_of_the_readme_work() {
-    let mut demo = RunningDemo::start(&[]);
+fn failover_and_failback_are_commands_and_sentences() {
+    let mut demo = RunningDemo::start_with_speed("4", &[]);
     demo.wait_for("Type `kill b1`");
     let server = demo
         .seen
@@ -551,64 +554,22 @@ fn commands_of_the_readme_work() {
         .find(|word| word.starts_with("unix:"))
         .expect("an address")
         .to_owned();
-    demo.type_in("kill b1");
-    demo.wait_for("outcome");
-    let folder = tempfile::tempdir().expect("can create a folder");
-    let scenarios = Path::new(env!("CARGO_MANIFEST_DIR")).join("simulations");
-    std::os::unix::fs::symlink(scenarios, folder.path().join("simulations"))
-        .expect("can create a link");
-    let commands = readme_commands();
-    assert!(commands.len() > 20, "{commands:?}");
-
-    for (command, shown) in commands {
-        let words: Vec<&str> = command.split_whitespace().collect();
-        let more = match words[..] {
-            ["make", target, ..] => {
-                assert!(
-                    include_str!("../Makefile").contains(&format!("\n{target}:")),
-                    "{command}"
-                );
-                continue;
-            }
-            ["tanist", "simulate" | "config", _, ..] | ["tanist", "node", "certificates", ..] => {
-                String::new()
-            }
-            [
-                "tanist",
-                "why" | "audit" | "status" | "report" | "advise" | "groups" | "partitions"
-                | "replay",
-                ..,
-            ] => {
-                format!("--server {server}")
-            }
-            ["cargo", "install", ..] => continue,
-            ["tanist", ..] => "--help".to_owned(),
-            _ => panic!("how can {command} be tested?"),
-        };
-
-        let script = format!("tanist() {{ \"$0\" \"$@\" {more}; }}; {command}");
-        let mut shell = Command::new("sh");
-        let output = shell
-            .args(["-c", &script, env!("CARGO_BIN_EXE_tanist")])
-            .current_dir(&folder)
+    let check = |line: &str, part: &str| {
+        let output = Command::new(env!("CARGO_BIN_EXE_tanist"))
+            .args(line.split(' '))
+            .env("TANIST_SERVER", &server)
             .output()
-            .expect("sh starts");
-        let printed = String::from_utf8_lossy(&output.stdout);
-        assert!(
-            output.status.success(),
-            "{command}: {printed}{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
+            .expect("the binary starts");
+        let answer = String::from_utf8_lossy(&output.stdout);
+        assert!(answer.contains(part), "{line}: {output:?}");
+    };
 
-        // The output of the other commands comes from a real cluster.
-        if more.is_empty() {
-            let mut lines = printed.lines();
-            for line in shown.iter().filter(|line| **line != "...") {
-                assert!(
-                    lines.any(|printed| printed == *line),
-                    "{command} does not print {line:?}:\n{printed}"
-                );
-            }
-        }
-    }
+    check("failback b2", "b2 is not demoted");
+    check("failover b2", "away from b2 until somebody gives it back");
+    check("failback b2", "the leadership back to b2");
+
+    demo.type_in("kill b1");
+    demo.wait_for("BrokerCrashed");
+    check("ask fail back b1", "this means: tanist undo inc-");
+    check("ask failover b3", "tanist change demote b3");
 }

@@ -25,15 +25,10 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
-      # `make test` installs llama.cpp with it.
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
       - uses: Swatinem/rust-cache@v2
       - run: make test
 
-  # The tests need Linux. This job shows that the README's first command works on a Mac.
+  # The tests on real Kafka need Linux.
   macos:
     runs-on: macos-14
     timeout-minutes: 30
@@ -41,6 +36,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: Swatinem/rust-cache@v2
       - run: cargo run --locked -- demo
+      - run: cargo test --locked
 
   dist:
     if: startsWith(github.ref, 'refs/tags/')

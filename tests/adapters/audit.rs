@@ -3,6 +3,7 @@
 
 mod damage;
 mod export;
+#[cfg(target_os = "linux")]
 mod faults;
 mod fixture;
 mod kill;

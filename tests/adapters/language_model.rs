@@ -1,7 +1,8 @@
-//! Tests the reviewer against a mock that misbehaves and against a real language model.
+//! Tests the reviewer against a mock that misbehaves.
 
 mod mock;
 mod servers;
+mod turns;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,8 +17,7 @@ use tanist_core::decide::review::exam::{RightAnswer, questions};
 use tanist_core::decide::review::{ProceedReason, ReviewOutcome, system_message, user_message};
 use tanist_model::operator::chat::{ChatMessage, ModelTurn, ToolCall};
 use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, RuleId};
-
-use crate::skip;
+use turns::next_turn;
 
 /// The deadline of a question to a mock that never finishes its answer.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -53,26 +53,6 @@ fn options(base_url: &str) -> ModelOptions {
 
 fn reviewer(base_url: &str) -> Arc<LanguageModel> {
     Arc::new(LanguageModel::new(options(base_url)).unwrap())
-}
-
-fn tiny_reviewer(base_url: &str) -> Arc<LanguageModel> {
-    let options = ModelOptions {
-        request_extra: serde_json::from_str(tanist_lab::ModelServer::REQUEST_EXTRA).unwrap(),
-        answer_tokens_max: tanist_lab::ModelServer::ANSWER_TOKENS_MAX,
-        ..options(base_url)
-    };
-    Arc::new(LanguageModel::new(options).unwrap())
-}
-
-/// Asks until the model has written its message. Also returns how often it was still writing.
-async fn next_turn(model: &Arc<LanguageModel>, messages: &[ChatMessage]) -> (ModelTurn, usize) {
-    let mut updates = 0;
-    loop {
-        match model.converse(messages, chat_tools()).await {
-            ModelTurn::Writing(text) => updates += usize::from(!text.is_empty()),
-            turn => return (turn, updates),
-        }
-    }
 }
 
 /// Returns the review from a mock that behaves like this. It must arrive in time and after one
@@ -377,50 +357,6 @@ fn missing_certificates_are_reported() {
     );
 }
 
-#[tokio::test]
-async fn real_model_reviews_plans_and_streams_its_answers() {
-    // Beside a real cluster on a slow machine, an answer can take minutes.
-    const PATIENCE: Duration = Duration::from_secs(600);
-    let Some(model) = tanist_lab::ModelServer::start().await.unwrap() else {
-        return skip::skip(
-            "a real language model",
-            "llama-server or its model is missing; run `make setup`",
-        );
-    };
-
-    let reviewer = tiny_reviewer(&model.url);
-    // The model needs several seconds for each question.
-    let questions: Vec<_> = questions()
-        .into_iter()
-        .map(|question| question.brief)
-        .filter(|brief| brief.rule_check.is_none())
-        .step_by(if cfg!(feature = "soak") { 1 } else { 3 })
-        .collect();
-    let mut usable = 0;
-    for question in &questions {
-        let review = reviewer.review(question, PATIENCE).await;
-        println!("\n{}", user_message(question));
-        println!("{} ms: {:?}", review.latency_ms, review.answer);
-        usable += usize::from(none(&review).is_none());
-    }
-
-    // A model of this size gets some answers wrong. Tanist then decides without a review.
-    assert!(
-        questions.len() * 2 <= usable * 3,
-        "{usable} of {} answers were usable",
-        questions.len()
-    );
-
-    // This model ignores tools. Its first message shows that it does not think aloud.
-    let question = [ChatMessage::Person("Name three colours.".to_owned())];
-    assert_eq!(next_turn(&reviewer, &question).await.1, 0);
-    let (turn, updates) = next_turn(&reviewer, &question).await;
-    assert!(
-        !turn.text().is_empty() && updates > 0,
-        "{turn:?} after {updates} updates"
-    );
-}
-
 /// Starts a model that gives the same answer to each question of the exam, or else the right one.
 async fn examinee(always: Option<RightAnswer>) -> Mock {
     Mock::start(move |request| {
@@ -484,24 +420,4 @@ async fn only_right_answers_pass_the_exam() {
         (Some(NoReview::Refused { status: 401 }), 1)
     );
     assert!(!result.can_review() && !result.can_check_rules());
-}
-
-#[tokio::test]
-#[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
-async fn tiny_model_fails_the_exam() {
-    let Some(model) = tanist_lab::ModelServer::start().await.unwrap() else {
-        return skip::skip(
-            "the exam of a real language model",
-            "llama-server or its model is missing; run `make setup`",
-        );
-    };
-
-    let result = tiny_reviewer(&model.url)
-        .take_exam(&chat_tools(), |_, _| ())
-        .await;
-    println!("{result:?}");
-    assert!(
-        result.ended_early.is_none() && !result.can_check_rules() && !result.calls_tools,
-        "{result:?}"
-    );
 }

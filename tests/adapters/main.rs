@@ -3,10 +3,11 @@
 
 #[path = "../common/alertmanager.rs"]
 mod alertmanager;
-#[path = "../common/skip.rs"]
-mod skip;
+#[path = "../common/missing.rs"]
+mod missing;
 
 mod audit;
+mod first_hour;
 mod language_model;
 mod monitoring;
 mod notifier;

@@ -8,7 +8,7 @@ use crate::alertmanager::Alertmanager;
 use serde_json::json;
 use tanist::adapters::http_client::install_ring;
 
-use crate::skip;
+use crate::missing;
 
 fn file(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -16,8 +16,8 @@ fn file(name: &str) -> PathBuf {
         .join(name)
 }
 
-/// Runs a tool. Skips the test if this machine does not have it.
-fn succeeds(test: &str, tool: &str, arguments: &[&str], name: &str) {
+/// Runs a tool on a file.
+fn succeeds(tool: &str, arguments: &[&str], name: &str) {
     match Command::new(tool).args(arguments).arg(file(name)).output() {
         Ok(result) => {
             let text = [result.stdout, result.stderr].concat();
@@ -27,20 +27,15 @@ fn succeeds(test: &str, tool: &str, arguments: &[&str], name: &str) {
                 String::from_utf8_lossy(&text)
             );
         }
-        Err(error) => skip::skip(test, &format!("{tool}: {error}")),
+        Err(error) => missing::missing(&format!("{tool}: {error}")),
     }
 }
 
 #[test]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Prometheus")]
 fn alert_rules_pass_their_tests() {
-    let test = "alert_rules_pass_their_tests";
-    succeeds(test, "promtool", &["check", "rules"], "tanist-rules.yml");
-    succeeds(
-        test,
-        "promtool",
-        &["test", "rules"],
-        "tanist-rules-test.yml",
-    );
+    succeeds("promtool", &["check", "rules"], "tanist-rules.yml");
+    succeeds("promtool", &["test", "rules"], "tanist-rules-test.yml");
 }
 
 /// Returns the names of all alerts that are muted.
@@ -59,15 +54,13 @@ async fn muted(alertmanager: &Alertmanager) -> Vec<String> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Prometheus")]
 async fn outage_that_tanist_has_reported_pages_only_once() {
     install_ring();
     let alertmanager = match Alertmanager::start(&file("alertmanager.yml")).await {
         Ok(alertmanager) => alertmanager,
         Err(error) => {
-            return skip::skip(
-                "outage_that_tanist_has_reported_pages_only_once",
-                &format!("Alertmanager: {error}"),
-            );
+            missing::missing(&format!("Alertmanager: {error}"));
         }
     };
 

@@ -4,9 +4,9 @@ mod authority;
 mod leave;
 mod nodes;
 mod rejoin;
+mod slow_link;
 mod trio;
 
-use std::num::NonZeroU64;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,15 +14,13 @@ use tanist::adapters::peers::handshake::Reason;
 use tanist::adapters::peers::{LinkEvent, PeerFrame, PeerLinks, SendOutcome};
 use tanist_core::consensus::wire::RaftPeerMessage;
 use tanist_core::consensus::{RecoveredState, raft_id};
-use tanist_lab::Direction;
-use tanist_lab::link::{Gate, Link};
 use tanist_model::ids::{ClusterId, NodeId};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use authority::{Authority, certificate};
+use slow_link::SlowLink;
 use trio::{Node, free_address, options};
 
 const A: NodeId = NodeId(1);
@@ -80,21 +78,20 @@ async fn largest_snapshot_is_transferred() {
     assert_eq!(b.frame().await, (A, text_frame("and goes on")));
 }
 
-/// Starts two nodes. The first one reaches the second one through a network with injectable faults.
-async fn pair_with_faulty_network() -> (Node, Link, Node) {
+/// Starts two nodes. The first one reaches the second one through a slow link.
+async fn pair_with_faulty_network() -> (Node, SlowLink, Node) {
     let at_a = free_address();
     let at_b = free_address();
-    let network = Link::open(&Handle::current(), at_b).unwrap();
+    let network = SlowLink::open(at_b).await;
     let b = Node::start(options(B, at_b, &[(A, at_a)], certificate(B))).await;
-    let mut a = Node::start(options(A, at_a, &[(B, network.address())], certificate(A))).await;
+    let mut a = Node::start(options(A, at_a, &[(B, network.address)], certificate(A))).await;
     a.until(|event| *event == LinkEvent::Up(B)).await;
     (a, network, b)
 }
 
 #[tokio::test]
 async fn snapshot_that_takes_longer_than_idle_timeout_is_transferred() {
-    let (a, network, mut b) = pair_with_faulty_network().await;
-    network.set(|mode| mode.limit_bytes_per_s = NonZeroU64::new(2 << 20));
+    let (a, _network, mut b) = pair_with_faulty_network().await;
     let large = PeerFrame::Message(Bytes::from(vec![3; 12 << 20]));
     a.links.send(B, large.clone());
     assert_eq!(b.frame().await, (A, large));
@@ -105,7 +102,7 @@ async fn snapshot_that_takes_longer_than_idle_timeout_is_transferred() {
 #[tokio::test]
 async fn connection_without_traffic_is_closed() {
     let (mut a, network, _b) = pair_with_faulty_network().await;
-    network.set(|mode| mode.gate = Gate::Frozen(Direction::Both));
+    network.freeze();
     let down = a
         .until(|event| matches!(event, LinkEvent::Down { node: B, .. }))
         .await;

@@ -1,42 +1,87 @@
-//! Tests the set-up script, without installing anything.
+//! Tests the scripts behind `make test` on a machine without tools. They install nothing here.
 
-use std::path::PathBuf;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+
+/// Stands in for Cargo. It has one ignored test for each target, and says how it was called.
+const CARGO: &str = r#"echo "cargo $*"
+echo '     Running tests/demo.rs (target/debug/deps/demo-0123abcd)'
+echo 'test page ... ignored, make test runs it with Chromium'
+echo 'test slow ... ignored, make check runs it'
+test "$*" = "${*%slow}"
+"#;
+
+/// Returns a folder for `PATH` with only basic tools, and with these scripts.
+fn bare_machine(scripts: &[(&str, &str)]) -> tempfile::TempDir {
+    let bare = tempfile::tempdir().unwrap();
+    for tool in ["awk", "dirname", "grep", "mktemp", "rm", "sed", "tee"] {
+        let places = ["/bin", "/usr/bin"].map(|folder| Path::new(folder).join(tool));
+        let found = places.iter().find(|path| path.exists()).unwrap();
+        symlink(found, bare.path().join(tool)).unwrap();
+    }
+
+    for (name, script) in scripts {
+        let file = bare.path().join(name);
+        std::fs::write(&file, format!("#!/bin/sh\n{script}")).unwrap();
+        std::fs::set_permissions(file, std::fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    bare
+}
+
+fn check(command: &mut Command, machine: &Path, status: i32, part: &str) {
+    let output = command
+        .env("PATH", machine)
+        .env("XDG_CACHE_HOME", machine)
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(status), "{output:?}");
+    assert!(text(&output.stdout).contains(part), "{output:?}");
+}
 
 #[test]
 fn missing_packages_are_named_with_the_install_command() {
-    let bare = tempfile::tempdir().unwrap();
-    for tool in ["bash", "dirname", "id", "sed", "grep", "python3"] {
-        if let Some(found) = ["/bin", "/usr/bin"]
-            .map(|folder| PathBuf::from(folder).join(tool))
-            .into_iter()
-            .find(|path| path.exists())
-        {
-            std::os::unix::fs::symlink(found, bare.path().join(tool)).unwrap();
-        }
-    }
-
-    // Without `apt-get` in the path, the script behaves as if the user may not install packages.
-    let refused = command("setup.sh", &["demo"])
-        .env("PATH", bare.path())
-        .env("XDG_CACHE_HOME", bare.path())
-        .output()
-        .unwrap();
-    let output = text(&refused.stdout);
-    assert_eq!(
-        refused.status.code(),
-        Some(1),
-        "{output}{}",
-        text(&refused.stderr)
+    let debian = bare_machine(&[("apt-get", "exit 9"), ("id", "echo 1000")]);
+    let install = "apt-get install -y --no-install-recommends gcc g++ make ";
+    check(
+        &mut command("setup.sh", &["demo"]),
+        debian.path(),
+        1,
+        install,
     );
 
-    assert!(
-        output.contains("missing Debian packages: gcc g++ make "),
-        "{output}"
+    let other = bare_machine(&[("cargo", "")]);
+    check(
+        &mut command("setup.sh", &["test"]),
+        other.path(),
+        0,
+        "with your package manager",
     );
-    assert!(
-        output.contains("apt-get install -y --no-install-recommends gcc g++ make "),
-        "{output}"
+}
+
+#[test]
+fn missing_tools_skip_their_tests_but_ci_needs_kafka() {
+    let bare = bare_machine(&[("cargo", CARGO)]);
+    let skipped = "SKIPPED: page\n  It needs Chromium: install";
+    check(&mut command("run.sh", &["test"]), bare.path(), 0, skipped);
+    check(
+        command("run.sh", &["test"]).env("CI", "true"),
+        bare.path(),
+        1,
+        "CI must not skip",
+    );
+}
+
+#[test]
+fn ignored_tests_run_if_their_target_and_tools_fit() {
+    let bare = bare_machine(&[("cargo", CARGO), ("chromium", "")]);
+    let started = "--test=demo -- --include-ignored --exact page";
+    check(&mut command("run.sh", &["test"]), bare.path(), 0, started);
+    check(
+        &mut command("run.sh", &["check"]),
+        bare.path(),
+        1,
+        "FAILED: slow",
     );
 }
 
@@ -45,7 +90,11 @@ fn command(name: &str, arguments: &[&str]) -> Command {
         .join("tests/setup")
         .join(name);
     let mut command = Command::new("/bin/bash");
-    command.arg(path).args(arguments).stdin(Stdio::null());
+    command
+        .arg(path)
+        .args(arguments)
+        .env_remove("CI")
+        .stdin(Stdio::null());
     command
 }
 

@@ -14,7 +14,7 @@ use tanist_model::ids::BrokerId;
 
 use self::clusters::{ClusterSpec, Layout, Traffic, generate};
 
-use crate::skip;
+use crate::missing;
 
 /// The mean load of a broker in the equations.
 const MEAN: u128 = 1_000_000;
@@ -53,12 +53,10 @@ const NODES_MAX: u32 = 20;
 const COMPARED_PERCENT_MIN: usize = 60;
 
 #[test]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with PyPI")]
 fn plans_are_close_to_the_best_possible_ones() {
     let Some(solver) = solver() else {
-        return skip::skip(
-            "the optimiser against an exact solver",
-            "HiGHS is missing; run `make setup`",
-        );
+        missing::missing("HiGHS is missing; run `make setup`");
     };
 
     let seed_count = if cfg!(feature = "soak") { 5 } else { 1 };

@@ -3,7 +3,6 @@
 //!
 //! `make differential` writes the recordings.
 
-mod live;
 mod model;
 
 use std::collections::BTreeMap;

@@ -2,10 +2,8 @@
 //! nor a network.
 #![cfg(test)]
 
-#[path = "../common/alone.rs"]
-mod alone;
-#[path = "../common/skip.rs"]
-mod skip;
+#[path = "../common/missing.rs"]
+mod missing;
 
 mod balance;
 mod consensus;

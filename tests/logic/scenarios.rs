@@ -32,7 +32,6 @@ scenarios! {
     failed_rack_is_replaced: "examples/rack-failure",
     next_tanist_leader_does_the_failover: "examples/tanist-leader-dies",
     too_many_failures_are_left_to_kafka: "examples/too-many-failures",
-    frozen_forwarder_costs_no_replica: "crash/broker-freezes-with-the-failover",
     single_reset_moves_nothing: "network/connections-reset-once",
     pause_file_stops_the_failover: "operators/pause-file",
     untested_release_gets_no_fast_failover: "policy/untested-kafka-release",

@@ -1,34 +1,27 @@
 #!/usr/bin/env bash
-# Installs what `make test` (argument: test) or `make demo` (argument: demo) needs besides Rust, and says what it installs. If
-# everything is there, it ends at once.
+# Installs what `make demo`, `make test` or all other tests need besides Rust (argument: demo, test or all), and says what it
+# installs. If everything is there, it ends at once.
 #
-# Debian packages need root; without root, the script prints the command to run. The language model and Kafka's jars go into
-# the cache ($XDG_CACHE_HOME/tanist, by default ~/.cache/tanist), which `make clean` leaves alone.
+# Packages need root and apt-get. Otherwise, the script says what is missing, and only `demo` fails. The language model and Kafka's
+# jars go into the cache ($XDG_CACHE_HOME/tanist, by default ~/.cache/tanist), which `make clean` leaves alone.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-PATH="$PATH:/usr/sbin:/sbin" # mkfs and losetup are there
+source tests/setup/tools.sh
 
-purpose="${1:?usage: setup.sh test|demo}"
-cache="${XDG_CACHE_HOME:-$HOME/.cache}/tanist"
-python_home="$cache/python" # tests look for python/bin/python3 below the cache
-required=() # Debian packages that everything needs
-optional=() # Debian packages without which some tests are skipped
+purpose="${1:?usage: setup.sh demo|test|all}"
+packages="" # the missing ones, with Debian's names
 
 say() { printf 'setup: %s\n' "$*"; }
 
-# need LIST PACKAGE COMMAND...: adds the package to the list if one of the commands is missing.
-need() {
-  local -n list="$1"
-  local command
-  for command in "${@:3}"; do
-    command -v "$command" >/dev/null || { list+=("$2"); return 0; }
-  done
-}
+# need PACKAGE COMMAND...: adds the package if one of the commands is missing.
+need() { has_commands "${@:2}" || packages+=" $1"; }
 
-has_java() { # Kafka 4 needs Java 17
-  local version
-  version="$(java -version 2>&1 | sed -nE '1s/.*version "([0-9]+).*/\1/p')" || return 1
-  [[ "$version" =~ ^[0-9]+$ ]] && ((17 <= version))
+java_package() { # Debian 13 has no Java 17, and the default of Ubuntu 22.04 is too old
+  if apt-cache show openjdk-17-jre-headless 2>/dev/null | grep ^Version >/dev/null; then
+    echo openjdk-17-jre-headless
+  else
+    echo default-jre-headless
+  fi
 }
 
 find_python() { # the packages of the tests need Python 3.10
@@ -40,36 +33,35 @@ find_python() { # the packages of the tests need Python 3.10
 }
 
 list_packages() {
-  need required gcc cc
-  need required g++ c++
-  need required make make
-  [[ -e /usr/include/stdlib.h ]] || required+=(libc6-dev)
+  need gcc cc
+  need g++ c++
+  need make make
+  [[ -e /usr/include/stdlib.h ]] || packages+=" libc6-dev"
   # librdkafka's TLS, for tanist-measure and the lab
-  need required pkgconf pkg-config
-  [[ -e /usr/include/openssl/ssl.h ]] || required+=(libssl-dev)
-  [[ -e /etc/ssl/certs/ca-certificates.crt ]] || required+=(ca-certificates)
-  has_java || required+=(openjdk-17-jre-headless)
-  need required maven mvn
-  need required procps ps
-  need required util-linux setpriv flock
-  find_python >/dev/null || required+=(python3-venv)
-  if [[ "$purpose" == test ]]; then
-    need optional prometheus prometheus promtool
-    need optional prometheus-alertmanager prometheus-alertmanager
-    # tests of the web page
-    need optional chromium chromium
+  need pkgconf pkg-config
+  [[ -e /usr/include/openssl/ssl.h ]] || packages+=" libssl-dev"
+  [[ -e /etc/ssl/certs/ca-certificates.crt ]] || packages+=" ca-certificates"
+  has_java || packages+=" $(java_package)"
+  need maven mvn
+  need procps ps
+  need util-linux setpriv flock
+  find_python >/dev/null || packages+=" python3-venv"
+  [[ "$purpose" == demo ]] || need chromium chromium
+  if [[ "$purpose" == all ]]; then
+    need prometheus prometheus promtool
+    need prometheus-alertmanager prometheus-alertmanager
     # tests that stall a disk
-    need optional util-linux fsfreeze
-    need optional mount losetup
-    need optional e2fsprogs mkfs.ext4
-    need optional nbdkit nbdkit
-    need optional libnbd-bin nbdfuse
-    need optional fuse3 fusermount3
+    need util-linux fsfreeze
+    need mount losetup
+    need e2fsprogs mkfs.ext4
+    need nbdkit nbdkit
+    need libnbd-bin nbdfuse
+    need fuse3 fusermount3
     # tests of brokers behind a proxy
-    need optional haproxy haproxy
+    need haproxy haproxy
     # tests that lose a host
-    need optional iproute2 ip ss
-    need optional util-linux nsenter
+    need iproute2 ip ss
+    need util-linux nsenter
   fi
 }
 
@@ -80,21 +72,22 @@ apt_install() {
 }
 
 install_packages() {
-  local all=("${required[@]}" "${optional[@]}")
-  ((${#all[@]})) || return 0
-  if ! command -v apt-get >/dev/null || [[ "$(id -u)" != 0 ]]; then
-    say "missing Debian packages: ${all[*]}"
-    say "install them with:  sudo sh -c 'apt-get update && apt-get install -y --no-install-recommends ${all[*]}'"
-    ((${#required[@]} == 0)) && return 0
-    exit 1
+  [[ -n "$packages" ]] || return 0
+  if ! has_commands apt-get; then
+    say "install these with your package manager; the names are Debian's:$packages"
+  elif [[ "$(id -u)" != 0 ]]; then
+    say "install the missing packages with:  sudo sh -c 'apt-get update && apt-get install -y --no-install-recommends$packages'"
+  else
+    say "installing Debian packages:$packages"
+    # One unknown package must not keep the others out.
+    apt_install $packages || for package in $packages; do
+      apt_install "$package" || say "cannot install $package"
+    done
   fi
-  say "installing Debian packages: ${all[*]}"
-  ((${#required[@]} == 0)) || apt_install "${required[@]}"
-  ((${#optional[@]} == 0)) || apt_install "${optional[@]}" || say "some packages could not be installed; tests that need them are skipped"
 }
 
 install_python_packages() {
-  cmp -s tests/setup/python.txt "$python_home/installed.txt" && return 0
+  has PyPI && return 0
   say "installing a solver, an MCP client and a browser driver for tests from PyPI (200 MB)"
   rm -rf "$python_home"
   if "$(find_python)" -m venv "$python_home" &&
@@ -106,7 +99,7 @@ install_python_packages() {
 }
 
 install_model() {
-  [[ -e "$cache/llama/bin/llama-server" && -e "$cache/model.gguf" ]] && return 0
+  has llama.cpp && return 0
   mkdir -p "$cache/llama/bin"
   if command -v llama-server >/dev/null; then
     ln -sf "$(command -v llama-server)" "$cache/llama/bin/llama-server"
@@ -126,10 +119,17 @@ install_model() {
 
 list_packages
 install_packages
-command -v cargo >/dev/null || { say "Rust is missing: install it with rustup"; exit 1; }
+if [[ "$purpose" == demo ]]; then
+  for tool in librdkafka Kafka; do
+    has "$tool" || { say "cannot run Kafka: $(how_to_get "$tool")"; exit 1; }
+  done
+fi
+has_commands cargo || { say "Rust is missing: install it with rustup"; exit 1; }
+[[ "$purpose" != test ]] || exit 0
+
 mkdir -p "$cache"
-exec {lock}>"$cache/setup.lock"
-flock "$lock"
+exec 9>"$cache/setup.lock"
+! has_commands flock || flock 9
 [[ "$purpose" == demo && "${LLM:-on}" == off ]] || install_python_packages
 [[ "${LLM:-on}" == off ]] || install_model
 say "ready"

@@ -148,9 +148,9 @@ def verdict_of(output):
     """The last verdict counts, because a case can print such words too."""
     words = re.findall(rb"ok$|FAILED|ignored \(", output, re.M)
     if not words or words[-1] == b"FAILED":
-        return FAILED
-    # A case that calls tests/common/skip.rs can still end with "ok".
-    return PASSED if words[-1] == b"ok" and b"SKIPPED " not in output else SKIPPED
+        # tests/common/missing.rs fails with these words.
+        return SKIPPED if b"SKIPPED on this machine" in output else FAILED
+    return PASSED if words[-1] == b"ok" else SKIPPED
 
 
 def beginning_of(case, output):
@@ -168,15 +168,15 @@ def run_program(suite, waiting, results, deadline):
     case = waiting.pop(0)
     began = time.monotonic()
     output = b""
-    verdicts = []
+    is_failure_explained = False
     with started(command, cwd=suite.folder, env=environment, **pipes) as process:
         for chunk in chunks(process):
             output += chunk
             while waiting and (following := beginning_of(waiting[0], output)):
                 finished = output[: following.start()]
-                verdicts.append(verdict_of(finished))
+                is_failure_explained |= finished.rstrip().endswith(b"FAILED")
                 results.path(suite, case, "log").write_bytes(finished)
-                results.write(suite, case, verdicts[-1], began)
+                results.write(suite, case, verdict_of(finished), began)
                 if time.monotonic() >= deadline:
                     return
 
@@ -187,7 +187,7 @@ def run_program(suite, waiting, results, deadline):
 
         # The last case also fails if the program crashes, or fails while it stops its cluster.
         verdict = verdict_of(output.rpartition(b"\ntest result: ")[0].split(b"\nfailures:\n")[0])
-        if process.wait() and FAILED not in verdicts:
+        if process.wait() and not is_failure_explained and b"FAILED\n" not in output:
             verdict = FAILED
         results.write(suite, case, verdict, began)
 

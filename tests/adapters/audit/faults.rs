@@ -12,7 +12,7 @@ use tanist::adapters::store::audit::{AuditError, OpenError, StoreCondition};
 use tanist_model::chain::{ChainCheck, ChainHead};
 
 use crate::audit::fixture::{after, head_of, make, open, run};
-use crate::skip::skip;
+use crate::missing::missing;
 
 /// A small disk. It is unmounted when this is dropped.
 struct SmallDisk(tempfile::TempDir);
@@ -48,12 +48,10 @@ impl Drop for SmallDisk {
 }
 
 #[test]
+#[cfg_attr(not(feature = "soak"), ignore = "make test runs it with mount")]
 fn full_disk_is_reported_and_loses_nothing() {
     let Some(disk) = SmallDisk::mount("size=24m") else {
-        return skip(
-            "audit store on a full disk",
-            "no permission to mount a small disk",
-        );
+        missing("no permission to mount a small disk");
     };
 
     run(async {
@@ -104,14 +102,12 @@ fn full_disk_is_reported_and_loses_nothing() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "soak"), ignore = "make test runs it with mount")]
 fn disk_error_while_sled_opens_damages_nothing() {
     // The disk has free bytes but no free inodes. The store's own check passes, and sled gets the
     // error.
     let Some(disk) = SmallDisk::mount("size=64m,nr_inodes=40") else {
-        return skip(
-            "audit store on a disk without inodes",
-            "no permission to mount a small disk",
-        );
+        missing("no permission to mount a small disk");
     };
 
     run(async {

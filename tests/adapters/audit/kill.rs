@@ -7,8 +7,6 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use nix::sys::prctl::set_pdeathsig;
-use nix::sys::signal::Signal;
 use tanist::adapters::store::audit::StoreCondition;
 use tanist_model::chain::{ChainCheck, ChainHead};
 
@@ -35,7 +33,8 @@ fn writes_until_it_is_killed() {
         return;
     };
 
-    set_pdeathsig(Signal::SIGKILL).expect("dies with its parent");
+    #[cfg(target_os = "linux")]
+    nix::sys::prctl::set_pdeathsig(nix::sys::signal::SIGKILL).expect("dies with its parent");
     run(async {
         let (store, opened) = open(&dir.join("audit"), synced_head(&dir))
             .await

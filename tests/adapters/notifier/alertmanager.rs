@@ -11,12 +11,12 @@ use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::time::LogTime;
 
 use crate::alertmanager::Alertmanager;
+use crate::missing::missing;
 use crate::notifier::server::{OK, Received, Server, wait_until};
 use crate::notifier::{Node, SINCE_WALL_MS, crash, receiver};
-use crate::skip::skip;
 
-/// Starts an Alertmanager that sends all alerts to `people`. Returns `None` if it is not installed.
-async fn alertmanager(people: &Server) -> Option<Alertmanager> {
+/// Starts an Alertmanager that sends all alerts to `people`.
+async fn alertmanager(people: &Server) -> Alertmanager {
     let folder = tempfile::tempdir().unwrap();
     let config = format!(
         "route: {{ receiver: people, group_by: ['...'], group_wait: 100ms, group_interval: 200ms \
@@ -27,13 +27,9 @@ async fn alertmanager(people: &Server) -> Option<Alertmanager> {
     let file = folder.path().join("config.yml");
     std::fs::write(&file, config).unwrap();
 
-    match Alertmanager::start(&file).await {
-        Ok(alertmanager) => Some(alertmanager),
-        Err(error) => {
-            skip("notifier/alertmanager", &format!("Alertmanager: {error}"));
-            None
-        }
-    }
+    Alertmanager::start(&file)
+        .await
+        .unwrap_or_else(|error| missing(&format!("Alertmanager: {error}")))
 }
 
 /// Returns the broker and the end of each silence that is in force.
@@ -82,11 +78,10 @@ fn told(received: &[Received]) -> Vec<String> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Prometheus")]
 async fn alertmanager_tells_people_about_each_level_and_the_end() {
     let people = Server::start(|_, _| OK).await;
-    let Some(alertmanager) = alertmanager(&people).await else {
-        return;
-    };
+    let alertmanager = alertmanager(&people).await;
 
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("alerts.json");
@@ -144,11 +139,10 @@ async fn alertmanager_tells_people_about_each_level_and_the_end() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Prometheus")]
 async fn maintenance_silences_the_alerts_of_the_broker() {
     let people = Server::start(|_, _| OK).await;
-    let Some(alertmanager) = alertmanager(&people).await else {
-        return;
-    };
+    let alertmanager = alertmanager(&people).await;
 
     let folder = tempfile::tempdir().unwrap();
     let kind = ReceiverKind::Alertmanager {

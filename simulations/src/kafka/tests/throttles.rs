@@ -129,7 +129,7 @@ fn joined(
     (grew, None)
 }
 
-/// Measured on Kafka 4.3.1 with six records of 900 kB. `tests/kafka/wire.rs` repeats the first
+/// Measured on Kafka 4.3.1 with six records of 900 kB. `tests/system/kafka/wire.rs` repeats the first
 /// measurement.
 #[test]
 fn copy_times_under_a_throttle_match_measurements() {

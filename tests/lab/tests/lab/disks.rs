@@ -11,14 +11,14 @@ use tanist_lab::{
 };
 
 use crate::alone::alone;
-use crate::skip::skip;
+use crate::missing::missing;
 
 const BROKER: BrokerId = BrokerId(1);
 /// Time limit until a fault or its end takes effect. Long, for a busy machine.
 const SHOWS_WITHIN: Duration = Duration::from_secs(20);
 
 /// Checks that a broker fails during a disk fault and recovers afterwards.
-async fn stalls_and_recovers(name: &str, disk: DiskKind, fault: &str) {
+async fn stalls_and_recovers(disk: DiskKind, fault: &str) {
     let _turn = alone();
     let options = ClusterOptions {
         disk,
@@ -27,7 +27,7 @@ async fn stalls_and_recovers(name: &str, disk: DiskKind, fault: &str) {
         ..ClusterOptions::default()
     };
     let cluster = match Cluster::start(options).await {
-        Err(LabError::Skipped(reason)) => return skip(name, &reason),
+        Err(LabError::Skipped(reason)) => missing(&reason),
         started => started.unwrap(),
     };
 
@@ -79,11 +79,11 @@ async fn stalls_and_recovers(name: &str, disk: DiskKind, fault: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 async fn frozen_file_system_stops_the_broker_until_healed() {
-    stalls_and_recovers("disk-freeze", DiskKind::Freezable, "disk-freeze b1").await;
+    stalls_and_recovers(DiskKind::Freezable, "disk-freeze b1").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 async fn stalled_block_device_stops_the_broker_until_healed() {
-    stalls_and_recovers("disk-stall", DiskKind::Stallable, "disk-stall b1").await;
+    stalls_and_recovers(DiskKind::Stallable, "disk-stall b1").await;
 }

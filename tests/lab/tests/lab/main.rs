@@ -4,8 +4,8 @@
 
 #[path = "../../../common/alone.rs"]
 mod alone;
-#[path = "../../../common/skip.rs"]
-mod skip;
+#[path = "../../../common/missing.rs"]
+mod missing;
 
 mod clusters;
 mod disks;

@@ -63,6 +63,7 @@ async fn start_secure_cluster(token_url: &str) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
 async fn each_kind_of_login_works_and_mistakes_are_explained() {
     let _turn = alone::alone();
     let (token_url, _identity_provider) = start_identity_provider(0).await;
@@ -80,7 +81,7 @@ async fn logins_survive_short_sessions_and_changed_secrets() {
     let (token_url, identity_provider) = start_identity_provider(0).await;
     let cluster = start_secure_cluster(&token_url).await;
     let folder = tempfile::tempdir().unwrap();
-    let options = TrioOptions::auto(env!("CARGO_BIN_EXE_tanist"));
+    let options = TrioOptions::auto(env!("CARGO_BIN_EXE_tanist-under-test"));
     let trio = Trio::start(&cluster, folder.path(), options).await.unwrap();
     trio.await_leader(PATIENCE).await.unwrap();
     for id in NODE_IDS {
@@ -329,7 +330,7 @@ async fn wrong_settings_are_explained(cluster: &Cluster) {
 
 /// Runs `tanist` to its end.
 fn run_tanist(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_tanist"))
+    Command::new(env!("CARGO_BIN_EXE_tanist-under-test"))
         .args(arguments)
         .output()
         .unwrap()
@@ -388,7 +389,7 @@ async fn watch_names_the_property_of_a_revoked_password() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("client.properties");
     std::fs::write(&file, client_properties(cluster)).unwrap();
-    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_tanist"));
+    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_tanist-under-test"));
     command.args([
         "watch",
         "--port",
@@ -779,6 +780,7 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
 /// controllers, must be enough.
 #[cfg(feature = "soak")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
 async fn printed_acls_are_enough_for_a_failover() {
     let _turn = alone::alone();
     for kafka in ["3.9.1", "4.1.0", "4.3.1", "4.4.0"] {
@@ -809,7 +811,7 @@ async fn printed_acls_are_enough_for_a_failover() {
 
         let folder = tempfile::tempdir().unwrap();
         let options = TrioOptions {
-            ..TrioOptions::auto(env!("CARGO_BIN_EXE_tanist"))
+            ..TrioOptions::auto(env!("CARGO_BIN_EXE_tanist-under-test"))
         };
         let trio = Trio::prepare(&cluster, folder.path(), options).unwrap();
         let config = trio.config(1).unwrap().display().to_string();

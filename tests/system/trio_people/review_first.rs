@@ -36,6 +36,7 @@ fn is_intent(entry: &Value) -> bool {
 }
 
 #[test]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
 fn review_is_recorded_before_the_plan() {
     with_testbed(async |testbed| {
         let reply = format!(r#"{{"assessment":"{WORDS}","because":["S1"],"verdict":"approve"}}"#);

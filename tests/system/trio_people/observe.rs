@@ -67,7 +67,7 @@ async fn commands_are_answered(nodes: &TestTrio, id: u8) {
 /// and the verifier's output.
 fn second_verifier(export: &Path, text: &str) -> (bool, String) {
     std::fs::write(export, text).unwrap();
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/verify_audit.py");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../verify_audit.py");
     let result = Command::new("python3")
         .arg(script)
         .arg(export)

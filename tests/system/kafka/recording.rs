@@ -3,13 +3,14 @@
 
 use tanist_lab::differential::run_on_one_cluster;
 use tanist_sim::differential::{
-    Action, ActionGroup, CellBatch, ClusterKind, InitialState, compare,
+    Action, ActionGroup, CellBatch, ClusterKind, InitialState, Recording, compare,
 };
 
 use crate::alone::alone;
-use crate::differential::{recording_of, report};
 
 const KAFKA: &str = "4.4.0";
+const RECORDING: &str = include_str!("../../fixtures/kafka_behaviour/kafka-4.4.0.ndjson");
+
 /// States that can be healed quickly, with the actions that Tanist needs most.
 const LIVE: [(InitialState, ActionGroup); 6] = [
     (InitialState::Healthy, ActionGroup::Removals),
@@ -31,7 +32,7 @@ async fn real_kafka_matches_recording() {
         .flat_map(|batch| batch.cells.clone())
         .collect();
     assert!(cells.len() >= 8, "{cells:?}");
-    let recording = recording_of(KAFKA);
+    let recording = Recording::read(RECORDING).unwrap();
     let mut found = Vec::new();
 
     for played in run_on_one_cluster(KAFKA, ClusterKind::Tuned, &batches)
@@ -42,9 +43,9 @@ async fn real_kafka_matches_recording() {
         found.extend(
             compare::differences(recorded, &played)
                 .into_iter()
-                .map(|difference| (0, difference)),
+                .map(|difference| difference.to_string()),
         );
     }
 
-    assert!(found.is_empty(), "{}", report(KAFKA, &found));
+    assert!(found.is_empty(), "{found:#?}");
 }

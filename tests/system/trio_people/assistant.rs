@@ -10,7 +10,7 @@ use tokio::process::Command;
 use crate::python::python;
 use crate::test_trio::TestTrio;
 
-const TANIST: &str = env!("CARGO_BIN_EXE_tanist");
+const TANIST: &str = env!("CARGO_BIN_EXE_tanist-under-test");
 
 /// Suggests a change, and returns its ID. It must wait for a person, even if the same request of a
 /// person would start at once. The error says why this machine cannot run the client.
@@ -63,7 +63,7 @@ pub(crate) async fn use_tools(server: &[&str], calls: &Value) -> Result<Value, S
     let python = python()
         .filter(|path| path.exists())
         .ok_or("no Python environment; run `make setup`")?;
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/mcp_client.py");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../mcp_client.py");
     let mut client = Command::new(python);
     client
         .arg(script)

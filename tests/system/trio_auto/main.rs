@@ -2,15 +2,15 @@
 //! handles each failure, what it leaves alone, and that no record with acks=all is lost.
 //!
 //! The cases of a [`Group`] share a cluster, so they run one after the other. Without the feature
-//! `soak`, all but the quick ones are ignored. To run some by name:
-//! `cargo test --test trio_auto -- --include-ignored racks::`.
+//! `soak`, all are ignored. To run some by name:
+//! `cargo test --workspace --test trio_auto -- --include-ignored racks::`.
 //!
 //! Time limits are long, because the machine may be busy. The output shows the measured times.
 #![cfg(test)]
 
-#[path = "../common/acls.rs"]
+#[path = "../../common/acls.rs"]
 mod acls;
-#[path = "../common/alone.rs"]
+#[path = "../../common/alone.rs"]
 mod alone;
 mod applications;
 mod attacks;
@@ -32,8 +32,6 @@ mod repeated_requests;
 mod replicas;
 mod restarts;
 mod rolling;
-#[path = "../common/skip.rs"]
-mod skip;
 mod storage;
 mod testbed;
 mod throttle;
@@ -70,7 +68,7 @@ const THREE_BROKERS: Group = Group {
         case!(gray::ticket_about_a_slow_broker_demotes_it),
         case!(gray::next_failover_spares_the_cut_off_broker),
         case!(gray::failed_trial_ends_early_and_reports_its_loss),
-        case!(faults::killed_leader_is_replaced_until_it_returns).quick(),
+        case!(faults::killed_leader_is_replaced_until_it_returns).in_make("test"),
         case!(faults::killed_leader_is_replaced_by_slow_brokers),
         case!(faults::frozen_leader_is_replaced_until_it_returns),
         case!(faults::broker_without_clients_is_replaced),
@@ -82,7 +80,7 @@ const THREE_BROKERS: Group = Group {
         case!(limits::warnings_are_reported_without_action),
         case!(attacks::strangers_cannot_stop_a_failover),
         case!(replicas::three_crashes_in_a_row_keep_all_replicas),
-        case!(late_requests::cut_off_broker_costs_no_replica).quick(),
+        case!(late_requests::cut_off_broker_costs_no_replica).in_make("check"),
         case!(late_requests::cuts_of_any_length_cost_no_replica),
         case!(late_requests::race_with_a_frozen_broker_is_repaired),
         case!(late_requests::race_with_a_reset_connection_is_repaired),

@@ -4,34 +4,35 @@
 //! All tests share one cluster (`testbed`). Each has its own trio and topic.
 #![cfg(test)]
 
-#[path = "../common/acls.rs"]
+#[path = "../../common/acls.rs"]
 mod acls;
-#[path = "../common/alone.rs"]
+#[path = "../../common/alone.rs"]
 mod alone;
 mod approve;
 mod assistant;
 mod bad_input;
 mod changes;
 mod cluster_questions;
+mod failback;
 mod groups;
 mod house_rules;
 mod jobs;
 mod logs;
 mod minority;
-#[path = "../adapters/language_model/mock.rs"]
+#[path = "../../common/missing.rs"]
+mod missing;
+#[path = "../../adapters/language_model/mock.rs"]
 #[expect(dead_code, reason = "these tests use only a part of it")]
 mod mock;
 mod observe;
 mod pause;
 mod prometheus;
-#[path = "../common/python.rs"]
+#[path = "../../common/python.rs"]
 mod python;
 mod rejoin;
 mod review_first;
 mod rights;
 mod ruin;
-#[path = "../common/skip.rs"]
-mod skip;
 mod succession;
 mod test_trio;
 mod testbed;

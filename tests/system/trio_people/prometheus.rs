@@ -9,7 +9,7 @@ use tanist::adapters::http_client::install_ring;
 use tanist_lab::trio::NODE_IDS;
 
 use crate::groups::commit_as;
-use crate::skip::skip;
+use crate::missing::missing;
 use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, VICTIM, until, with_testbed};
 
@@ -45,7 +45,7 @@ impl Prometheus {
             .map(|id| format!("\"{}\"", nodes.trio.http_address(*id).unwrap()))
             .collect();
         let rules =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("config/monitoring/tanist-rules.yml");
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../config/monitoring/tanist-rules.yml");
         let config = format!(
             "global: {{ scrape_interval: 1s, evaluation_interval: 1s }}\n\
              rule_files: [{rules:?}]\n\
@@ -99,7 +99,7 @@ impl Drop for Prometheus {
 /// Returns the queries of the dashboard in `config/monitoring/`.
 fn dashboard_queries() -> Vec<String> {
     let dashboard: Value = serde_json::from_str(include_str!(
-        "../../config/monitoring/tanist-dashboard.json"
+        "../../../config/monitoring/tanist-dashboard.json"
     ))
     .unwrap();
     let panels = dashboard["panels"].as_array().unwrap().iter();
@@ -119,6 +119,10 @@ async fn get(url: &str) -> Option<(u16, String)> {
 }
 
 #[test]
+#[cfg_attr(
+    not(feature = "soak"),
+    ignore = "make check runs it with Kafka and Prometheus"
+)]
 fn prometheus_collects_metrics_and_evaluates_the_alert_rules() {
     install_ring();
     with_testbed(async |testbed| {
@@ -145,10 +149,7 @@ fn prometheus_collects_metrics_and_evaluates_the_alert_rules() {
         let prometheus = match Prometheus::start(&nodes) {
             Ok(prometheus) => prometheus,
             Err(error) => {
-                return skip(
-                    "prometheus_collects_metrics",
-                    &format!("prometheus: {error}"),
-                );
+                missing(&format!("prometheus: {error}"));
             }
         };
 

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use tanist_lab::trio::Trio;
 
-use crate::skip::skip;
+use crate::missing::missing;
 use crate::test_trio::{TestTrio, is_done, options, verdict};
 use crate::testbed::{BEFORE_KAFKA, PATIENCE, until, with_testbed};
 
@@ -107,7 +107,7 @@ fn full_disk_is_reported_and_the_other_nodes_act() {
         let trio = Trio::prepare(&testbed.cluster, folder.path(), options("auto")).unwrap();
         let small = match Small::mount(&trio.data_dir(3).unwrap()) {
             Ok(small) => small,
-            Err(reason) => return skip("a node with a full disk", &reason),
+            Err(reason) => missing(&reason),
         };
         let topic = testbed.topic().await;
         let nodes = TestTrio::begin(trio, folder).await;

@@ -31,7 +31,7 @@ const RECORDS_PER_S: u32 = 200;
 
 /// Returns the options of a trio that moves leaders by itself.
 pub(crate) fn mode_auto() -> TrioOptions {
-    TrioOptions::auto(env!("CARGO_BIN_EXE_tanist"))
+    TrioOptions::auto(env!("CARGO_BIN_EXE_tanist-under-test"))
 }
 
 /// Returns the same options with a limit for copies, so that they take several seconds.

@@ -10,7 +10,7 @@ use tanist_lab::Listener;
 use tanist_lab::trio::{CommandOutput, NODE_IDS};
 
 use crate::assistant;
-use crate::skip::skip;
+use crate::missing::missing;
 use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, Testbed, VICTIM, until, with_testbed};
 
@@ -256,31 +256,13 @@ async fn replicas_and_partitions(testbed: &Testbed, topic: &str) -> (Vec<usize>,
 }
 
 async fn settings_change_and_return(nodes: &TestTrio, leader: u8, follower: u8, topic: &str) {
-    let setting = match assistant::suggest(
-        nodes,
-        leader,
-        &format!("config {topic} max.message.bytes=2000000"),
-    )
-    .await
-    {
-        Ok(suggested) => {
-            assistant::read_over_http(nodes, leader, &suggested).await;
-            nodes
-                .run_expecting(leader, &["approve", &suggested], 0)
-                .await;
-            await_end(nodes, leader, &suggested).await;
-            suggested
-        }
-        Err(reason) => {
-            skip("changes that AI assistants suggest", &reason);
-            change(
-                nodes,
-                leader,
-                &["change", "config", topic, "max.message.bytes=2000000"],
-            )
-            .await
-        }
-    };
+    let request = format!("config {topic} max.message.bytes=2000000");
+    let setting = assistant::suggest(nodes, leader, &request)
+        .await
+        .unwrap_or_else(|reason| missing(&reason));
+    assistant::read_over_http(nodes, leader, &setting).await;
+    nodes.run_expecting(leader, &["approve", &setting], 0).await;
+    await_end(nodes, leader, &setting).await;
 
     change(nodes, leader, &["change", "undo", &setting]).await;
     let setting = change(
@@ -364,6 +346,10 @@ async fn change_survives_the_leader(nodes: &TestTrio, leader: u8, follower: u8, 
 }
 
 #[test]
+#[cfg_attr(
+    not(feature = "soak"),
+    ignore = "make check runs it with Kafka and PyPI"
+)]
 fn people_change_topics_while_clients_use_them() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await.name;
@@ -472,7 +458,7 @@ fn each_change_works_by_command_sentence_and_assistant() {
         change(&nodes, leader, &[&offsets[..], &["2"]].concat()).await;
         for way in [Way::Command, Way::Sentence, Way::Assistant] {
             if let Err(reason) = make_all_changes(way, testbed, &nodes, leader).await {
-                skip("all changes that AI assistants can suggest", &reason);
+                missing(&reason);
             }
         }
 

@@ -36,7 +36,7 @@ impl Drop for Process {
 }
 
 fn tanist(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tanist"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tanist-under-test"));
     command.args(arguments);
     command
 }
@@ -135,6 +135,7 @@ impl Watch {
 }
 
 #[test]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
 fn watch_shows_a_failure_only_to_those_with_its_token() {
     install_ring();
     with_testbed(async |testbed| {
@@ -228,6 +229,7 @@ fn watch_shows_a_failure_only_to_those_with_its_token() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
 fn dry_runs_need_no_node() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await;

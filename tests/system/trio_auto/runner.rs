@@ -13,15 +13,16 @@ use tanist_lab::{Cluster, ClusterOptions, LabError, NetworkKind, Site};
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 
+use crate::alone;
 use crate::testbed::Testbed;
-use crate::{alone, skip};
 
 type CaseFunction = for<'a> fn(&'a Testbed) -> LocalBoxFuture<'a, ()>;
 
 pub(crate) struct Case {
     name: &'static str,
     function: CaseFunction,
-    is_quick: bool,
+    /// The first target of the Makefile that runs it.
+    target: &'static str,
 }
 
 impl Case {
@@ -29,16 +30,13 @@ impl Case {
         Self {
             name,
             function,
-            is_quick: false,
+            target: "soak",
         }
     }
 
-    /// Lets `make test` run this case too.
-    pub(crate) const fn quick(self) -> Self {
-        Self {
-            is_quick: true,
-            ..self
-        }
+    /// Lets `make test` or `make check` run this case too.
+    pub(crate) const fn in_make(self, target: &'static str) -> Self {
+        Self { target, ..self }
     }
 }
 
@@ -56,6 +54,7 @@ pub(crate) struct Group {
 type KeptTestbed = Option<(&'static str, Testbed)>;
 
 pub(crate) struct Runner {
+    arguments: Arguments,
     runtime: Runtime,
     kept: Arc<Mutex<KeptTestbed>>,
     /// The first case on hosts opens it.
@@ -72,6 +71,7 @@ impl Runner {
             .unwrap();
 
         Self {
+            arguments: Arguments::from_args(),
             runtime,
             kept: Arc::default(),
             site: Arc::default(),
@@ -82,7 +82,7 @@ impl Runner {
     pub(crate) fn add_group(&mut self, group: Group) {
         for case in group.cases {
             let site = Arc::clone(&self.site);
-            self.add(case.name, case.is_quick, async move |kept| {
+            self.add(case.name, case.target, async move |kept| {
                 let options = (group.cluster)();
                 if options.network == NetworkKind::Proxies {
                     return play(group, case, kept).await;
@@ -92,7 +92,7 @@ impl Runner {
                     Ok(site) => site
                         .run(async move || play(group, case, kept).await)
                         .unwrap(),
-                    Err(LabError::Skipped(reason)) => Ok(skipped(case, reason)),
+                    Err(LabError::Skipped(reason)) => Ok(Completion::ignored_with(reason)),
                     Err(error) => Err(format!("{error:?}").into()),
                 }
             });
@@ -105,7 +105,7 @@ impl Runner {
         name: &'static str,
         test: impl AsyncFnOnce() + Send + 'static,
     ) {
-        self.add(name, false, async move |kept| {
+        self.add(name, "soak", async move |kept| {
             stop(kept).await;
             test().await;
             Ok(Completion::Completed)
@@ -115,12 +115,22 @@ impl Runner {
     fn add(
         &mut self,
         name: &'static str,
-        is_quick: bool,
+        target: &'static str,
         test: impl AsyncFnOnce(&mut KeptTestbed) -> Result<Completion, Failed> + Send + 'static,
     ) {
         let runtime = self.runtime.handle().clone();
         let kept = Arc::clone(&self.kept);
+        let arguments = &self.arguments;
+        let is_wanted = cfg!(feature = "soak") || arguments.ignored || arguments.include_ignored;
+        let is_selected_as_ignored = arguments.ignored && !cfg!(feature = "soak");
         let trial = Trial::ignorable_test(name, move || {
+            // The flag of libtest-mimic prints no reason, and `tests/setup/run.sh` needs it.
+            if !is_wanted {
+                return Ok(Completion::ignored_with(format!(
+                    "make {target} runs it with Kafka"
+                )));
+            }
+
             let began = clock::now();
             let result = runtime.block_on(test(&mut kept.blocking_lock()));
             print!("{name} took {:.1?}: ", began.elapsed());
@@ -128,12 +138,12 @@ impl Runner {
         });
 
         self.trials
-            .push(trial.with_ignored_flag(!is_quick && !cfg!(feature = "soak")));
+            .push(trial.with_ignored_flag(is_selected_as_ignored));
     }
 
     /// Runs the tests that the command line selects, in the order in which they were added.
     pub(crate) fn run(self) -> ExitCode {
-        let mut arguments = Arguments::from_args();
+        let mut arguments = self.arguments;
         arguments.test_threads = Some(1);
         let _turn = (!arguments.list).then(alone::alone);
 
@@ -151,7 +161,7 @@ async fn play(group: Group, case: &Case, kept: &mut KeptTestbed) -> Result<Compl
         None => {
             stop(kept).await;
             let cluster = match Cluster::start((group.cluster)()).await {
-                Err(LabError::Skipped(reason)) => return Ok(skipped(case, &reason)),
+                Err(LabError::Skipped(reason)) => return Ok(Completion::ignored_with(reason)),
                 started => Arc::new(started.unwrap()),
             };
             Testbed::start(&cluster, (group.trio)(&cluster)).await
@@ -168,11 +178,6 @@ async fn play(group: Group, case: &Case, kept: &mut KeptTestbed) -> Result<Compl
 
     *kept = Some((group.name, testbed));
     Ok(Completion::Completed)
-}
-
-fn skipped(case: &Case, reason: &str) -> Completion {
-    skip::skip(case.name, reason);
-    Completion::ignored_with(reason)
 }
 
 /// If `step` panics, prints the logs and the state of the trio.

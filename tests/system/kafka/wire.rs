@@ -134,6 +134,7 @@ fn body<T>(answer: Result<Answer<T>, WireError>) -> T {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
 async fn all_requests_work_on_a_real_cluster() {
     let _turn = alone::alone();
     let cluster = Cluster::start(ClusterOptions::default()).await.unwrap();

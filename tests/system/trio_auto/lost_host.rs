@@ -145,7 +145,7 @@ pub(crate) fn with_example_script(cluster: &Cluster) -> TrioOptions {
         "-c",
         r#"export PATH="$0:$PATH"; exec "$@""#,
         cluster.folder().to_str().unwrap(),
-        concat!(env!("CARGO_MANIFEST_DIR"), "/config/reset-clients.sh"),
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../config/reset-clients.sh"),
         "10.77.0.{broker}",
         "clients",
         "10.77.0.1",

@@ -1,13 +1,14 @@
 //! Tests of Tanist's Kafka client on real clusters.
 #![cfg(test)]
 
-#[path = "../common/acls.rs"]
+#[path = "../../common/acls.rs"]
 mod acls;
-#[path = "../common/alone.rs"]
+#[path = "../../common/alone.rs"]
 mod alone;
 
 mod changes;
 mod measure;
 mod probe;
+mod recording;
 mod secure;
 mod wire;

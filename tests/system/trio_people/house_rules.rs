@@ -56,6 +56,7 @@ async fn run(
 }
 
 #[test]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
 fn change_that_breaks_a_rule_waits_for_a_person() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await.name;

@@ -6,7 +6,7 @@ use tanist_lab::{Acks, Listener};
 
 use crate::assistant::use_tools;
 use crate::groups::{commit_as, groups};
-use crate::skip::skip;
+use crate::missing::missing;
 use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, Testbed, followers_cut_off, until, with_testbed};
 
@@ -33,7 +33,12 @@ async fn do_jobs(nodes: &TestTrio, id: u8, jobs: &[Job<'_>]) {
             .collect::<Vec<_>>()
     );
     match use_tools(
-        &[env!("CARGO_BIN_EXE_tanist"), "mcp", "--config", &config],
+        &[
+            env!("CARGO_BIN_EXE_tanist-under-test"),
+            "mcp",
+            "--config",
+            &config,
+        ],
         &calls,
     )
     .await
@@ -47,7 +52,7 @@ async fn do_jobs(nodes: &TestTrio, id: u8, jobs: &[Job<'_>]) {
                 );
             }
         }
-        Err(reason) => skip("the same questions through an assistant", &reason),
+        Err(reason) => missing(&reason),
     }
 
     assert!(mistakes.is_empty(), "{}", mistakes.join("\n"));
