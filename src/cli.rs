@@ -5,6 +5,7 @@
 //! `client` reaches the node.
 
 mod audit_copy;
+mod audit_export;
 mod backup;
 mod certificates;
 mod chat;
@@ -26,6 +27,7 @@ mod query;
 mod recover;
 mod repeat;
 mod restart;
+mod setup;
 mod simulate;
 mod test_alerts;
 mod watch;
@@ -73,7 +75,8 @@ pub fn main() -> ExitStatus {
     };
 
     let output = arguments.output();
-    let command = match arguments.into_command() {
+    let arguments = arguments.with_variables(std::env::vars_os());
+    let command = match arguments.and_then(Arguments::into_command) {
         Ok(command) => command,
         Err(error) => return print_error(&error.into(), output),
     };
@@ -109,6 +112,7 @@ async fn run_command(command: Command, output: OutputFormat) -> anyhow::Result<E
         Command::CreateCertificates { hosts, folder } => {
             certificates::create(&hosts, &folder, output, out)
         }
+        Command::SetUpTrio(arguments) => setup::run(&arguments, output, out).await,
         Command::PauseNode(config) => {
             node_pause::run(node_pause::pause, &load(&config)?, output, out)
         }
@@ -153,9 +157,7 @@ async fn run_command(command: Command, output: OutputFormat) -> anyhow::Result<E
         }
         Command::VerifyAudit { path, head } => audit_copy::verify(&path, head, output, out),
         Command::ExportAudit { path, from } => audit_copy::export(&path, from, out),
-        Command::ReplayInFile { file, question } => {
-            style.print(&dry_run::replay_in(&file, &question)?, out)
-        }
+        Command::AskExport { query, file } => audit_export::ask(query, &file, style, out).await,
     }
 }
 

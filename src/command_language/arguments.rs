@@ -1,6 +1,7 @@
 //! The command line: clap parses the arguments, and [`Command`] says what they mean. The module
 //! `cli` runs the command.
 
+use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -27,7 +28,7 @@ use tanist_model::notification::AlertLevel;
 use tanist_model::operator::audit::AuditSearch;
 use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::chat::Sentence;
-use tanist_model::operator::dry_run::{Replay, WhatIf};
+use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::event::{EventFilter, PastPartition};
 use tanist_model::operator::group::GroupQuery;
 use tanist_model::operator::moment::{Day, Moment};
@@ -67,10 +68,10 @@ Exit status:
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Options for all commands")]
 struct CommonArguments {
-    /// Use the node that has this settings file
+    /// Use the node that has this settings file [env: TANIST_CONFIG]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Use the node at this address
+    /// Use the node at this address [env: TANIST_SERVER]
     #[arg(long, global = true, value_name = "unix:PATH|HOST:PORT")]
     server: Option<ApiAddress>,
     /// Show this certificate to the node at HOST:PORT (PEM)
@@ -188,6 +189,8 @@ enum CommandArguments {
         /// Also show votes, steps, scores and records
         #[arg(long)]
         details: bool,
+        #[command(flatten)]
+        source: RecordSource,
     },
     /// Ask a question or request a change in plain English, for example: tanist ask "can I restart
     /// broker 2?"
@@ -275,7 +278,11 @@ enum CommandArguments {
     Change(ChangeArguments),
     /// Move the leadership away from brokers, and keep it away (copies no data)
     ///
+    /// This is a failover by hand, and `tanist failover` is another name for it. It lasts until
+    /// `tanist failback`, `tanist promote` or --until ends it.
+    ///
     /// To see only the plan: tanist change demote BROKER --dry-run
+    #[command(visible_alias = "failover")]
     Demote {
         #[command(flatten)]
         arguments: DemoteArguments,
@@ -290,6 +297,14 @@ enum CommandArguments {
         /// Tell your colleagues why. With house rules, the language model compares the plan with it
         #[arg(long)]
         reason: Option<Reason>,
+    },
+    /// Give a broker its leadership back, after a demotion or a failure
+    ///
+    /// For a demoted broker, this is `tanist promote`. Otherwise, it is `tanist undo` for the
+    /// broker's incident, with the usual trial.
+    Failback {
+        /// The broker, for example b3
+        broker: BrokerId,
     },
     /// Elect the best surviving copy of partitions without a leader (can lose records)
     ///
@@ -345,7 +360,7 @@ enum CommandArguments {
     /// Check or print settings
     #[command(subcommand)]
     Config(ConfigArguments),
-    /// Prepare the data directory of a node
+    /// Set up a trio, or prepare, save and restore the data of a node
     #[command(subcommand)]
     Node(NodeArguments),
     /// Print the completions for a shell
@@ -384,6 +399,23 @@ impl ClusterArguments {
     }
 }
 
+/// Where a command reads the audit log.
+#[derive(Debug, Args)]
+pub(super) struct RecordSource {
+    /// Use a file of `tanist audit export` instead of a node
+    #[arg(long, value_name = "FILE")]
+    export: Option<PathBuf>,
+}
+
+impl RecordSource {
+    pub(super) fn ask(self, query: Query, target: Target) -> Command {
+        match self.export {
+            Some(file) => Command::AskExport { query, file },
+            None => Command::Ask { query, target },
+        }
+    }
+}
+
 /// The arguments of `tanist watch`.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct WatchClusterArguments {
@@ -414,7 +446,7 @@ enum PeopleArguments {
     Role {
         /// The user name, the name in the certificate, or the name at the identity provider
         name: PersonName,
-        /// docs/api.md says what each role may do
+        /// docs/guides/people.md says what each role may do
         #[arg(
             value_parser = PossibleValuesParser::new(UserRole::VARIANTS)
                 .try_map(|role| role.parse::<UserRole>())
@@ -561,12 +593,16 @@ enum AuditArguments {
         /// Print all matching records as CSV, for a spreadsheet
         #[arg(long, conflicts_with = "limit")]
         csv: bool,
+        #[command(flatten)]
+        source: RecordSource,
     },
     /// Show a complete record
     Show {
         /// Number of the record
         #[arg(value_name = "NUMBER")]
         index: RecordIndex,
+        #[command(flatten)]
+        source: RecordSource,
     },
     /// Check that no record was changed, removed or inserted
     Verify {
@@ -664,6 +700,8 @@ enum ConfigArguments {
 
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 enum NodeArguments {
+    /// Write the settings and certificates of a new trio, and show how to start it
+    Setup(SetupArguments),
     /// Prepare an empty data directory for a node that is new or has lost its data
     Init {
         /// Do nothing if it is prepared already
@@ -714,6 +752,25 @@ enum NodeArguments {
     Resume,
 }
 
+/// The arguments of `tanist node setup`.
+#[derive(Debug, Clone, PartialEq, Eq, Args)]
+pub struct SetupArguments {
+    /// The machines of nodes 1, 2 and 3 [default: all three on this machine, to try Tanist]
+    #[arg(
+        long = "for",
+        value_name = "HOST,HOST,HOST",
+        value_delimiter = ',',
+        requires = "bootstrap_server"
+    )]
+    pub hosts: Vec<String>,
+    /// Addresses of brokers, as in Kafka's own tools [default: a trio without Kafka]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub bootstrap_server: Option<String>,
+    /// Create this folder for the files
+    #[arg(long, value_name = "FOLDER", default_value = "tanist-trio")]
+    pub folder: PathBuf,
+}
+
 /// What a command line means.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
@@ -747,6 +804,8 @@ pub enum Command {
     TestAlerts { config: PathBuf, level: AlertLevel },
     /// Check a Kafka cluster. With `acls`, print the rights that Tanist needs there instead.
     Doctor { kafka: KafkaSource, acls: bool },
+    /// Write the files of a new trio.
+    SetUpTrio(SetupArguments),
     /// Create or renew the certificates of the nodes.
     CreateCertificates { hosts: Vec<String>, folder: PathBuf },
     /// Create the pause file of the node that has this settings file.
@@ -770,8 +829,8 @@ pub enum Command {
     },
     /// Try a failure on the snapshot in this file.
     WhatIfInFile { file: PathBuf, question: WhatIf },
-    /// Replay decisions from this export of the audit log.
-    ReplayInFile { file: PathBuf, question: Replay },
+    /// Answer a request about the audit log from this export.
+    AskExport { query: Query, file: PathBuf },
     /// Verify this export of the audit log, or the audit log in this folder.
     VerifyAudit {
         path: PathBuf,
@@ -805,6 +864,8 @@ pub enum KafkaSource {
 pub enum Query {
     /// A request with one answer.
     Single(RequestBody),
+    /// Promote this broker, or undo its incident.
+    Failback(BrokerId),
     /// Print the open alerts.
     Alerts,
     /// Print a list once.
@@ -876,6 +937,8 @@ pub enum UsageError {
          settings of a node"
     )]
     NoCluster,
+    #[error("correct or unset the environment variable TANIST_SERVER: {0}")]
+    ServerVariable(String),
     /// The question of `tanist why` is not clear.
     #[error(transparent)]
     Question(#[from] QuestionError),
@@ -888,6 +951,35 @@ impl Arguments {
     /// Returns the format that `--output` selects for all commands.
     pub fn output(&self) -> OutputFormat {
         self.common.output
+    }
+
+    /// Takes the node from `TANIST_CONFIG` and `TANIST_SERVER`, unless an option names one.
+    ///
+    /// clap would read each variable by itself. A forgotten `TANIST_SERVER` would then win over
+    /// `--config`, and send the command to another cluster.
+    pub fn with_variables(
+        mut self,
+        variables: impl IntoIterator<Item = (OsString, OsString)>,
+    ) -> Result<Self, UsageError> {
+        if self.common.config.is_some() || self.common.server.is_some() {
+            return Ok(self);
+        }
+
+        for (name, value) in variables {
+            if value.is_empty() {
+                continue;
+            }
+            if name == "TANIST_CONFIG" {
+                self.common.config = Some(value.into());
+            } else if name == "TANIST_SERVER" {
+                let address = value
+                    .to_string_lossy()
+                    .parse::<ApiAddress>()
+                    .map_err(|error| UsageError::ServerVariable(error.to_string()))?;
+                self.common.server = Some(address);
+            }
+        }
+        Ok(self)
     }
 
     /// Returns what the command line means.
@@ -945,15 +1037,7 @@ impl CommandArguments {
             Self::Simulate(arguments) => {
                 return Ok(Command::Simulate(arguments.into_simulation()));
             }
-            Self::Audit(AuditArguments::Verify {
-                path: Some(path),
-                head,
-            }) => return Ok(Command::VerifyAudit { path, head }),
-            Self::Audit(AuditArguments::Export {
-                path: Some(path),
-                from,
-            }) => return Ok(Command::ExportAudit { path, from }),
-            Self::Audit(command) => command.into_query(),
+            Self::Audit(arguments) => return Ok(arguments.into_command(target)),
             Self::Approve { id, reason } => Query::Single(id.approve(reason)),
             Self::Reject { id, reason } => Query::Single(id.reject(reason)),
             Self::Plan(PlanArguments::List) => Query::Single(RequestBody::PlanList),
@@ -986,12 +1070,16 @@ impl CommandArguments {
                 }
             }
             Self::Restart(arguments) => arguments.into_query(),
-            Self::Why { question, details } => {
+            Self::Why {
+                question,
+                details,
+                source,
+            } => {
                 let mut question: WhyQuestion = question.join(" ").parse()?;
                 if details {
                     question.detail = Detail::Full;
                 }
-                Query::Single(RequestBody::Why { question })
+                return Ok(source.ask(Query::Single(RequestBody::Why { question }), target));
             }
             Self::Ask { sentence } => Query::Ask(sentence.join(" ").parse()?),
             Self::Chat => Query::Chat,
@@ -1043,6 +1131,7 @@ impl CommandArguments {
             Self::Recover {
                 arguments, reason, ..
             } => propose(arguments.into(), reason),
+            Self::Failback { broker } => Query::Failback(broker),
             Self::Undo { incident } => Query::Single(RequestBody::Undo { incident }),
             Self::Isolate { broker } => Query::Single(RequestBody::Isolate { broker }),
             Self::Pause { reason } => Query::Single(RequestBody::Pause { reason }),
@@ -1058,6 +1147,7 @@ impl CommandArguments {
 impl NodeArguments {
     fn into_command(self, target: Target) -> Result<Command, UsageError> {
         Ok(match self {
+            Self::Setup(arguments) => Command::SetUpTrio(arguments),
             Self::Init { new_trio: true, .. } => {
                 Command::InitNewTrio(config_for(target, "node init")?)
             }
@@ -1264,14 +1354,40 @@ impl MaintenanceArguments {
 }
 
 impl AuditArguments {
-    fn into_query(self) -> Query {
-        Query::Single(match self {
-            Self::List { search, csv: true } => return Query::Csv(search),
-            Self::List { search, csv: false } => RequestBody::AuditList(search),
-            Self::Show { index } => RequestBody::AuditShow { index },
-            Self::Verify { head, .. } => RequestBody::AuditVerify { head },
-            Self::Export { from, .. } => return Query::Export { from },
-        })
+    fn into_command(self, target: Target) -> Command {
+        match self {
+            Self::List {
+                search,
+                csv,
+                source,
+            } => {
+                let query = if csv {
+                    Query::Csv(search)
+                } else {
+                    Query::Single(RequestBody::AuditList(search))
+                };
+                source.ask(query, target)
+            }
+            Self::Show { index, source } => {
+                source.ask(Query::Single(RequestBody::AuditShow { index }), target)
+            }
+            Self::Verify {
+                path: Some(path),
+                head,
+            } => Command::VerifyAudit { path, head },
+            Self::Verify { path: None, head } => Command::Ask {
+                query: Query::Single(RequestBody::AuditVerify { head }),
+                target,
+            },
+            Self::Export {
+                path: Some(path),
+                from,
+            } => Command::ExportAudit { path, from },
+            Self::Export { path: None, from } => Command::Ask {
+                query: Query::Export { from },
+                target,
+            },
+        }
     }
 }
 
@@ -1382,6 +1498,29 @@ mod tests {
                 incident: IncidentId(17)
             }
         );
+    }
+
+    #[test]
+    fn options_win_over_both_variables() {
+        let with_variables = |line: &str| {
+            let variables = [("TANIST_CONFIG", "v.toml"), ("TANIST_SERVER", "unix:/v")];
+            Arguments::parse_from(format!("tanist {line}").split(' '))
+                .with_variables(variables.map(|(name, value)| (name.into(), value.into())))
+                .and_then(Arguments::into_command)
+                .unwrap()
+        };
+
+        assert_eq!(
+            with_variables("status"),
+            meant("status --config v.toml --server unix:/v").unwrap()
+        );
+        for line in [
+            "status --config n.toml",
+            "status --server unix:/n",
+            "doctor --bootstrap-server k:1",
+        ] {
+            assert_eq!(with_variables(line), meant(line).unwrap());
+        }
     }
 
     #[test]

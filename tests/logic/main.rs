@@ -2,16 +2,16 @@
 //! nor a network.
 #![cfg(test)]
 
-#[path = "../common/alone.rs"]
-mod alone;
-#[path = "../common/skip.rs"]
-mod skip;
+#[path = "../common/missing.rs"]
+mod missing;
 
 mod balance;
 mod consensus;
 mod differential;
+mod documents;
 mod injected_bugs;
 mod layers;
 mod recorded;
+mod scenarios;
 mod second_failures;
 mod simulation;

@@ -1,0 +1,381 @@
+//! Three real Tanist nodes in mode `auto` next to a real Kafka cluster. The cases check how Tanist
+//! handles each failure, what it leaves alone, and that no record with acks=all is lost.
+//!
+//! The cases of a [`Group`] share a cluster, so they run one after the other. Without the feature
+//! `soak`, all are ignored. To run some by name:
+//! `cargo test --workspace --test trio_auto -- --include-ignored racks::`.
+//!
+//! Time limits are long, because the machine may be busy. The output shows the measured times.
+#![cfg(test)]
+
+#[path = "../../common/acls.rs"]
+mod acls;
+#[path = "../../common/alone.rs"]
+mod alone;
+mod applications;
+mod attacks;
+mod drain;
+mod dry_runs;
+mod faults;
+mod gray;
+mod harmless;
+mod lag;
+mod last_copy;
+mod late_requests;
+mod limits;
+mod log_dirs;
+mod lost_host;
+mod proxy;
+mod racks;
+mod releases;
+mod repeated_requests;
+mod replicas;
+mod restarts;
+mod rolling;
+mod storage;
+mod testbed;
+mod throttle;
+
+mod runner;
+
+use std::process::ExitCode;
+
+use tanist_lab::options::KAFKA_DEFAULT;
+use tanist_lab::{ClusterOptions, DiskKind, KraftMode};
+
+use runner::{Case, Group, Runner};
+use testbed::{mode_auto, slow_copies};
+
+/// Names a case after its function.
+macro_rules! case {
+    ($function:path) => {
+        Case::new(stringify!($function), |testbed| {
+            Box::pin($function(testbed))
+        })
+    };
+}
+
+/// Gray failures come first, because Tanist does not look for them in the minute after a restart.
+const THREE_BROKERS: Group = Group {
+    name: "auto",
+    cluster: ClusterOptions::default,
+    trio: |_| mode_auto(),
+    cases: &[
+        case!(gray::leader_without_followers_is_replaced),
+        case!(gray::follower_that_does_not_copy_leaves_the_isrs),
+        case!(gray::without_other_traffic_a_person_decides),
+        case!(gray::leader_without_clients_needs_a_person),
+        case!(gray::ticket_about_a_slow_broker_demotes_it),
+        case!(gray::next_failover_spares_the_cut_off_broker),
+        case!(gray::failed_trial_ends_early_and_reports_its_loss),
+        case!(faults::killed_leader_is_replaced_until_it_returns).in_make("test"),
+        case!(faults::killed_leader_is_replaced_by_slow_brokers),
+        case!(faults::frozen_leader_is_replaced_until_it_returns),
+        case!(faults::broker_without_clients_is_replaced),
+        case!(restarts::controlled_shutdown_is_left_to_kafka),
+        case!(rolling::demoted_broker_leads_nothing_until_it_is_promoted),
+        case!(restarts::next_restart_waits_until_the_last_broker_is_in_sync),
+        case!(restarts::restarted_broker_keeps_its_replicas),
+        case!(limits::failure_seen_by_one_node_is_ignored),
+        case!(limits::warnings_are_reported_without_action),
+        case!(attacks::strangers_cannot_stop_a_failover),
+        case!(replicas::three_crashes_in_a_row_keep_all_replicas),
+        case!(late_requests::cut_off_broker_costs_no_replica).in_make("check"),
+        case!(late_requests::cuts_of_any_length_cost_no_replica),
+        case!(late_requests::race_with_a_frozen_broker_is_repaired),
+        case!(late_requests::race_with_a_reset_connection_is_repaired),
+        case!(replicas::random_faults_leave_nothing_behind),
+        case!(limits::two_dead_brokers_of_three_need_a_person),
+        case!(limits::topics_with_little_redundancy_lose_nothing),
+        case!(faults::broker_behind_a_firewall_stays_replaced),
+    ],
+};
+
+/// Clients and Tanist reach the brokers through one haproxy.
+const PROXY: Group = Group {
+    name: "proxy",
+    cluster: proxy::cluster,
+    trio: |_| mode_auto(),
+    cases: &[
+        case!(proxy::reloads_move_nothing),
+        case!(proxy::connection_limit_moves_nothing),
+        case!(proxy::old_target_gets_only_an_election),
+        case!(proxy::crash_is_found),
+        case!(proxy::crash_is_found_while_the_proxy_retries),
+    ],
+};
+
+/// A group of its own, so that no earlier failure of a follower takes part in the choice.
+const LAG: Group = Group {
+    name: "lag",
+    cases: &[
+        case!(lag::b2_lags_so_b3_leads_everything),
+        case!(lag::b3_lags_so_b2_leads_everything),
+        case!(lag::healthy_followers_share_bursty_partitions),
+    ],
+    ..THREE_BROKERS
+};
+
+/// Six brokers in three racks.
+const RACKS: Group = Group {
+    name: "racks",
+    cluster: || ClusterOptions {
+        brokers: 6,
+        ..ClusterOptions::default()
+    },
+    trio: |_| slow_copies(),
+    cases: &[
+        case!(racks::two_dead_brokers_in_two_racks_need_a_person),
+        case!(racks::dead_rack_is_replaced),
+        case!(racks::new_leader_is_in_another_rack),
+        case!(drain::broker_is_drained_although_leading_nodes_die),
+    ],
+};
+
+/// Kafka learns only later in which directory a new replica is.
+const TWO_DISKS: Group = Group {
+    name: "two-disks",
+    cluster: || ClusterOptions {
+        log_directories: 2,
+        ..ClusterOptions::default()
+    },
+    trio: |_| mode_auto(),
+    cases: &[case!(limits::failure_right_after_a_topic_was_created)],
+};
+
+/// A group of its own, because the case leaves a broken directory behind if it fails.
+const FAILED_DIRECTORY: Group = Group {
+    name: "log-dirs",
+    cases: &[case!(
+        log_dirs::failed_directory_is_named_until_it_is_repaired
+    )],
+    ..TWO_DISKS
+};
+
+/// Features and applications that the other clusters lack.
+const APPLICATIONS: Group = Group {
+    name: "applications",
+    cluster: storage::tiered_cluster,
+    trio: |_| mode_auto(),
+    cases: &[
+        case!(storage::only_the_local_retention_keeps_remote_records),
+        case!(applications::more_partitions_warn_of_the_streams_application),
+        case!(applications::state_without_compaction_is_a_risk),
+        case!(applications::share_group_is_called_one),
+    ],
+};
+
+/// Each broker has a small volume of its own.
+const SMALL_DISKS: Group = Group {
+    name: "small-disks",
+    cluster: || freezable_disks(3),
+    trio: |_| mode_auto(),
+    cases: &[
+        case!(storage::broker_with_an_empty_disk_is_healthy_once_in_sync),
+        case!(storage::full_disk_is_named_before_and_after_the_crash),
+    ],
+};
+
+/// A group of its own, because the case leaves a throttle behind if it fails.
+const THROTTLE: Group = Group {
+    name: "throttle",
+    cases: &[case!(
+        throttle::demotion_waits_for_a_throttle_below_the_traffic
+    )],
+    ..THREE_BROKERS
+};
+
+/// The trio has an `isolate.command`.
+const STALLED_DISK: Group = Group {
+    name: "disk",
+    cluster: || freezable_disks(3),
+    trio: gray::with_isolation,
+    cases: &[case!(gray::stalled_disk_is_replaced_and_isolated)],
+};
+
+/// A group of its own, because a broker that has hung three times does not lead again for ten
+/// minutes.
+const LONG_HANG: Group = Group {
+    name: "isolate",
+    cluster: || freezable_disks(3),
+    trio: gray::with_isolation,
+    cases: &[case!(gray::only_a_long_hang_is_isolated)],
+};
+
+/// Restarts come last, because Tanist judges no broker by its traffic just after one.
+const HARMLESS: Group = Group {
+    name: "harmless",
+    cluster: ClusterOptions::default,
+    trio: gray::with_isolation,
+    cases: &[
+        case!(harmless::producers_stop),
+        case!(harmless::only_tanist_cannot_reach_a_broker),
+        case!(harmless::brokers_are_saturated),
+        case!(harmless::everything_is_reassigned),
+        case!(harmless::nodes_are_starved),
+        case!(harmless::brokers_pause),
+        case!(harmless::brokers_are_restarted),
+    ],
+};
+
+/// The trio leaves the failback to a person.
+const FORECASTS: Group = Group {
+    name: "forecasts",
+    cluster: || freezable_disks(6),
+    trio: |_| mode_auto().with_setting("act.failback_after", "\"1h\""),
+    cases: &[
+        case!(dry_runs::forecasts_for_one_broker_come_true),
+        case!(dry_runs::forecasts_for_several_brokers_come_true),
+    ],
+};
+
+/// Here, Tanist moves no leader, so `tanist undo` has nothing to restore. If the broker follows an
+/// internal topic, its incident ends only after `act.failback_after`, which must therefore be short.
+const FEW_REPLICAS: Group = Group {
+    name: "few-replicas",
+    trio: |_| mode_auto(),
+    cases: &[case!(dry_runs::forecast_for_few_replicas_comes_true)],
+    ..FORECASTS
+};
+
+/// Each host has a combined broker and controller.
+const HOSTS: Group = Group {
+    name: "hosts",
+    cluster: || lost_host::cluster(3, KraftMode::Combined),
+    trio: |_| mode_auto(),
+    cases: &[
+        case!(lost_host::host_without_active_controller_meets_the_goals),
+        case!(lost_host::host_with_controller_and_leader_meets_the_goals),
+    ],
+};
+
+/// Each host stands for a zone with two brokers.
+const ZONES: Group = Group {
+    name: "zones",
+    cluster: || lost_host::cluster(6, KraftMode::Combined),
+    trio: |_| mode_auto(),
+    cases: &[case!(lost_host::whole_zone_meets_the_goals)],
+};
+
+/// A group of its own, because the trio's `isolate.command` would help the clients of other cases.
+const RESET_CLIENTS: Group = Group {
+    name: "reset-clients",
+    cluster: || lost_host::cluster(3, KraftMode::Isolated),
+    trio: lost_host::with_example_script,
+    cases: &[case!(lost_host::example_script_frees_default_clients)],
+};
+
+/// Thousands of partitions, on brokers with the recommended timeouts.
+const REPEATS: Group = Group {
+    name: "repeats",
+    cluster: repeated_requests::cluster,
+    trio: |_| mode_auto(),
+    cases: &[case!(repeated_requests::repeated_failover_costs_no_replica)],
+};
+
+const IDLE_TIMEOUT: Group = Group {
+    name: "idle-timeout",
+    cluster: late_requests::cluster_with_short_idle_timeout,
+    trio: |_| mode_auto(),
+    cases: &[case!(late_requests::race_behind_haproxy_is_repaired)],
+};
+
+/// Each of these cases needs a cluster without topics.
+const LAST_COPY: Group = Group {
+    name: "last-copy",
+    cluster: || last_copy::cluster(KAFKA_DEFAULT),
+    trio: |_| mode_auto(),
+    cases: &[case!(last_copy::best_copies_lead_on_kafka_4)],
+};
+
+const LAST_COPY_KAFKA_3: Group = Group {
+    name: "last-copy-kafka-3",
+    cluster: || last_copy::cluster("3.9.1"),
+    cases: &[case!(last_copy::best_copies_lead_on_kafka_3)],
+    ..LAST_COPY
+};
+
+const LAST_COPY_AFTER_FAILOVER: Group = Group {
+    name: "last-copy-after-failover",
+    cases: &[case!(last_copy::recovery_follows_a_failover)],
+    ..LAST_COPY
+};
+
+const FENCED_LAST_COPY: Group = Group {
+    name: "fenced-last-copy",
+    cases: &[case!(last_copy::fenced_broker_that_answers_keeps_its_copy)],
+    ..LAST_COPY
+};
+
+const MANY_LAST_COPIES: Group = Group {
+    name: "many-last-copies",
+    cases: &[case!(last_copy::thousand_partitions_are_planned_in_time)],
+    ..LAST_COPY
+};
+
+const KAFKA_4_0: Group = Group {
+    name: "kafka-4.0",
+    cluster: || releases::cluster("4.0.0"),
+    trio: |_| mode_auto(),
+    cases: &[case!(releases::kafka_4_0_gets_fast_failovers)],
+};
+
+const KAFKA_4_2: Group = Group {
+    name: "kafka-4.2",
+    cluster: || releases::cluster("4.2.0"),
+    trio: |_| mode_auto(),
+    cases: &[case!(releases::kafka_4_2_gets_fast_failovers)],
+};
+
+/// Such a cluster needs root.
+fn freezable_disks(brokers: i32) -> ClusterOptions {
+    ClusterOptions {
+        brokers,
+        disk: DiskKind::Freezable,
+        ..ClusterOptions::default()
+    }
+}
+
+fn main() -> ExitCode {
+    let mut runner = Runner::new();
+    for group in [
+        TWO_DISKS,
+        FAILED_DIRECTORY,
+        APPLICATIONS,
+        SMALL_DISKS,
+        THROTTLE,
+        STALLED_DISK,
+        LONG_HANG,
+        HARMLESS,
+        FORECASTS,
+        FEW_REPLICAS,
+        THREE_BROKERS,
+        PROXY,
+        LAG,
+        RACKS,
+        HOSTS,
+        ZONES,
+        RESET_CLIENTS,
+        REPEATS,
+        IDLE_TIMEOUT,
+        LAST_COPY,
+        LAST_COPY_KAFKA_3,
+        LAST_COPY_AFTER_FAILOVER,
+        FENCED_LAST_COPY,
+        MANY_LAST_COPIES,
+        KAFKA_4_0,
+        KAFKA_4_2,
+    ] {
+        runner.add_group(group);
+    }
+    runner.add_with_own_cluster(
+        "rolling::six_brokers_are_restarted_without_a_failed_write",
+        rolling::six_brokers_are_restarted_without_a_failed_write,
+    );
+    runner.add_with_own_cluster(
+        "rolling::restart_goes_on_after_its_call_and_a_node_have_died",
+        rolling::restart_goes_on_after_its_call_and_a_node_have_died,
+    );
+
+    runner.run()
+}
