@@ -288,9 +288,10 @@ mod tests {
         let options = audit_options(&settings, &ClusterId("the-cluster".into()));
         let (audit, _) = AuditStore::open(options, ChainHead::GENESIS).await.unwrap();
 
-        let mut empty = InputFile::open(Path::new("/dev/null"), folder.path()).unwrap();
         let head = ChainHead::GENESIS.extend(b"{}");
-        let error = copy_records(&mut empty, head, &audit).await.unwrap_err();
+        let error = copy_records(std::iter::empty(), head, &audit)
+            .await
+            .unwrap_err();
         assert!(error.to_string().contains("lacks record 1"), "{error}");
     }
 

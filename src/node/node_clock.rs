@@ -29,7 +29,7 @@ impl NodeClock {
         }
     }
 
-    pub(super) fn utc(&self) -> DateTime {
+    pub(crate) fn utc(&self) -> DateTime {
         clock::utc_of(self.wall_ms())
     }
 }
