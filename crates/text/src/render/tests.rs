@@ -26,15 +26,15 @@ fn why_about_a_leader_shows_votes_and_scores() {
         expect![[r#"
             b2 became leader of orders-7 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
               b1 is unreachable (LeaderUnreachable); it led 4 partitions
-                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
-                  follows the metadata log
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+                  known yet whether it follows the metadata log
               Guard: allows the plan
               Result: done and verified (record 7)
             b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR
               New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-                BROKER RACK RECORDS BEHIND LEADERS SCORE
-                b2 - 0 4 + 1 120
-                b3 - - 4 + 0 not eligible
+                BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
+                b2      -     0               4 + 1    120
+                b3      -     -               4 + 0    not eligible
                 orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
@@ -45,15 +45,15 @@ fn why_about_a_leader_shows_votes_and_scores() {
         expect![[r#"
             b3 became leader of orders-1 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
               b1 is unreachable (LeaderUnreachable); it led 4 partitions
-                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
-                  follows the metadata log
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+                  known yet whether it follows the metadata log
               Guard: allows the plan
               Result: done and verified (record 7)
             b3 won, because b2 lacked records
               New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-                BROKER RACK RECORDS BEHIND LEADERS SCORE
-                b3 - 0 4 + 3 40
-                b2 - up to 1280 4 + 0 120
+                BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
+                b3      -     0               4 + 3    40
+                b2      -     up to 1280      4 + 0    120
                 orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
@@ -67,15 +67,15 @@ fn why_not_compares_the_broker_with_the_chosen_leader() {
         expect![[r#"
             b2 became leader of orders-7 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
               b1 is unreachable (LeaderUnreachable); it led 4 partitions
-                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
-                  follows the metadata log
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+                  known yet whether it follows the metadata log
               Guard: allows the plan
               Result: done and verified (record 7)
             b3 was not eligible, because it was not in the ISR
               New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-                BROKER RACK RECORDS BEHIND LEADERS SCORE
-                b2 - 0 4 + 1 120
-                b3 - - 4 + 0 not eligible
+                BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
+                b2      -     0               4 + 1    120
+                b3      -     -               4 + 0    not eligible
                 orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
@@ -86,15 +86,15 @@ fn why_not_compares_the_broker_with_the_chosen_leader() {
         expect![[r#"
             b3 became leader of orders-1 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
               b1 is unreachable (LeaderUnreachable); it led 4 partitions
-                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
-                  follows the metadata log
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+                  known yet whether it follows the metadata log
               Guard: allows the plan
               Result: done and verified (record 7)
             b3 won, because b2 lacked records
               New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-                BROKER RACK RECORDS BEHIND LEADERS SCORE
-                b3 - 0 4 + 3 40
-                b2 - up to 1280 4 + 0 120
+                BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
+                b3      -     0               4 + 3    40
+                b2      -     up to 1280      4 + 0    120
                 orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
@@ -175,28 +175,28 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
     asks(
         "inc-4",
         expect![[r#"
-            inc-4: b1 has crashed; Tanist's plan was carried out; writes stopped for at least 451 ms; the broker is
-              healthy and leads its partitions again
+            inc-4: b1 has crashed; Tanist's plan was carried out; the new leaders showed after 210 ms; writes stopped for
+              at least 451 ms; the broker is healthy and leads its partitions again
               2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
-                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
-                  follows the metadata log
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+                  known yet whether it follows the metadata log
               2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions; elect b2
                 for orders-7 and b3 for orders-0..2 (record 5)
               2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it leads 4 partitions now (record 6)
-                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it no longer follows the
-                  metadata log
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it no longer
+                  follows the metadata log
               2026-11-22 03:12:07.460 plan 5e5e5e5e5e5e: done and verified (record 7)
-                  +0.0 ms Tanist's leader cannot reach the broker
-                   +31 ms n1 and n2 confirm the failure; the plan is ready
-                   +34 ms two nodes have stored the plan
-                   +35 ms step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)
-                   +61 ms step 1 answered by Kafka
-                  +210 ms two brokers show the result
+                  +0.0 ms  Tanist's leader cannot reach the broker
+                   +31 ms  n1 and n2 confirm the failure; the plan is ready
+                   +34 ms  two nodes have stored the plan
+                   +35 ms  step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)
+                   +61 ms  step 1 answered by Kafka
+                  +210 ms  two brokers show the result
                 step 1: done for orders-0..1, orders-7; not done for orders-2: the cluster had changed
                 New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-                  BROKER RACK RECORDS BEHIND LEADERS SCORE
-                  b3 - 0 4 + 3 40
-                  b2 - up to 1280 4 + 1 120
+                  BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
+                  b3      -     0               4 + 3    40
+                  b2      -     up to 1280      4 + 1    120
                   orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
                   orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
               2026-11-22 03:20:00.000 incident closed: the broker is healthy and leads its partitions again (record 8)
@@ -222,28 +222,28 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
                 and the limit is 1: check the network first (record 12)
               2026-11-22 03:32:00.001 page: clients cannot reach the leader of 4 partitions: b3 does not respond. Tanist
                 does not act: Tanist is paused. Start b3 again, or replace it. (record 13)
-            inc-4: b1 has crashed; Tanist's plan was carried out; writes stopped for at least 451 ms; the broker is
-              healthy and leads its partitions again
+            inc-4: b1 has crashed; Tanist's plan was carried out; the new leaders showed after 210 ms; writes stopped for
+              at least 451 ms; the broker is healthy and leads its partitions again
               2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
-                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
-                  follows the metadata log
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+                  known yet whether it follows the metadata log
               2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions; elect b2
                 for orders-7 and b3 for orders-0..2 (record 5)
               2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it leads 4 partitions now (record 6)
-                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it no longer follows the
-                  metadata log
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it no longer
+                  follows the metadata log
               2026-11-22 03:12:07.460 plan 5e5e5e5e5e5e: done and verified (record 7)
-                  +0.0 ms Tanist's leader cannot reach the broker
-                   +31 ms n1 and n2 confirm the failure; the plan is ready
-                   +34 ms two nodes have stored the plan
-                   +35 ms step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)
-                   +61 ms step 1 answered by Kafka
-                  +210 ms two brokers show the result
+                  +0.0 ms  Tanist's leader cannot reach the broker
+                   +31 ms  n1 and n2 confirm the failure; the plan is ready
+                   +34 ms  two nodes have stored the plan
+                   +35 ms  step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)
+                   +61 ms  step 1 answered by Kafka
+                  +210 ms  two brokers show the result
                 step 1: done for orders-0..1, orders-7; not done for orders-2: the cluster had changed
                 New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-                  BROKER RACK RECORDS BEHIND LEADERS SCORE
-                  b3 - 0 4 + 3 40
-                  b2 - up to 1280 4 + 1 120
+                  BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
+                  b3      -     0               4 + 3    40
+                  b2      -     up to 1280      4 + 1    120
                   orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
                   orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
               2026-11-22 03:20:00.000 incident closed: the broker is healthy and leads its partitions again (record 8)
@@ -266,7 +266,7 @@ fn short_answers_have_at_most_ten_lines() {
 
     expect![[r#"
         inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
-          impact: writes stopped for at least 451 ms; b1 led 4 partitions
+          impact: the new leaders showed after 210 ms; writes stopped for at least 451 ms; b1 led 4 partitions
           new leaders: b2 and b3
           Kafka alone: about 8.90 s (calculated)
           ended at 2026-11-22 03:20:00 UTC: the broker is healthy and leads its partitions again

@@ -63,8 +63,8 @@ fn audit_show_contains_the_complete_record() {
             Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions; elect b2 for orders-7 and b3 for
               orders-0..2
             Finding: b1 is unreachable (LeaderUnreachable); it led 4 partitions
-              n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
-                follows the metadata log
+              n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+                known yet whether it follows the metadata log
             Guard: allows the plan
             Review: none, because no language model is configured
             Reason: b1 is unreachable
@@ -78,9 +78,9 @@ fn audit_show_contains_the_complete_record() {
             Side effects
               orders-1 could lose 1 acks=1 record
             New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-              BROKER RACK RECORDS BEHIND LEADERS SCORE
-              b3 - 0 4 + 3 40
-              b2 - up to 1280 4 + 1 120
+              BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
+              b3      -     0               4 + 3    40
+              b2      -     up to 1280      4 + 1    120
               orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
               orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
             Replica order that failback and `tanist undo` restore
@@ -137,9 +137,9 @@ fn plan_show_contains_the_complete_plan() {
             Side effects
               orders-1 could lose 1 acks=1 record
             New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-              BROKER RACK RECORDS BEHIND LEADERS SCORE
-              b3 - 0 4 + 3 40
-              b2 - up to 1280 4 + 1 120
+              BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
+              b3      -     0               4 + 3    40
+              b2      -     up to 1280      4 + 1    120
               orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
               orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
             Replica order that failback and `tanist undo` restore

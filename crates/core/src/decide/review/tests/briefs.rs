@@ -187,7 +187,7 @@ fn prompt_for_a_crash_states_what_tanist_measured() {
             Plan: replace leader b1 with b2 and b3, and unregister b1.
             Statements:
             S1 3 of 3 nodes see that b1 has crashed.
-            S2 Their probes of b1: n1 refused for 90 ms (reported 40 ms ago); n2 refused for 90 ms (reported 40 ms ago); n3 refused for 90 ms (reported 40 ms ago).
+            S2 Their probes of b1: n1 could not connect for 90 ms (reported 40 ms ago); n2 could not connect for 90 ms (reported 40 ms ago); n3 could not connect for 90 ms (reported 40 ms ago).
             S3 About b1: it no longer follows the metadata log.
             S4 It is not known whether clients reach b1.
             S5 No earlier outage of b1 is known in the last 24 h.
@@ -217,7 +217,7 @@ fn prompt_states_facts_against_the_plan() {
             Plan: replace leader b1 with b2 and b3, and unregister b1.
             Statements:
             S1 2 of 3 nodes see that b1 has crashed.
-            S2 Their probes of b1: n1 reachable for 90 ms (reported 40 ms ago); n2 refused for 90 ms (reported 40 ms ago); n3 refused for 90 ms (reported 40 ms ago).
+            S2 Their probes of b1: n1 reachable for 90 ms (reported 40 ms ago); n2 could not connect for 90 ms (reported 40 ms ago); n3 could not connect for 90 ms (reported 40 ms ago).
             S3 About b1: it still follows the metadata log.
             S4 Clients still write to b1.
             S5 2 brokers are unreachable at the same time.
@@ -244,7 +244,7 @@ fn prompt_says_which_facts_are_unknown() {
             Plan: replace leader b1 with b2 and b3, and unregister b1.
             Statements:
             S1 3 of 3 nodes see that b1 has crashed.
-            S2 Their probes of b1: n1 refused for 90 ms (reported 40 ms ago); n2 refused for 90 ms (reported 40 ms ago); n3 refused for 90 ms (reported 40 ms ago).
+            S2 Their probes of b1: n1 could not connect for 90 ms (reported 40 ms ago); n2 could not connect for 90 ms (reported 40 ms ago); n3 could not connect for 90 ms (reported 40 ms ago).
             S3 About b1: its position in the metadata log is unknown.
             S4 It is not known whether clients reach b1.
             S5 No earlier outage of b1 is known in the last 24 h.
@@ -305,7 +305,7 @@ fn prompt_shows_the_candidates_of_a_real_plan() {
         Plan: replace leader b1 with b3.
         Statements:
         S1 3 of 3 nodes see that clients cannot connect to b1.
-        S2 Their probes of b1: n1 refused for 90 ms (reported 0 ms ago); n2 refused for 70 ms (reported 0 ms ago); n3 refused for 80 ms (reported 0 ms ago).
+        S2 Their probes of b1: n1 could not connect for 90 ms (reported 0 ms ago); n2 could not connect for 70 ms (reported 0 ms ago); n3 could not connect for 80 ms (reported 0 ms ago).
         S3 About b1: it still follows the metadata log.
         S4 No records of clients reach b1.
         S5 No earlier outage of b1 is known in the last 24 h.
