@@ -29,7 +29,6 @@ use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::ids::{ClusterId, NodeId, Term};
 use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::record::Record;
-use tanist_text::render::formatting::shell_word;
 
 pub(super) async fn ask(
     query: Query,
@@ -52,11 +51,10 @@ pub(super) async fn ask(
         Query::Csv(search) => export_csv(&mut export, *search, style, out).await,
         Query::Single(body) => {
             let status = style.print(&export.ask(&body).await?, out);
-            if style.format == OutputFormat::Table && file.is_file() {
-                let file = shell_word(&file.to_string_lossy());
+            if style.format == OutputFormat::Table {
                 writeln!(
                     io::stderr(),
-                    "The export ends with record {}. To ask it more, add: --export {file}",
+                    "The export ends with record {}. Give further commands the same --export.",
                     head.index
                 )?;
             }

@@ -162,7 +162,8 @@ fn review(story: &IncidentStory, demo: &Demo) -> Option<String> {
 fn election(story: &IncidentStory) -> Option<String> {
     Some(format!(
         "The nodes stored the plan through Raft, and {}.\n\
-         The new leaders showed on two brokers after {}.",
+         The new leaders showed on two brokers after {}.\n\
+         Clients can write a moment before Tanist has seen that.",
         render::response_text(&story.report),
         render::duration(story.stages.last()?.after)
     ))
