@@ -46,6 +46,7 @@ pub(crate) fn listen(child: &mut Child, until: impl Fn(u64) -> bool) -> (u64, Op
 }
 
 #[test]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
 fn killed_writer_loses_no_acknowledged_write() {
     let dir = prepared();
     let mut acknowledged = 1;
