@@ -11,9 +11,7 @@ use super::client::ApiEndpoint;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent as _;
-use tanist_model::change::{
-    ChangeCommand, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView, ChangeWait,
-};
+use tanist_model::change::{ChangeCommand, ChangeStatus, ChangeSummary, ChangeView, ChangeWait};
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::view::{Mode, StatusView};
 use tanist_model::operator::{OperatorResponse, RequestBody};
@@ -36,11 +34,18 @@ pub(super) async fn follow_change(
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
-    await_leaders(node).await?;
     let change = view
         .summary
         .id
         .context("the node has not named the change: see `tanist change list`")?;
+    if style.format == OutputFormat::Table && view.summary.status == ChangeStatus::Running {
+        writeln!(
+            std::io::stderr(),
+            "Waiting for {change}. It goes on after Ctrl+C."
+        )?;
+    }
+
+    await_leaders(node).await?;
     let answer = node
         .ask(&RequestBody::Change(ChangeCommand::Show { change }))
         .await?;
@@ -66,13 +71,7 @@ pub(super) async fn await_maintenance(
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
-    let is_demotion = |change: &ChangeSummary| match &change.request {
-        ChangeRequest::Demote {
-            brokers: demoted, ..
-        } => !demoted.is_disjoint(brokers),
-        _ => false,
-    };
-
+    let is_demotion = |change: &ChangeSummary| change.request.demotes_any(brokers);
     // The status has only changes that have not ended.
     let waits = |status: &StatusView| status.changes.iter().any(is_demotion);
     let still_lead = |status: &StatusView| {

@@ -60,7 +60,12 @@ pub(crate) async fn incident_to_undo(
     let OperatorResponse::Status(status) = node.ask(&RequestBody::Status).await? else {
         return Ok(None);
     };
-    if status.demotions.contains_key(&broker) {
+    let brokers = [broker].into();
+    let awaits_demotion = status
+        .changes
+        .iter()
+        .any(|change| change.request.demotes_any(&brokers));
+    if awaits_demotion || status.demotions.contains_key(&broker) {
         return Ok(None);
     }
 

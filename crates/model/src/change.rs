@@ -174,6 +174,11 @@ impl ChangeRequest {
         matches!(self, Self::Demote { .. } | Self::Promote { .. })
     }
 
+    /// Returns whether this request demotes one of these brokers.
+    pub fn demotes_any(&self, of: &BTreeSet<BrokerId>) -> bool {
+        matches!(self, Self::Demote { brokers, .. } if !brokers.is_disjoint(of))
+    }
+
     /// Returns the promotion that undoes a demotion, and the other way round. `None` for other
     /// requests.
     pub fn opposite(&self) -> Option<Self> {
@@ -839,6 +844,10 @@ pub enum ChangeRefusal {
     ChangedSince(ChangedSince),
     /// The change to undo has not ended. Kafka would copy everything, and then copy it back.
     NotEnded {
+        change: ChangeId,
+    },
+    /// A demotion of the broker has not ended. It could take effect after the promotion.
+    DemotionIsOpen {
         change: ChangeId,
     },
     /// A single node can only observe.

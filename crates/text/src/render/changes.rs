@@ -968,6 +968,10 @@ fn reason(refusal: &ChangeRefusal) -> Text {
                 actions::balance_leaders()
             )
         }
+        ChangeRefusal::DemotionIsOpen { change } => text!(
+            "The demotion {change} has not ended. Wait for it, or end it: {}",
+            actions::reject_change(*change)
+        ),
         ChangeRefusal::InMaintenance { broker } => text!(
             "{broker} is in maintenance, so it gets no leadership. To end that: {}",
             actions::end_maintenance(*broker)

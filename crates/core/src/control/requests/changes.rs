@@ -71,6 +71,14 @@ fn plan_at_once(
         return Some(Err(ChangeRefusal::SingleNode));
     }
 
+    if let ChangeRequest::Promote { brokers } = request {
+        for (id, change) in &state.changes {
+            if change.ended_at.is_none() && change.plan.request.demotes_any(brokers) {
+                return Some(Err(ChangeRefusal::DemotionIsOpen { change: *id }));
+            }
+        }
+    }
+
     match check_undo(request, &state.changes) {
         Ok(()) => plan_tanist_change(
             request,
