@@ -396,6 +396,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs several loopback addresses")]
     async fn slow_requests_of_many_machines_do_not_keep_others_out() {
         let address = start().await;
         let _slow =
@@ -407,6 +408,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg(target_os = "linux")]
     #[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
     async fn request_that_does_not_arrive_in_time_is_closed() {
         let address = start().await;

@@ -351,6 +351,7 @@ async fn invalid_data_does_not_disturb_other_connections() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs several loopback addresses")]
 async fn idle_connections_do_not_keep_a_node_out() {
     let at_a = free_address();
     let at_b = free_address();

@@ -31,6 +31,7 @@ fn bare_machine(scripts: &[(&str, &str)]) -> tempfile::TempDir {
 
 fn check(command: &mut Command, machine: &Path, status: i32, part: &str) {
     let output = command
+        .env("OSTYPE", "linux-gnu")
         .env("PATH", machine)
         .env("XDG_CACHE_HOME", machine)
         .output()

@@ -33,6 +33,7 @@ find_python() { # the packages of the tests need Python 3.10
 }
 
 list_packages() {
+  [[ "$OSTYPE" == linux* ]] || return 0 # run.sh says which tests other systems skip
   need gcc cc
   need g++ c++
   need make make
@@ -40,7 +41,7 @@ list_packages() {
   # librdkafka's TLS, for tanist-measure and the lab
   need pkgconf pkg-config
   [[ -e /usr/include/openssl/ssl.h ]] || packages+=" libssl-dev"
-  [[ -e /etc/ssl/certs/ca-certificates.crt ]] || packages+=" ca-certificates"
+  [[ -e /etc/ssl/certs/ca-certificates.crt || -d /etc/pki/tls ]] || packages+=" ca-certificates"
   has_java || packages+=" $(java_package)"
   need maven mvn
   need procps ps
