@@ -570,6 +570,10 @@ fn failover_and_failback_are_commands_and_sentences() {
 
     demo.type_in("kill b1");
     demo.wait_for("BrokerCrashed");
+    check(
+        "ask should I failback b1?",
+        "To fail back: tanist undo inc-",
+    );
     check("ask fail back b1", "this means: tanist undo inc-");
     check("ask failover b3", "tanist change demote b3");
 }

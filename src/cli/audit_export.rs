@@ -73,7 +73,9 @@ fn verify(input: &mut InputFile, file: &Path) -> anyhow::Result<(ClusterId, Chai
         .with_context(|| format!("cannot read {file}: check the path"))?;
 
     let ExportCheck::Good { header, head, .. } = check else {
-        bail!("cannot use {file} ({check}): run `tanist audit export` again, without --from");
+        bail!(
+            "cannot use {file} ({check}): keep it, and compare it with a new `tanist audit export`"
+        );
     };
     ensure!(
         header.after == ChainHead::GENESIS,

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use uuid::Uuid;
 
 use super::init::{find_cluster_id, prepare_new};
@@ -17,7 +17,8 @@ use crate::command_language::output::OutputFormat;
 use crate::command_language::terminal::program;
 use crate::config::{self, HostPort, Settings};
 use crate::node::certificates::{AUTHORITY, AUTHORITY_KEY, issue};
-use tanist_text::render::{self, formatting::shell_word};
+use tanist_text::render;
+use tanist_text::render::formatting::{join_and, shell_word};
 
 const PEER_PORT: u16 = 7401;
 
@@ -37,7 +38,8 @@ pub(super) async fn run(
     let is_used = fs::read_dir(&folder).is_ok_and(|mut entries| entries.next().is_some());
     ensure!(
         !is_used,
-        "{} is not empty, so nothing was changed: name a new folder with --folder",
+        "{} is not empty, so nothing was changed: name a new folder with --folder, or stop its \
+         nodes and delete it",
         folder.display()
     );
 
@@ -57,7 +59,10 @@ pub(super) async fn run(
         } else {
             text.push_str(HOST_SETTINGS);
         }
-        nodes.push(config::parse("--for or --bootstrap-server", &text, [])?);
+        nodes.push(config::parse("", &text, []).map_err(|error| {
+            let reasons = join_and(error.problems.iter().map(|problem| &problem.reason));
+            anyhow!("correct --for or --bootstrap-server: {reasons}")
+        })?);
         files.push((folder.join(format!("node-{id}.toml")), text));
     }
 
@@ -68,11 +73,17 @@ pub(super) async fn run(
         written.push(file);
     }
 
-    let words = if is_local {
-        prepare_data_directories(&nodes, &arguments.folder).await?;
-        local_steps(arguments, &folder, &nodes)
+    let (status, words) = if is_local {
+        let prepared = prepare_data_directories(&nodes).await;
+        let status = prepared
+            .as_ref()
+            .map_or_else(ExitStatus::of_error, |()| ExitStatus::Yes);
+        (
+            status,
+            local_result(arguments, prepared) + &local_steps(arguments, &folder, &nodes),
+        )
     } else {
-        host_steps(arguments)
+        (ExitStatus::Yes, host_steps(arguments))
     };
     match output {
         OutputFormat::Table => write!(out, "{words}")?,
@@ -82,7 +93,7 @@ pub(super) async fn run(
             write!(out, "{}", render::json::line("trio_files", content))?;
         }
     }
-    Ok(ExitStatus::Yes)
+    Ok(status)
 }
 
 fn addresses_of(hosts: &[String]) -> anyhow::Result<Vec<HostPort>> {
@@ -175,21 +186,34 @@ fn toml_string(text: &str) -> String {
     toml::Value::from(text).to_string()
 }
 
-/// Does what `tanist node init` does. If Kafka wants a login, people add it to the files first.
-async fn prepare_data_directories(nodes: &[Settings], folder: &Path) -> anyhow::Result<()> {
+/// Does what `tanist node init` does.
+async fn prepare_data_directories(nodes: &[Settings]) -> anyhow::Result<()> {
     for settings in nodes {
-        let cluster = find_cluster_id(settings).await.with_context(|| {
-            format!(
-                "wrote the settings, but not the data directories. Once they let Tanist reach \
-                 Kafka, run `for n in 1 2 3; do {} node init --if-needed --config \
-                 {}/node-$n.toml; done`",
-                program(),
-                shell_word(&folder.to_string_lossy())
-            )
-        })?;
+        let cluster = find_cluster_id(settings).await?;
         prepare_new(settings, &cluster, *Uuid::new_v4().as_bytes())?;
     }
     Ok(())
+}
+
+/// The files stay if Kafka does not answer, because people may have to add a login to them.
+fn local_result(arguments: &SetupArguments, prepared: anyhow::Result<()>) -> String {
+    let folder = shell_word(&arguments.folder.to_string_lossy());
+    if let Err(error) = prepared {
+        return format!(
+            "The nodes are not ready: {error:#}.\n\
+             If the address was wrong, delete {folder}, and run this command again.\n\
+             If Kafka wants a login, add the lines of `tanist config import` to each file. \
+             Then:\n  \
+             for n in 1 2 3; do {} node init --if-needed --config {folder}/node-$n.toml; done\n",
+            program()
+        );
+    }
+
+    let kafka = match arguments.bootstrap_server {
+        Some(_) => "They only observe Kafka, and change nothing.",
+        None => "They have no Kafka, and will say so. For yours, add --bootstrap-server HOST:PORT.",
+    };
+    format!("Three nodes for this machine are ready in {folder}.\n{kafka}\n")
 }
 
 fn local_steps(arguments: &SetupArguments, absolute: &Path, nodes: &[Settings]) -> String {
@@ -199,16 +223,10 @@ fn local_steps(arguments: &SetupArguments, absolute: &Path, nodes: &[Settings]) 
     let pages = nodes
         .iter()
         .map(|node| format!("http://{}", node.http.listen));
-    let pages = render::formatting::join_and(pages);
-    let kafka = match arguments.bootstrap_server {
-        Some(_) => "They only observe Kafka, and change nothing.",
-        None => "They have no Kafka, and will say so. For yours, add --bootstrap-server HOST:PORT.",
-    };
+    let pages = join_and(pages);
 
     format!(
-        "Three nodes for this machine are ready in {folder}.\n\
-         {kafka}\n\
-         \n\
+        "\n\
          Start them:\n  \
          for n in 1 2 3; do {program} run --config {folder}/node-$n.toml >{folder}/node-$n.log \
          2>&1 & done\n\

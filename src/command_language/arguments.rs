@@ -609,6 +609,9 @@ enum AuditArguments {
         /// Check this export, or this data directory of a stopped node, instead of asking a node
         #[arg(value_name = "PATH")]
         path: Option<PathBuf>,
+        /// The same as PATH, and as in the other commands
+        #[arg(long, value_name = "FILE", conflicts_with = "path")]
+        export: Option<PathBuf>,
         /// Also check that the log contains this record, which you have kept elsewhere
         #[arg(long, value_name = "NUMBER:HASH")]
         head: Option<ChainHead>,
@@ -1371,13 +1374,12 @@ impl AuditArguments {
             Self::Show { index, source } => {
                 source.ask(Query::Single(RequestBody::AuditShow { index }), target)
             }
-            Self::Verify {
-                path: Some(path),
-                head,
-            } => Command::VerifyAudit { path, head },
-            Self::Verify { path: None, head } => Command::Ask {
-                query: Query::Single(RequestBody::AuditVerify { head }),
-                target,
+            Self::Verify { path, export, head } => match path.or(export) {
+                Some(path) => Command::VerifyAudit { path, head },
+                None => Command::Ask {
+                    query: Query::Single(RequestBody::AuditVerify { head }),
+                    target,
+                },
             },
             Self::Export {
                 path: Some(path),

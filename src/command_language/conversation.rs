@@ -349,11 +349,12 @@ pub(crate) async fn show(
         && let Some(incident) = incident_to_undo(session, broker).await?
     {
         let undo = actions::undo(incident).plain();
-        // An undo cannot be suggested, so it could start without an approval.
-        if starts == ChangeStart::AfterApproval {
+        // An undo can be neither previewed nor suggested: it could start at once.
+        let is_question = request.as_ref().is_some_and(RequestBody::only_reads);
+        if is_question || starts == ChangeStart::AfterApproval {
             writeln!(
                 out,
-                "{broker} is not demoted, but has an incident. Run: {undo}"
+                "{broker} is not demoted, but has an incident. To fail back: {undo}"
             )?;
             return Ok(answer);
         }
@@ -397,13 +398,19 @@ pub(crate) async fn show(
     Ok(last)
 }
 
-/// Returns the broker if the request promotes exactly one.
+/// Returns the broker if the request promotes exactly one, or previews that.
 fn promoted_broker(request: &RequestBody) -> Option<BrokerId> {
     match request {
-        RequestBody::Change(ChangeCommand::Propose {
-            request: ChangeRequest::Promote { brokers },
-            ..
-        }) if brokers.len() == 1 => brokers.first().copied(),
+        RequestBody::Change(
+            ChangeCommand::Propose {
+                request: ChangeRequest::Promote { brokers },
+                ..
+            }
+            | ChangeCommand::Preview {
+                request: ChangeRequest::Promote { brokers },
+                ..
+            },
+        ) if brokers.len() == 1 => brokers.first().copied(),
         _ => None,
     }
 }
