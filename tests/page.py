@@ -67,7 +67,7 @@ def watch_a_failover(browser: Browser) -> None:
     page.wait_for_timeout(7_000)
     expect(page.locator("#notice")).to_be_hidden()
     page.get_by_role("link", name="Open the incident").click()
-    expect(page.locator("h1")).to_have_text(re.compile(r"b2 has crashed, and writes stopped for \d"))
+    expect(page.locator("h1")).to_have_text(re.compile(r"b2 has crashed, and the new leaders showed after \d"))
     page.get_by_role("link", name="Report").click()
     expect(page.locator("body")).to_contain_text("## Failover")
     page.close()

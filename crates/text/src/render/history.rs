@@ -11,8 +11,8 @@ use tanist_model::operator::{
 };
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{
-    Body, DecidedAction, Decision, Outcome, OutcomeStatus, Record, StepOutcome, StepRefusal,
-    StepStatus,
+    Body, DecidedAction, Decision, Inaction, NoPlan, Outcome, OutcomeStatus, Record, StepOutcome,
+    StepRefusal, StepStatus,
 };
 
 use super::Style;
@@ -259,6 +259,9 @@ pub(super) fn decision_text(decision: &Decision, names: &TopicNames) -> Text {
                 "{plan} waits for the approval of {}: {steps}",
                 sentences::people(*approvals_needed)
             )
+        }
+        DecidedAction::DoNothing(why @ Inaction::NoPlan(NoPlan::NothingAffected)) => {
+            text!("nothing is left to do: {}", sentences::inaction(why, names))
         }
         DecidedAction::DoNothing(why) => {
             text!("Tanist does not act: {}", sentences::inaction(why, names))

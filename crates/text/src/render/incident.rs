@@ -153,7 +153,7 @@ pub fn incident_story(
         .map(|plan| &plan.choices);
 
     Some(IncidentStory {
-        headline: headline(&report),
+        headline: headline(&report, last_failure),
         problem: capitalized(&sentences::problem(report.kind, report.broker)),
         reason: reason(&report),
         cost_notes: report
@@ -222,10 +222,10 @@ fn new_leaders_after(failure: &[&Record]) -> Option<Duration> {
     Some(silence_before(decision) + took)
 }
 
-fn headline(report: &IncidentReport) -> String {
+fn headline(report: &IncidentReport, records: &[&Record]) -> String {
     let result = match &report.response {
         IncidentResponse::MovedLeadership { .. } => match report.cost {
-            Some(cost) => writes_text(cost.writes),
+            Some(cost) => measured_text(records, cost.writes),
             None => "other brokers have taken over".to_owned(),
         },
         IncidentResponse::WouldHaveActed => "Tanist only observed".to_owned(),

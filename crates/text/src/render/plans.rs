@@ -168,7 +168,7 @@ pub(super) fn plan_lines(plan: &Plan, names: &TopicNames) -> Vec<String> {
             |records| count_text(records, "acks=1 record"),
         );
         lines.push(format!(
-            "  {} could lose {records}",
+            "  {} could lose {records}, and those since the last reading",
             names.partitions(&risk.partitions)
         ));
     }

@@ -407,7 +407,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
         }
         Inaction::NoPlan(NoPlan::NothingToRestore) => "there is nothing to restore".into(),
         Inaction::NoPlan(NoPlan::NotReadyToRestore(set)) => text!(
-            "the replicas of {} are not ready for the original leader yet",
+            "the original leader of {} is down, or its replicas are not ready yet",
             names.partitions(set)
         ),
         Inaction::NoPlan(NoPlan::NotStableYet) => {
@@ -581,7 +581,7 @@ pub fn vote(node: NodeId, vote: &Vote) -> String {
         }
         Ballot::Unreachable => seen.unwrap_or("unreachable").to_owned(),
         Ballot::Reachable => "reachable".to_owned(),
-        Ballot::Undecided => format!("undecided, {}", seen.unwrap_or("no clear answer")),
+        Ballot::Undecided => format!("undecided ({})", seen.unwrap_or("no clear answer")),
         Ballot::Unavailable(why) => format!("cannot check it, {}", probe_error_name(why)),
         Ballot::Abstained => {
             return format!("{node} abstained because its own health score is too high");

@@ -787,8 +787,28 @@ fn missing(view: &StatusView) -> Vec<String> {
     };
 
     if view.missing.is_empty() {
-        Vec::new()
-    } else {
-        vec![join_commas(view.missing.iter().map(one))]
+        return Vec::new();
     }
+
+    let named = view
+        .missing
+        .iter()
+        .filter(|data| !has_failed_probe(data, view));
+    vec![join_commas(named.map(one))]
+}
+
+/// Returns whether the probe for these data is listed too. Its text names them, with the cause.
+fn has_failed_probe(data: &MissingData, view: &StatusView) -> bool {
+    view.missing.iter().any(|other| {
+        matches!(
+            (data, other),
+            (
+                MissingData::Topology,
+                MissingData::Probe(ProbeKind::Metadata, _)
+            ) | (
+                MissingData::Controller,
+                MissingData::Probe(ProbeKind::Quorum, _)
+            )
+        )
+    })
 }
