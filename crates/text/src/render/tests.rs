@@ -26,7 +26,7 @@ fn why_about_a_leader_shows_votes_and_scores() {
         expect![[r#"
             b2 became leader of orders-7 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
               b1 is unreachable (LeaderUnreachable); it led 4 partitions
-                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it is not
                   known yet whether it follows the metadata log
               Guard: allows the plan
               Result: done and verified (record 7)
@@ -45,7 +45,7 @@ fn why_about_a_leader_shows_votes_and_scores() {
         expect![[r#"
             b3 became leader of orders-1 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
               b1 is unreachable (LeaderUnreachable); it led 4 partitions
-                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it is not
                   known yet whether it follows the metadata log
               Guard: allows the plan
               Result: done and verified (record 7)
@@ -67,7 +67,7 @@ fn why_not_compares_the_broker_with_the_chosen_leader() {
         expect![[r#"
             b2 became leader of orders-7 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
               b1 is unreachable (LeaderUnreachable); it led 4 partitions
-                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it is not
                   known yet whether it follows the metadata log
               Guard: allows the plan
               Result: done and verified (record 7)
@@ -86,7 +86,7 @@ fn why_not_compares_the_broker_with_the_chosen_leader() {
         expect![[r#"
             b3 became leader of orders-1 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
               b1 is unreachable (LeaderUnreachable); it led 4 partitions
-                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it is not
                   known yet whether it follows the metadata log
               Guard: allows the plan
               Result: done and verified (record 7)
@@ -178,13 +178,13 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
             inc-4: b1 has crashed; Tanist's plan was carried out; the new leaders showed after 210 ms; writes stopped for
               at least 451 ms; the broker is healthy and leads its partitions again
               2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
-                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it is not
                   known yet whether it follows the metadata log
               2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions; elect b2
                 for orders-7 and b3 for orders-0..2 (record 5)
               2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it leads 4 partitions now (record 6)
-                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it no longer
-                  follows the metadata log
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it no
+                  longer follows the metadata log
               2026-11-22 03:12:07.460 plan 5e5e5e5e5e5e: done and verified (record 7)
                   +0.0 ms  Tanist's leader cannot reach the broker
                    +31 ms  n1 and n2 confirm the failure; the plan is ready
@@ -225,13 +225,13 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
             inc-4: b1 has crashed; Tanist's plan was carried out; the new leaders showed after 210 ms; writes stopped for
               at least 451 ms; the broker is healthy and leads its partitions again
               2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
-                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it is not
                   known yet whether it follows the metadata log
               2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions; elect b2
                 for orders-7 and b3 for orders-0..2 (record 5)
               2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it leads 4 partitions now (record 6)
-                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it no longer
-                  follows the metadata log
+                n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it no
+                  longer follows the metadata log
               2026-11-22 03:12:07.460 plan 5e5e5e5e5e5e: done and verified (record 7)
                   +0.0 ms  Tanist's leader cannot reach the broker
                    +31 ms  n1 and n2 confirm the failure; the plan is ready

@@ -384,7 +384,7 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         "Topics: t1"
         Statements:
         S1 2 of 3 nodes see that b1 is unreachable.
-        S2 Their probes of b1: n1 could not connect for 5 ms (reported 0 ms ago); n2 could not connect for 50 ms (reported 0 ms ago); n3 undecided, reachable for 1 min (reported 15 ms ago).
+        S2 Their probes of b1: n1 could not connect for 5 ms (reported 0 ms ago); n2 could not connect for 50 ms (reported 0 ms ago); n3 undecided (reachable) for 1 min (reported 15 ms ago).
         S3 About b1: it is not known yet whether it follows the metadata log.
         S4 No records of clients reach b1.
         S5 No earlier outage of b1 is known in the last 24 h.

@@ -63,7 +63,7 @@ fn audit_show_contains_the_complete_record() {
             Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions; elect b2 for orders-7 and b3 for
               orders-0..2
             Finding: b1 is unreachable (LeaderUnreachable); it led 4 partitions
-              n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided, late for 20 ms; it is not
+              n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it is not
                 known yet whether it follows the metadata log
             Guard: allows the plan
             Review: none, because no language model is configured
@@ -76,7 +76,7 @@ fn audit_show_contains_the_complete_record() {
                  only if the replicas are unchanged and the new leader is in sync, no reassignment is in progress and a
                    majority still cannot reach b1
             Side effects
-              orders-1 could lose 1 acks=1 record
+              orders-1 could lose 1 acks=1 record, and those since the last reading
             New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
               BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
               b3      -     0               4 + 3    40
@@ -135,7 +135,7 @@ fn plan_show_contains_the_complete_plan() {
                  only if the replicas are unchanged and the new leader is in sync, no reassignment is in progress and a
                    majority still cannot reach b1
             Side effects
-              orders-1 could lose 1 acks=1 record
+              orders-1 could lose 1 acks=1 record, and those since the last reading
             New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
               BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
               b3      -     0               4 + 3    40
