@@ -345,17 +345,27 @@ pub(crate) async fn show(
     }
 
     // "Give b1 its leadership back" means the same as `tanist failback b1`.
-    if let Some(broker) = request.as_ref().and_then(promoted_broker)
+    if let OperatorResponse::Interpreted(found) = &answer
+        && let Some(broker) = request.as_ref().and_then(promoted_broker)
         && let Some(incident) = incident_to_undo(session, broker).await?
     {
         let undo = actions::undo(incident).plain();
         // An undo can be neither previewed nor suggested: it could start at once.
         let is_question = request.as_ref().is_some_and(RequestBody::only_reads);
         if is_question || starts == ChangeStart::AfterApproval {
-            writeln!(
-                out,
-                "{broker} is not demoted, but has an incident. To fail back: {undo}"
-            )?;
+            match style.format {
+                OutputFormat::Table => writeln!(
+                    out,
+                    "{broker} is not demoted, but has an incident. To fail back: {undo}"
+                )?,
+                OutputFormat::Json => {
+                    let offer = Interpretation {
+                        meaning: Meaning::Command(undo),
+                        ..Interpretation::clone(found)
+                    };
+                    style.print(&OperatorResponse::Interpreted(Box::new(offer)), out)?;
+                }
+            }
             return Ok(answer);
         }
 
