@@ -372,7 +372,8 @@ pub(crate) async fn show(
         if style.format == OutputFormat::Table {
             writeln!(
                 out,
-                "{broker} is not demoted, but has an incident, so this means: {undo}"
+                "{broker} is not demoted, but has an incident, so this means: {undo}\n\
+                 An undo takes no reason, so your sentence is not recorded in the audit log."
             )?;
         }
         request = Some(RequestBody::Undo { incident });
