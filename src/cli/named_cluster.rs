@@ -1,13 +1,8 @@
 //! A cluster that somebody has named without a settings file: with arguments, as for Kafka's own
 //! tools, or with the variables of kafka-ui.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::sync::Arc;
-
-use anyhow::Context;
-use uuid::Uuid;
 
 use super::import::{Properties, import_properties};
 use super::kafka_ui::KafkaUi;
@@ -19,7 +14,7 @@ use crate::node::data_dir::TemporaryFolder;
 use tanist_model::setting::ListItem as _;
 
 /// How the name of the temporary folder begins.
-const FOLDER: &str = "tanist-";
+const FOLDER: &str = "tanist";
 
 /// The settings that messages name, and the properties of a Kafka client from which they come.
 const PROPERTY_OF_SETTING: [(&str, &str); 11] = [
@@ -102,18 +97,7 @@ impl NamedCluster {
                 .into());
         }
 
-        let folder = TemporaryFolder(
-            std::env::temp_dir().join(format!("{FOLDER}{}", Uuid::new_v4().simple())),
-        );
-        DirBuilder::new()
-            .mode(0o700)
-            .create(&folder.0)
-            .with_context(|| {
-                format!(
-                    "cannot create {}: set TMPDIR to a folder in which this user may write",
-                    folder.0.display()
-                )
-            })?;
+        let folder = TemporaryFolder::create(FOLDER)?;
 
         let import = |properties: &Properties| {
             import_properties(
@@ -209,7 +193,7 @@ impl NamedCluster {
         let is_temporary = Path::new(word)
             .parent()?
             .file_name()
-            .is_some_and(|folder| folder.as_encoded_bytes().starts_with(FOLDER.as_bytes()))
+            .is_some_and(|folder| folder.to_string_lossy().starts_with(&format!("{FOLDER}-")))
             && Path::new(word).starts_with(std::env::temp_dir());
         let of_file = PROPERTY_OF_FILE
             .iter()
