@@ -12,6 +12,9 @@ use nix::unistd::Pid;
 /// Follows the output of each command, with its exit status.
 const END_MARK: &str = "the command has ended with ";
 
+/// An election takes a few seconds. The rest is a margin for busy machines.
+const WAIT_SECONDS_MAX: u32 = 60;
+
 /// Ends all processes of the shell when it is dropped.
 struct Shell {
     process: Child,
@@ -74,6 +77,20 @@ impl Drop for Shell {
     }
 }
 
+/// Returns the command so that it waits for a condition where a person waits for a fixed time.
+fn with_waits_for_conditions(command: &str) -> String {
+    match command.split_once("; ") {
+        Some((first, rest)) if first.starts_with("sleep ") => format!(
+            "SECONDS=0; until {rest}; do ((SECONDS < {WAIT_SECONDS_MAX})) || exit; sleep 0.1; done"
+        ),
+        _ => match command.strip_prefix("kill ") {
+            // Wait until the node has stopped. Otherwise it could still serve the next command.
+            Some(job) if !job.contains(';') => format!("kill {job} && {{ wait {job} || true; }}"),
+            _ => command.to_owned(),
+        },
+    }
+}
+
 /// Runs the `console` blocks, and looks for the output that they show. `...` stands for any text.
 fn follow(document: &str) {
     let mut shell = Shell::start();
@@ -84,7 +101,7 @@ fn follow(document: &str) {
         .filter_map(|part| part.strip_prefix("console\n"));
     for line in blocks.flat_map(str::lines) {
         if let Some(command) = line.strip_prefix("$ ") {
-            unread = shell.run(command);
+            unread = shell.run(&with_waits_for_conditions(command));
             commands += 1;
             continue;
         }
@@ -115,4 +132,26 @@ fn follow(document: &str) {
 fn commands_of_the_readme_and_the_tutorial_work() {
     follow(include_str!("../../README.md"));
     follow(include_str!("../../docs/tutorial.md"));
+}
+
+#[test]
+fn make_targets_of_the_readme_exist() {
+    let targets: Vec<&str> = include_str!("../../README.md")
+        .split('`')
+        .skip(1)
+        .step_by(2)
+        .flat_map(str::lines)
+        .filter_map(|code| code.trim_start_matches("$ ").strip_prefix("make "))
+        .filter_map(|arguments| arguments.split_whitespace().next())
+        .collect();
+    assert!(!targets.is_empty(), "the README names no make target");
+
+    for target in targets {
+        let exists = include_str!("../../Makefile")
+            .lines()
+            .filter(|line| line.starts_with(char::is_alphabetic))
+            .filter_map(|line| line.split_once(':'))
+            .any(|(names, _)| names.split(' ').any(|name| name == target));
+        assert!(exists, "the Makefile has no target {target}");
+    }
 }
