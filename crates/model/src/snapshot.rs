@@ -69,7 +69,7 @@ pub struct Snapshot {
     /// not have opened their client ports yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub just_unfenced: BTreeSet<BrokerId>,
-    /// Topics whose settings name throttled replicas.
+    /// Topics with throttled replicas, unless the limits are far above the traffic.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub throttled_topics: BTreeSet<TopicId>,
     /// Brokers whose throttle as a follower is below their traffic.

@@ -86,7 +86,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         reassigning: readings.moving_partitions(),
         cordoned: cordoned(readings),
         just_unfenced: BTreeSet::new(),
-        throttled_topics: readings.throttled_topics().copied().collect(),
+        throttled_topics: readings.tightly_throttled_topics(),
         exhausted_throttles: readings.exhausted_throttles(),
         stalled_followers: stalled_followers(readings),
         not_copying: BTreeMap::new(),

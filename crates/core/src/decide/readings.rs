@@ -85,6 +85,8 @@ pub struct Readings {
     pub own_topic_settings: TopicSettings,
     pub broker_settings: BTreeMap<BrokerId, Arc<BrokerSettings>>,
     throttled_fetches: BTreeMap<BrokerId, throttles::ThrottledFetches>,
+    /// The most bytes per second that the logs of one broker have recently gained, and when.
+    peak_traffic: Option<(u64, Timestamp)>,
     /// The release that each broker ran when it last answered.
     pub releases: BTreeMap<BrokerId, KafkaRelease>,
     /// When this node last saw each broker become active. Brokers that were active from the start
@@ -636,6 +638,7 @@ impl Readings {
         }
 
         self.log_dirs.insert(reading.broker, Arc::new(fresh));
+        self.note_peak_traffic(reading.sent_at);
     }
 
     /// Returns whether Kafka can end a move although a replica that stays is out of sync. Before

@@ -6,12 +6,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Readings;
 use tanist_model::copying::ExhaustedThrottle;
-use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
+use tanist_model::time::Timestamp;
 use tanist_model::topology::PartitionSet;
+
+/// A throttle of more than this many times the traffic holds no follower back. That leaves room
+/// for bursts, and for a leader that sends each record to several followers.
+const NEAR_TRAFFIC_FACTOR: u64 = 5;
+
+/// A throttle that stalls producers lowers the traffic, and must not look generous for that.
+const PEAK_KEPT_FOR: Duration = Duration::from_mins(10);
 
 /// What counts towards the throttle of one follower.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -23,6 +32,66 @@ pub(super) struct ThrottledFetches {
 }
 
 impl Readings {
+    /// Returns the throttled topics, unless all limits are known to be far above the traffic.
+    pub fn tightly_throttled_topics(&self) -> BTreeSet<TopicId> {
+        if self.may_reach_a_throttle() {
+            self.throttled_topics().copied().collect()
+        } else {
+            BTreeSet::new()
+        }
+    }
+
+    fn may_reach_a_throttle(&self) -> bool {
+        let Some((peak_bytes_per_s, _)) = self.peak_traffic else {
+            return true;
+        };
+
+        let mut limits = self
+            .broker_settings
+            .values()
+            .flat_map(|settings| THROTTLE_RATES.map(|name| settings.effective.get(name)))
+            .filter_map(|limit| limit?.parse::<u64>().ok());
+        self.broker_settings.is_empty()
+            || limits.any(|limit| limit <= peak_bytes_per_s.saturating_mul(NEAR_TRAFFIC_FACTOR))
+    }
+
+    /// Returns whether a throttle can be the reason why an in-sync follower does not copy a partition.
+    /// The copies of a reassignment use up any throttle.
+    pub(in crate::decide) fn may_be_throttled(&self, follower: BrokerId, id: &PartitionId) -> bool {
+        let is_named = self
+            .throttled_fetches
+            .get(&follower)
+            .is_some_and(|fetches| fetches.partitions.contains(id));
+        let has_copies = self
+            .reassigning
+            .as_ref()
+            .is_some_and(|(_, ongoing)| !ongoing.is_empty());
+        is_named && (has_copies || self.may_reach_a_throttle())
+    }
+
+    /// Must be called after each reading of log directories.
+    pub(super) fn note_peak_traffic(&mut self, now: Timestamp) {
+        let busiest = self
+            .log_dirs
+            .values()
+            .filter(|dirs| dirs.has_rates_since(now.minus(PEAK_KEPT_FOR)))
+            .map(|dirs| {
+                dirs.rates()
+                    .iter()
+                    .map(|(_, rate)| *rate)
+                    .fold(0, u64::saturating_add)
+            })
+            .max();
+
+        if let Some(busiest) = busiest
+            && self
+                .peak_traffic
+                .is_none_or(|(peak, at)| busiest >= peak || now.since(at) >= PEAK_KEPT_FOR)
+        {
+            self.peak_traffic = Some((busiest, now));
+        }
+    }
+
     /// Returns the brokers whose throttle is used up, or would be if they lost their leadership.
     pub fn exhausted_throttles(&self) -> BTreeMap<BrokerId, ExhaustedThrottle> {
         let mut exhausted = BTreeMap::new();

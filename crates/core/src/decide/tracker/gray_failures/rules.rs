@@ -391,12 +391,12 @@ fn was_steady(replica: &ReplicaLogEnd) -> bool {
     growth.still_since.since(growth.steady_since) >= STEADY_WRITES_MIN
 }
 
-/// Returns the topics with a throttle or a reassignment. The throttle of a new reassignment may not
-/// have been read yet.
+/// Returns the topics with a tight throttle or a reassignment. The throttle of a new reassignment
+/// may not have been read yet.
 pub(super) fn maybe_throttled(readings: &Readings) -> BTreeSet<TopicId> {
     readings
-        .throttled_topics()
-        .copied()
+        .tightly_throttled_topics()
+        .into_iter()
         .chain(readings.moving_partitions().iter().map(|id| id.topic))
         .collect()
 }
