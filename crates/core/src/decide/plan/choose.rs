@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::decide::detect::follows_metadata;
 use crate::decide::policy::Policy;
 use crate::decide::score::{LeaderScorer, PartitionLoad, ReplicaEnds, larger_lag};
-use crate::decide::votes::{count_votes, is_lagging};
+use crate::decide::timing::FENCED_WITHIN;
+use crate::decide::votes::{count_votes, gray_failure, is_lagging};
 use tanist_model::copying::{CopyCheck, CopyObstacle};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::LogEnd;
@@ -143,17 +143,33 @@ pub(super) fn choose_leaders<'a>(
     chosen
 }
 
-/// Returns the followers and causes for which a partition is better left with its silent leader,
-/// each with the reason for the record.
+/// Returns the followers and causes for which a partition is better left with its failed leader for
+/// now, each with the reason for the record.
 ///
 /// A new leader would wait for these followers for the whole `replica.lag.time.max.ms`, while the
-/// old one may only pause. A leader that refuses connections is always replaced.
+/// failure may be over in a second. So the failover waits as long as Kafka waits for a silent
+/// broker. A confirmed crash never waits.
 fn followers_to_wait_out(
     failed: &BTreeSet<BrokerId>,
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> BTreeMap<(BrokerId, CopyObstacle), Ineligible> {
     let mut followers = BTreeMap::new();
+    if !failed
+        .iter()
+        .all(|broker| may_return_soon(*broker, snapshot, policy))
+    {
+        return followers;
+    }
+
+    for &follower in snapshot.exhausted_throttles.keys() {
+        followers.insert(
+            (follower, CopyObstacle::Throttle),
+            Ineligible::FollowerThrottled,
+        );
+    }
+
+    // Kafka drops a stalled follower by itself, so only a leader that may just pause is worth a wait.
     let may_only_pause = failed.iter().all(|broker| {
         let votes = count_votes(*broker, snapshot, policy);
         votes.is_unreachable_for_majority() && !votes.mostly_refused()
@@ -173,22 +189,16 @@ fn followers_to_wait_out(
             );
         }
     }
-
-    // A throttle does not pass, so the wait needs another end: Kafka fences a leader that hangs.
-    // It never fences one that has only lost its clients.
-    for &follower in snapshot.exhausted_throttles.keys() {
-        if !failed
-            .iter()
-            .any(|broker| follows_metadata(*broker, snapshot, policy))
-        {
-            followers.insert(
-                (follower, CopyObstacle::Throttle),
-                Ineligible::FollowerThrottled,
-            );
-        }
-    }
-
     followers
+}
+
+fn may_return_soon(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let votes = count_votes(broker, snapshot, policy);
+    let has_crashed = votes.mostly_refused() && is_lagging(broker, snapshot, policy);
+    let lasts =
+        gray_failure(broker, snapshot, policy).map_or(votes.unreachable_for, |(_, lasts)| lasts);
+
+    !has_crashed && lasts < FENCED_WITHIN
 }
 
 /// Returns the highest rate among the replicas of a partition, or 0 if none is known.
