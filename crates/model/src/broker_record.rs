@@ -243,10 +243,12 @@ impl Suspicion {
     /// Returns what remains of a finding when its signs are gone.
     pub fn of(finding: &Finding) -> Option<Self> {
         match finding.kind {
-            FindingKind::FollowersCutOff if finding.acks_one_records() > 0 => {
+            FindingKind::FollowersCutOff | FindingKind::WritesStuck
+                if finding.acks_one_records() > 0 =>
+            {
                 Some(Self::FollowersCutOffWithAcksOne)
             }
-            FindingKind::FollowersCutOff => Some(Self::FollowersCutOff),
+            FindingKind::FollowersCutOff | FindingKind::WritesStuck => Some(Self::FollowersCutOff),
             FindingKind::ClientWritesStopped => Some(Self::ClientsCutOff),
             // These also show while the broker only follows. It is repaired when it has been
             // healthy for long enough.

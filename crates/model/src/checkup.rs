@@ -326,6 +326,7 @@ impl BrokerFailure {
             FindingKind::DiskStalled => Some(Self::DiskStalled),
             FindingKind::FollowersCutOff => Some(Self::FollowersCutOff),
             FindingKind::SlowFollower
+            | FindingKind::WritesStuck
             | FindingKind::BrokerRecovering
             | FindingKind::BrokerShutDown
             | FindingKind::MetadataLagging

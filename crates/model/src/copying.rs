@@ -38,6 +38,19 @@ pub struct BlockingFollowers {
     pub brokers: BTreeSet<BrokerId>,
 }
 
+/// What can end the wait of a stuck partition for a follower that does not copy.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Cure {
+    /// Enough other followers copy.
+    RemoveFromIsr(BrokerId),
+    /// The follower is needed, or none copies. It has all acknowledged records, and as the leader
+    /// it no longer has to fetch.
+    Elect(BrokerId),
+}
+
 /// A broker's throttle as a follower, if it is below what producers write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExhaustedThrottle {

@@ -70,6 +70,9 @@ pub enum FindingKind {
     /// The broker answers and is in sync according to Kafka, but does not copy from several
     /// leaders.
     SlowFollower,
+    /// Writes to partitions of this leader have waited for followers for half of
+    /// `replica.lag.time.max.ms`. The leader or these followers can be the cause.
+    WritesStuck,
     /// The broker seems healthy, but clients have stopped writing to it, and only to it.
     ClientWritesStopped,
     /// The broker answers but lags in the metadata log: it is cut off from the controllers, or its
@@ -110,6 +113,10 @@ pub struct GrayFailure {
     pub partitions: u32,
     /// `false` if the same signs can have a harmless cause. A person then decides.
     pub is_certain: bool,
+    /// Whether writes have stood still for half of `replica.lag.time.max.ms`. Doubts about the cause
+    /// then no longer delay a failover, because Kafka is about to shrink the ISRs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_overdue: bool,
     /// The records that producers with acks=1 keep adding, and that no follower has. Another leader
     /// would delete them.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -161,6 +168,16 @@ impl Finding {
             .unwrap_or(0)
     }
 
+    /// Returns whether nothing but stuck partitions speaks against the broker. Its plan then leaves all
+    /// other partitions alone.
+    pub fn concerns_only_stuck_partitions(&self) -> bool {
+        let mut seen = self.votes.values().filter_map(|vote| vote.gray_failure);
+        matches!(
+            self.kind,
+            FindingKind::WritesStuck | FindingKind::SlowFollower
+        ) && !seen.any(|seen| seen.kind == self.kind && seen.is_certain)
+    }
+
     /// Returns how many partitions need a new leader because of this failure.
     pub fn leaders_to_replace(&self) -> u32 {
         if self.kind == FindingKind::SlowFollower {
@@ -184,6 +201,7 @@ impl FindingKind {
             Self::DiskStalled => format!("the disk of {broker} hangs"),
             Self::FollowersCutOff => format!("other brokers do not copy from {broker}"),
             Self::SlowFollower => format!("{broker} does not copy from other brokers"),
+            Self::WritesStuck => format!("writes to {broker} are stuck"),
             Self::ClientWritesStopped => format!("clients have stopped writing to {broker}"),
             Self::MetadataLagging => format!("{broker} lags in the metadata log"),
             Self::UnregisteredButRunning => {
@@ -213,7 +231,13 @@ impl FindingKind {
                 | Self::FollowersCutOff
                 | Self::SlowFollower
                 | Self::ClientWritesStopped
+                | Self::WritesStuck
         )
+    }
+
+    /// Returns `true` if the broker leads partitions that its followers do not copy.
+    pub fn lacks_followers(self) -> bool {
+        matches!(self, Self::FollowersCutOff | Self::WritesStuck)
     }
 
     /// Returns `true` if the broker keeps connections open, but does not answer the writes on them.

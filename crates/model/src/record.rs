@@ -32,7 +32,7 @@ pub use outcome::{
 };
 
 /// The version of the record format. A node stops at a record that it cannot read.
-pub const RECORD_VERSION: u16 = 10;
+pub const RECORD_VERSION: u16 = 11;
 
 /// The oldest version that this build can still read and write. The leader needs it until all nodes
 /// can read the newest one.

@@ -11,7 +11,7 @@ use super::detect::detect_broker;
 use super::policy::{METADATA_LAG_AGE_MAX, Policy};
 use super::readings::{BrokerLogEnds, Readings, per_replica};
 use super::votes;
-use tanist_model::copying::CopyObstacle;
+use tanist_model::copying::{CopyObstacle, Cure};
 use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, NodeId, PartitionId};
@@ -89,6 +89,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         throttled_topics: readings.tightly_throttled_topics(),
         exhausted_throttles: readings.exhausted_throttles(),
         stalled_followers: stalled_followers(readings),
+        stuck: stuck_by_cure(readings),
         not_copying: BTreeMap::new(),
         known_directories: known_directories(readings),
         untested_releases: untested_releases(readings),
@@ -158,6 +159,20 @@ fn stalled_followers(readings: &Readings) -> BTreeMap<BrokerId, PartitionSet> {
     stalled
         .into_iter()
         .map(|(follower, ids)| (follower, ids.into_iter().collect()))
+        .collect()
+}
+
+fn stuck_by_cure(readings: &Readings) -> Vec<(Cure, PartitionSet)> {
+    let mut stuck: BTreeMap<Cure, Vec<PartitionId>> = BTreeMap::new();
+    for (waiting, cures) in readings.stuck_partitions() {
+        for cure in cures {
+            stuck.entry(cure).or_default().push(waiting.id);
+        }
+    }
+
+    stuck
+        .into_iter()
+        .map(|(cure, ids)| (cure, ids.into_iter().collect()))
         .collect()
 }
 

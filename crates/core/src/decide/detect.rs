@@ -111,6 +111,10 @@ const FINDING_RULES: &[FindingRule] = &[
         matches: |evidence| evidence.shows(FindingKind::FollowersCutOff),
     },
     FindingRule {
+        kind: FindingKind::WritesStuck,
+        matches: |evidence| evidence.shows(FindingKind::WritesStuck),
+    },
+    FindingRule {
         kind: FindingKind::SlowFollower,
         matches: |evidence| evidence.shows(FindingKind::SlowFollower),
     },
@@ -356,7 +360,7 @@ pub fn follows_metadata(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
 /// Returns `true` if Kafka has shrunk an ISR to a leader whose followers are cut off. The high
 /// watermarks then show nothing any more, so the broker has no finding, but its failure lasts.
 pub fn has_lost_followers(finding: &Finding, snapshot: &Snapshot) -> bool {
-    finding.kind == FindingKind::FollowersCutOff
+    finding.kind.lacks_followers()
         && led_alone(finding.broker, &snapshot.topology)
             .next()
             .is_some()
@@ -482,6 +486,11 @@ pub fn current_kind(
     policy: &Policy,
 ) -> FindingKind {
     let Some(finding) = detect_broker(broker, snapshot, policy) else {
+        // Its suspicion would name a cause that Tanist has never found.
+        if recorded == FindingKind::WritesStuck {
+            return recorded;
+        }
+
         let suspicion = snapshot
             .constraints
             .brokers

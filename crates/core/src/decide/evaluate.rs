@@ -204,6 +204,7 @@ fn remedy_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Planni
         | FindingKind::DiskStalled
         | FindingKind::FollowersCutOff
         | FindingKind::SlowFollower
+        | FindingKind::WritesStuck
         | FindingKind::ClientWritesStopped => {}
     }
 
@@ -408,6 +409,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         throttled_topics: snapshot.throttled_topics.clone(),
         exhausted_throttles: snapshot.exhausted_throttles.clone(),
         stalled_followers: snapshot.stalled_followers.clone(),
+        stuck: snapshot.stuck.clone(),
         not_copying: snapshot.not_copying.clone(),
         known_directories,
         untested_releases: snapshot.untested_releases.clone(),

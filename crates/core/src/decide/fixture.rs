@@ -188,6 +188,7 @@ impl SnapshotBuilder {
             throttled_topics: BTreeSet::new(),
             exhausted_throttles: BTreeMap::new(),
             stalled_followers: BTreeMap::new(),
+            stuck: Vec::new(),
             not_copying: BTreeMap::new(),
             constraints: ActiveConstraints::default(),
             missing: BTreeSet::new(),

@@ -256,8 +256,11 @@ fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
 ///
 /// That is more likely if the evidence is not certain, and if another broker has failed too:
 /// healthy brokers then have to catch up, and look slow. A follower that falls behind again and
-/// again would pause writes with each removal. And producers with acks=1 do not wait for followers,
-/// so a new leader would delete their records without helping them.
+/// again would pause writes with each removal. These doubts end when writes have stood still for
+/// half of `replica.lag.time.max.ms`.
+///
+/// One doubt never ends: producers with acks=1 do not wait for followers, so a new leader would
+/// delete their records without helping them.
 fn is_gray_failover_doubtful(
     kind: FindingKind,
     broker: BrokerId,
@@ -281,7 +284,11 @@ fn is_gray_failover_doubtful(
             cool_down.cause == kind && snapshot.taken_at < cool_down.until
         });
 
-    !is_certain || deletes_records || is_slow_again || has_other_failure(kind, broker, context)
+    let is_overdue = context.gray_votes(broker, |seen| seen.kind == kind && seen.is_overdue)
+        >= context.votes_needed();
+    let doubts_cause = !is_certain || is_slow_again || has_other_failure(kind, broker, context);
+
+    deletes_records || (doubts_cause && !is_overdue)
 }
 
 /// Returns whether partitions wait for another failed broker. Brokers that have been replaced do

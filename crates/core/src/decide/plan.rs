@@ -108,6 +108,7 @@ pub(super) fn failover_kind(kind: FindingKind) -> Option<FailoverKind> {
         // refuses it.
         FindingKind::ClientListenerUnreachable
         | FindingKind::ClientWritesStopped
+        | FindingKind::WritesStuck
         | FindingKind::FollowersCutOff => Some(FailoverKind::Elect),
         FindingKind::BrokerRecovering
         | FindingKind::BrokerShutDown
@@ -217,7 +218,7 @@ impl<'a> PlanBuilder<'a> {
         let chosen = if keeps_leadership {
             LeaderChoices::default()
         } else {
-            choose_leaders(&self.failed(), snapshot, self.policy)
+            choose_leaders(&self.failed(), self.finding, snapshot, self.policy)
         };
         let Removals {
             removals,
@@ -225,7 +226,7 @@ impl<'a> PlanBuilder<'a> {
         } = remove::removals(
             &self.failed(),
             &chosen.targets,
-            keeps_leadership,
+            self.finding,
             snapshot,
             self.policy,
         );
@@ -323,12 +324,16 @@ impl<'a> PlanBuilder<'a> {
     /// Elects new leaders for all partitions that the broker leads. It stays in the ISR, because it
     /// still replicates.
     fn elect(&self) -> Result<Plan, NoPlan> {
-        let chosen = choose_leaders(&self.failed(), self.snapshot, self.policy);
+        let chosen = choose_leaders(&self.failed(), self.finding, self.snapshot, self.policy);
         let changes: Vec<PartitionMove<'_>> = chosen
             .targets
             .iter()
             .filter_map(|target| self.partition_move(target))
             .collect();
+        // The other nodes can see a stuck partition some seconds before this one.
+        if chosen.choices.is_empty() {
+            return Err(NoPlan::NothingAffected);
+        }
         if changes.is_empty() {
             let may_unregister = !self.finding.kind.is_gray() && self.has_live_elr_member();
             return if may_unregister {
@@ -427,7 +432,8 @@ impl<'a> PlanBuilder<'a> {
             let loses_leader = partition
                 .leader
                 .is_some_and(|leader| failed.contains(&leader))
-                && !self.keeps_leadership();
+                && !self.keeps_leadership()
+                && self.finding.kind != FindingKind::WritesStuck;
             changed.contains(id) || (loses_leader && !self.is_reassigning(id, partition))
         });
 

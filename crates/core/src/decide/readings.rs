@@ -6,6 +6,7 @@ mod last_isrs;
 mod log_dirs;
 mod log_ends;
 mod lost_records;
+mod stuck;
 mod throttles;
 mod waiting_writes;
 
@@ -66,6 +67,8 @@ pub struct Readings {
     waiting_writes: BTreeMap<BrokerId, WaitingWrites>,
     /// Followers for which writes have waited, until they copy again.
     stuck_followers: BTreeMap<PartitionId, BTreeSet<BrokerId>>,
+    /// Stuck partitions that have had their election, with the high watermark of that time.
+    elected_while_stuck: BTreeMap<PartitionId, Offset>,
     acknowledged: Acknowledged,
     /// The newest loss of each partition. A restart of this node forgets them.
     pub lost_records: BTreeMap<PartitionId, LostRecords>,
@@ -290,6 +293,7 @@ impl Readings {
             _ => Arc::new(broker_loads(&topology)),
         };
 
+        self.note_elections(&topology);
         self.log_ends.retain(|broker, _| loads.contains_key(broker));
         self.copies.retain(|broker, _| loads.contains_key(broker));
         for (leader, writes) in &mut self.waiting_writes {
@@ -501,6 +505,7 @@ impl Readings {
                 is_regular,
             );
             self.note_stuck_followers();
+            self.note_progress(reading);
         }
     }
 

@@ -18,6 +18,7 @@ use super::detect::keeps_pausing;
 use super::policy::{Policy, PromotionRule, ScorePolicy};
 use super::votes;
 use tanist_model::broker_record::Eligibility;
+use tanist_model::copying::Cure;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, PartitionId, Rack};
 use tanist_model::observation::{LogEnd, Reachability};
@@ -37,6 +38,8 @@ pub struct LeaderScorer<'a> {
     leaders_by_rack: BTreeMap<Rack, u64>,
     even_share: EvenShare,
     is_topology_stale: bool,
+    /// Whether the failed brokers answer, so that their stuck partitions are freshly read.
+    cures_stuck_partitions: bool,
 }
 
 /// A broker that has paused only once competes with the others after it has been healthy for this
@@ -83,6 +86,8 @@ struct BrokerCandidate {
     ineligible: Option<Ineligible>,
     /// Whether nothing but `detect.healthy_after` keeps it from leading.
     is_only_recovering: bool,
+    /// The same rule for a stuck partition that waits for this broker.
+    ineligible_as_cure: Option<Ineligible>,
     promotion: Promotion,
     has_failed_recently: bool,
     failed_rack: FailedRack,
@@ -127,6 +132,10 @@ impl<'a> LeaderScorer<'a> {
 
         let is_topology_stale = snapshot.topology_age > policy.limits.topology_age_max;
         let even_share = even_share(&brokers);
+        let cures_stuck_partitions = failed.iter().all(|broker| {
+            votes::gray_failure(*broker, snapshot, policy)
+                .is_some_and(|(kind, _)| kind.lacks_followers())
+        });
         Self {
             snapshot,
             policy: &policy.score,
@@ -135,6 +144,7 @@ impl<'a> LeaderScorer<'a> {
             leaders_by_rack,
             even_share,
             is_topology_stale,
+            cures_stuck_partitions,
         }
     }
 
@@ -157,7 +167,8 @@ impl<'a> LeaderScorer<'a> {
         let mut results = Vec::with_capacity(ends.len());
         for (position, replica) in ends.iter().enumerate() {
             let broker = replica.broker;
-            let ineligible = self.ineligible(broker, partition, replica.best_known(), reassigning);
+            let ineligible =
+                self.ineligible(broker, id, partition, replica.best_known(), reassigning);
             let result = match (ineligible, self.brokers.get(&broker)) {
                 (None, Some(candidate)) => Ok(self.score(candidate, load, position)),
                 (why, _) => Err(why.unwrap_or(Ineligible::NotActive)),
@@ -269,6 +280,7 @@ impl<'a> LeaderScorer<'a> {
     fn ineligible(
         &self,
         broker: BrokerId,
+        id: &PartitionId,
         partition: &Partition,
         end: Option<LogEnd>,
         reassigning: bool,
@@ -288,7 +300,14 @@ impl<'a> LeaderScorer<'a> {
         // suspected one can block its partitions until a person acts.
         let replaces_suspected =
             candidate.is_only_recovering && self.would_elect_suspected(partition);
-        if let Some(ineligible) = candidate.ineligible
+        let broken_rule = if !self.cures_stuck_partitions || !self.snapshot.needs_election(id) {
+            candidate.ineligible
+        } else if self.snapshot.is_cure(Cure::Elect(broker), id) {
+            candidate.ineligible_as_cure
+        } else {
+            return Some(Ineligible::FollowerStalled);
+        };
+        if let Some(ineligible) = broken_rule
             && !replaces_suspected
         {
             return Some(ineligible);
@@ -542,9 +561,19 @@ fn broker_candidate(
         && votes::count_votes(broker, snapshot, policy).answers_majority()
         && ineligible_if_reachable(broker, failed, snapshot, policy).is_none();
 
+    // A leader need not fetch, and a partition that is stuck has little to lose to a suspected one.
+    let only_fails_to_fetch = votes::gray_failure(broker, snapshot, policy)
+        .is_some_and(|(kind, _)| kind == FindingKind::SlowFollower);
+    let ineligible_as_cure = match ineligible {
+        Some(Ineligible::Suspected) => None,
+        Some(Ineligible::GrayFailure) if only_fails_to_fetch => None,
+        other => other,
+    };
+
     BrokerCandidate {
         ineligible,
         is_only_recovering,
+        ineligible_as_cure,
         promotion,
         has_failed_recently,
         failed_rack: match failed_rack {
@@ -595,8 +624,6 @@ fn ineligible_if_reachable(
 
     if votes::is_lagging(broker, snapshot, policy) {
         Some(Ineligible::MetadataLagging)
-    } else if votes::gray_failure(broker, snapshot, policy).is_some() {
-        Some(Ineligible::GrayFailure)
     } else if !matches!(state, BrokerState::Active | BrokerState::Unknown) {
         Some(Ineligible::NotActive)
     } else if policy.score.promotion.get(&broker) == Some(&PromotionRule::Never) {
@@ -605,6 +632,9 @@ fn ineligible_if_reachable(
         Some(Ineligible::Maintenance)
     } else if snapshot.cordoned.contains(&broker) {
         Some(Ineligible::Cordoned)
+    } else if votes::gray_failure(broker, snapshot, policy).is_some() {
+        // A stuck partition can waive this rule and the next, so they must not hide another one.
+        Some(Ineligible::GrayFailure)
     } else if snapshot.may_lead(broker).is_suspected()
         && !failed
             .iter()

@@ -79,6 +79,9 @@ pub(super) fn gray_remedy(kind: FindingKind, broker: BrokerId) -> Option<String>
                  advertises to them"
             )
         }
+        FindingKind::WritesStuck => {
+            format!("Check the network between {broker} and its followers, and their disks")
+        }
         FindingKind::SlowFollower => {
             format!("Check the disks of {broker}, and its network to the other brokers")
         }
@@ -624,7 +627,16 @@ pub fn gray_evidence(finding: &Finding) -> Option<&'static str> {
         FindingKind::FollowersCutOff => {
             "its high watermarks stand still, and no other traffic shows whether its followers work"
         }
-        FindingKind::SlowFollower => "it alone holds back the high watermarks of several leaders",
+        FindingKind::SlowFollower if is_certain => {
+            "it alone holds back the high watermarks of several leaders"
+        }
+        FindingKind::SlowFollower => {
+            "it alone has held back high watermarks for half of replica.lag.time.max.ms"
+        }
+        FindingKind::WritesStuck => {
+            "its high watermarks have stood still for half of replica.lag.time.max.ms, and either \
+             it or its followers are the cause"
+        }
         FindingKind::ClientWritesStopped => {
             "its busy partitions have stopped together, and other leaders still get records of \
              these topics"

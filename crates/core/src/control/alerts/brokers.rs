@@ -467,10 +467,7 @@ fn response<'a>(
     if let Some((plan, pending)) = state.pending_plan_for(id) {
         let is_failover = matches!(
             pending.plan.origin,
-            Origin::Finding {
-                kind: FindingKind::FollowersCutOff,
-                ..
-            }
+            Origin::Finding { kind, .. } if kind.lacks_followers()
         );
         let acks_one_records = if is_failover {
             incident.finding.acks_one_records()
@@ -490,7 +487,7 @@ fn response<'a>(
             let deadline = incident.began_wall_ms.saturating_add(lag_time_max);
             let drops_followers = matches!(
                 incident.finding.kind,
-                FindingKind::FollowersCutOff | FindingKind::DiskStalled
+                FindingKind::FollowersCutOff | FindingKind::DiskStalled | FindingKind::WritesStuck
             );
             return Response::Doubted {
                 plan: *plan,

@@ -91,7 +91,7 @@ pub(super) fn responsible_alert(
         .blame
         .leader
         .and_then(|leader| state.incident_of(leader))
-        && incident.finding.kind == FindingKind::FollowersCutOff
+        && incident.finding.kind.lacks_followers()
     {
         return Some(incident.alert);
     }

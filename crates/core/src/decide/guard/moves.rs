@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::GuardContext;
 use super::{Objections, check_maintenance, check_named_brokers, object_to};
+use tanist_model::copying::Cure;
 use tanist_model::fast_failover::FastFailover;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{Actor, BrokerId, PartitionId, TopicId};
@@ -31,6 +32,7 @@ pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &
 
     check_records_at_risk(plan, context, objections);
     check_suspected_leaders(plan, context, objections);
+    check_only_stuck_partitions_move(plan, context, objections);
 }
 
 /// Objects to taking `broker` out of an ISR if a second replica has failed too. That replica
@@ -87,6 +89,31 @@ fn may_elect_suspected(elected: BrokerId, plan: &Plan, context: &GuardContext<'_
             begins_with_trial && context.snapshot.broker_of(*incident) == Some(elected)
         }
         Origin::Isolation { .. } | Origin::Change { .. } => false,
+    }
+}
+
+/// Without a diagnosis, a partition gets a new leader only if that can end its wait.
+fn check_only_stuck_partitions_move(
+    plan: &Plan,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
+    if !plan
+        .failed_brokers()
+        .any(|(_, kind)| kind == FindingKind::WritesStuck)
+    {
+        return;
+    }
+
+    for moved in all_moves(plan) {
+        let cure = Cure::Elect(moved.new_leader);
+        if !moved
+            .partitions
+            .iter()
+            .all(|id| context.snapshot.is_cure(cure, &id))
+        {
+            objections.insert(Objection::ClusterStateChanged);
+        }
     }
 }
 

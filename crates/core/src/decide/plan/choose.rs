@@ -7,6 +7,7 @@ use crate::decide::score::{LeaderScorer, PartitionLoad, ReplicaEnds, larger_lag}
 use crate::decide::timing::FENCED_WITHIN;
 use crate::decide::votes::{count_votes, gray_failure, is_lagging};
 use tanist_model::copying::{CopyCheck, CopyObstacle};
+use tanist_model::finding::Finding;
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::LogEnd;
 use tanist_model::per_replica::SortedLookup;
@@ -53,13 +54,16 @@ pub(super) fn led_by(
         .filter(move |(_, partition)| partition.leader == Some(broker))
 }
 
-/// Chooses a new leader for every partition that one of these brokers leads.
+/// Chooses a new leader for every partition that one of these brokers leads, and that the
+/// finding concerns.
 pub(super) fn choose_leaders<'a>(
     failed: &BTreeSet<BrokerId>,
+    finding: &Finding,
     snapshot: &'a Snapshot,
     policy: &'a Policy,
 ) -> LeaderChoices<'a> {
     let mut scorer = LeaderScorer::new(failed.clone(), snapshot, policy);
+    let only_stuck = finding.concerns_only_stuck_partitions();
     let mut chosen = LeaderChoices::default();
     let mut groups = ChoiceGroups::default();
     let not_copying = followers_to_wait_out(failed, snapshot, policy);
@@ -77,6 +81,10 @@ pub(super) fn choose_leaders<'a>(
         let Some(broker) = partition.leader.filter(|leader| failed.contains(leader)) else {
             continue;
         };
+
+        if only_stuck && !snapshot.needs_election(id) {
+            continue;
+        }
 
         ends.clear();
         ends.extend(partition.replicas.iter().map(|&broker| ReplicaEnds {

@@ -13,9 +13,10 @@ use super::steps::PartitionMove;
 use crate::decide::detect::{follows_metadata, is_unreachable};
 use crate::decide::policy::Policy;
 use crate::decide::votes::{count_votes, is_lagging};
-use tanist_model::copying::{CopyCheck, CopyObstacle};
+use tanist_model::copying::{CopyCheck, CopyObstacle, Cure};
 use tanist_model::exact::Minus;
 use tanist_model::fast_failover::{FastFailover, LeftInIsr, NoFastFailover};
+use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::record::NoPlan;
 use tanist_model::snapshot::Snapshot;
@@ -38,14 +39,16 @@ pub(super) struct Removal<'a> {
 }
 
 /// Plans the removal of the failed brokers from all ISRs where that is safe. `targets` are the new
-/// leaders of their partitions, unless the broker `keeps_leadership`.
+/// leaders of their partitions, unless the broker is only a slow follower.
 pub(super) fn removals<'a>(
     failed: &BTreeSet<BrokerId>,
     targets: &[Target<'a>],
-    keeps_leadership: bool,
+    finding: &Finding,
     snapshot: &'a Snapshot,
     policy: &Policy,
 ) -> Removals<'a> {
+    let keeps_leadership = finding.kind == FindingKind::SlowFollower;
+    let only_stuck = finding.concerns_only_stuck_partitions();
     let new_leaders: BTreeMap<PartitionId, BrokerId> = targets
         .iter()
         .map(|target| (target.id, target.leader))
@@ -83,6 +86,9 @@ pub(super) fn removals<'a>(
             continue;
         };
         if partition.isr.len() == 1 || (keeps_leadership && partition.leader == Some(broker)) {
+            continue;
+        }
+        if only_stuck && !snapshot.is_cure(Cure::RemoveFromIsr(broker), id) {
             continue;
         }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::{BrokerLogEnds, is_led_by};
 use crate::decide::timing::{COPIED_WITHIN, STILL_MIN, STOPPED_AFTER};
-use tanist_model::ids::{BrokerId, Offset, PartitionId};
+use tanist_model::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{Partition, Topology};
@@ -28,6 +28,9 @@ pub struct WaitingPartition<'a> {
     /// not asked for more.
     pub are_behind: bool,
     pub since: Timestamp,
+    /// Since when it has waited with its present leader epoch and ISR.
+    pub unchanged_since: Timestamp,
+    pub high_watermark: Offset,
     /// When the high watermark was read last.
     pub confirmed_at: Timestamp,
     /// The records that the leader has added since the high watermark stopped. 0 if its log has
@@ -79,6 +82,9 @@ struct WaitingWrite {
     /// When the request was sent whose answer was the first with this high watermark.
     since: Timestamp,
     confirmed_at: Timestamp,
+    /// The leader epoch and the size of the ISR, and the first reading with both.
+    metadata: Option<(LeaderEpoch, usize)>,
+    unchanged_since: Timestamp,
     /// Whether a regular reading has shown it first.
     is_regular: bool,
     /// The ISR when the high watermark was read. A change of the ISR can move it. Empty while it
@@ -115,6 +121,11 @@ impl WaitingWrites {
                 grew_at: reading.sent_at,
                 since: reading.sent_at,
                 confirmed_at: reading.sent_at,
+                metadata: topology
+                    .partitions
+                    .get(id)
+                    .map(|partition| (partition.leader_epoch, partition.isr.len())),
+                unchanged_since: reading.sent_at,
                 is_regular,
                 isr: BTreeSet::new(),
             };
@@ -124,6 +135,9 @@ impl WaitingWrites {
                 write.first_log_end = known.first_log_end;
                 write.since = known.since;
                 write.is_regular = known.is_regular;
+                if write.metadata == known.metadata {
+                    write.unchanged_since = known.unchanged_since;
+                }
                 if log_end == known.log_end {
                     write.grew_at = known.grew_at;
                 }
@@ -197,6 +211,8 @@ impl WaitingWrites {
                     followers,
                     are_behind,
                     since: write.since,
+                    unchanged_since: write.unchanged_since,
+                    high_watermark: write.high_watermark,
                     confirmed_at: write.confirmed_at,
                     added_records: write.added_records(),
                 })

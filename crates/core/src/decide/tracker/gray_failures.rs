@@ -5,6 +5,7 @@
 //! few of them every second while they look suspicious. The result is this node's vote, not a
 //! finding.
 
+mod deadline;
 mod rules;
 mod samples;
 
@@ -243,8 +244,14 @@ impl GrayFailures {
 
         for (&broker, &lag) in &self.lags {
             // If several brokers that answer begin to lag together, the controller or its network
-            // is the more likely cause.
-            if !answers(broker, signs) || self.lags_with_others(broker, lag, now, signs) {
+            // is the more likely cause. But the brokers of a rack can share their storage.
+            let is_overdue = readings
+                .stuck_deadline()
+                .is_some_and(|deadline| now.since(lag.since) >= deadline);
+            let has_other_cause = self
+                .lagging_with(broker, lag, now, signs)
+                .any(|other| !is_overdue || !share_rack(broker, other, readings));
+            if !answers(broker, signs) || has_other_cause {
                 continue;
             }
 
@@ -254,30 +261,36 @@ impl GrayFailures {
             if (self.has_stalled_disk(broker) || lags_now)
                 && let Some(stalled) = rules::stalled_disk(broker, lag, now, readings)
             {
-                evidence.insert(broker, stalled);
+                evidence.insert(
+                    broker,
+                    GrayEvidence {
+                        is_overdue,
+                        ..stalled
+                    },
+                );
             }
         }
+
+        deadline::add_votes(&mut evidence, signs, readings);
 
         evidence
     }
 
-    /// Returns whether another broker that answers began to lag at about the same time.
-    fn lags_with_others(
+    /// Returns the other brokers that answer, and began to lag at about the same time.
+    fn lagging_with(
         &self,
         broker: BrokerId,
         lag: LagEpisode,
         now: Timestamp,
         signs: &BTreeMap<BrokerId, BrokerSigns>,
-    ) -> bool {
-        self.lags.iter().any(|(&other, other_lag)| {
+    ) -> impl Iterator<Item = BrokerId> {
+        self.lags.iter().filter_map(move |(&other, other_lag)| {
             let apart = Duration::max(
                 lag.began_at.since(other_lag.began_at),
                 other_lag.began_at.since(lag.began_at),
             );
-            other != broker
-                && answers(other, signs)
-                && other_lag.is_suspicious(now)
-                && apart < STALLED_AFTER
+            let lags_too = other != broker && answers(other, signs) && other_lag.is_suspicious(now);
+            (lags_too && apart < STALLED_AFTER).then_some(other)
         })
     }
 
@@ -398,6 +411,7 @@ impl GrayFailures {
             since,
             partitions,
             is_certain,
+            is_overdue,
             acks_one_records,
         } = *self.current.get(&broker)?;
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
@@ -407,6 +421,7 @@ impl GrayFailures {
             lasts: truncate_to_ms(now.since(since)),
             partitions,
             is_certain,
+            is_overdue,
             acks_one_records,
         })
     }
@@ -437,6 +452,12 @@ fn answers(broker: BrokerId, signs: &BTreeMap<BrokerId, BrokerSigns>) -> bool {
     signs
         .get(&broker)
         .is_some_and(|own| own.answers_since.is_some())
+}
+
+fn share_rack(one: BrokerId, other: BrokerId, readings: &Readings) -> bool {
+    let [first, second] =
+        [one, other].map(|broker| readings.topology()?.brokers.get(&broker)?.rack.as_ref());
+    first.is_some() && first == second
 }
 
 /// Returns the parts of the evidence whose change the other nodes should learn at once.

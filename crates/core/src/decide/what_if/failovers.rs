@@ -436,6 +436,7 @@ fn observe(
         lasts: LASTED,
         partitions: led,
         is_certain,
+        is_overdue: false,
         acks_one_records: 0,
     });
 

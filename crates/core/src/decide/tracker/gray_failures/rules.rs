@@ -47,6 +47,7 @@ pub(super) struct GrayEvidence {
     pub(super) since: Timestamp,
     pub(super) partitions: usize,
     pub(super) is_certain: bool,
+    pub(super) is_overdue: bool,
     pub(super) acks_one_records: u64,
 }
 
@@ -125,6 +126,7 @@ pub(super) fn stalled_disk(
         since: lag.since,
         partitions,
         is_certain: true,
+        is_overdue: false,
         acks_one_records: 0,
     })
 }
@@ -236,6 +238,7 @@ fn slow_follower(
         since,
         partitions: held_back.len(),
         is_certain: true,
+        is_overdue: false,
         acks_one_records: 0,
     };
 
@@ -285,24 +288,27 @@ fn followers_cut_off(
     }
 
     let is_due = is_certain || now.since(since) >= PROOF_AWAITED_FOR;
-    let added_records = led
-        .iter()
-        .map(|waiting| waiting.added_records)
-        .fold(0, u64::saturating_add);
-    let acks_one_records = if added_records > WAITING_RECORDS_MAX {
-        added_records
-    } else {
-        0
-    };
-
     let evidence = GrayEvidence {
         kind: FindingKind::FollowersCutOff,
         since,
         partitions: led.len(),
         is_certain,
-        acks_one_records,
+        is_overdue: false,
+        acks_one_records: acks_one_records(led.iter().copied()),
     };
     (followers.len() >= 2 && !is_copied && is_due).then_some(evidence)
+}
+
+/// Returns how many records producers with acks=1 keep adding to these partitions of one leader.
+pub(super) fn acks_one_records<'a>(led: impl Iterator<Item = &'a WaitingPartition<'a>>) -> u64 {
+    let added_records = led
+        .map(|waiting| waiting.added_records)
+        .fold(0, u64::saturating_add);
+    if added_records > WAITING_RECORDS_MAX {
+        added_records
+    } else {
+        0
+    }
 }
 
 /// Returns the leaders from which a follower has copied records after this time.
@@ -374,6 +380,7 @@ pub(super) fn stopped_writes(
         since,
         partitions,
         is_certain: false,
+        is_overdue: false,
         acks_one_records: 0,
     })
 }

@@ -1,0 +1,105 @@
+//! Finds partitions that have stood still for so long that Tanist acts without a diagnosis.
+//!
+//! If too few followers copy, Kafka drops them from the ISR after `replica.lag.time.max.ms`. From
+//! then on, no clean election can help. So all reasons for patience end after half of that time.
+//! A slow partition is never stuck: its high watermark must not have moved at all.
+
+use std::time::Duration;
+
+use super::{Readings, WaitingPartition};
+use crate::decide::timing::{COPIED_WITHIN, SETTLES_WITHIN, STOPPED_AFTER};
+use tanist_model::copying::Cure;
+use tanist_model::observation::OffsetsReading;
+use tanist_model::topology::Topology;
+
+impl Readings {
+    /// Returns how long writes may stand still before doubts no longer delay a failover. `None` if
+    /// followers need longer than that to find a new leader, so that only a person may decide.
+    pub(in crate::decide) fn stuck_deadline(&self) -> Option<Duration> {
+        let half = self.replica_lag_time_max() / 2;
+        (half >= SETTLES_WITHIN).then_some(half)
+    }
+
+    /// Returns the stuck partitions, each with what can end its wait.
+    pub(in crate::decide) fn stuck_partitions(
+        &self,
+    ) -> impl Iterator<Item = (WaitingPartition<'_>, Vec<Cure>)> {
+        // A reading that comes a moment too early must not cost a whole interval.
+        let still_min = self
+            .stuck_deadline()
+            .unwrap_or(SETTLES_WITHIN)
+            .saturating_sub(COPIED_WITHIN / 2);
+
+        self.partitions_that_wait()
+            .filter(move |waiting| waiting.confirmed_at.since(waiting.since) >= still_min)
+            // A new leader epoch or a smaller ISR may be just about to end the wait.
+            .filter(|waiting| waiting.confirmed_at.since(waiting.unchanged_since) >= STOPPED_AFTER)
+            .map(|waiting| {
+                let cures = self.cures(&waiting);
+                (waiting, cures)
+            })
+    }
+
+    fn cures(&self, waiting: &WaitingPartition<'_>) -> Vec<Cure> {
+        let WaitingPartition {
+            id,
+            partition,
+            followers,
+            ..
+        } = waiting;
+
+        // A follower that only tries to join the ISR can neither lead nor be taken out.
+        if followers
+            .iter()
+            .any(|follower| !partition.isr.contains(follower))
+        {
+            return Vec::new();
+        }
+
+        let topic = self
+            .topology()
+            .and_then(|topology| topology.topics.get(&id.topic));
+        let working = partition.isr.len().saturating_sub(followers.len());
+        let are_enough = working > 1
+            && partition
+                .min_isr(topic)
+                .is_none_or(|min_isr| working >= min_isr);
+
+        match followers.as_slice() {
+            [only] if are_enough => vec![Cure::RemoveFromIsr(*only)],
+            // Kafka will drop them.
+            _ if are_enough => Vec::new(),
+            _ if self.elected_while_stuck.contains_key(id) => Vec::new(),
+            _ => followers.iter().copied().map(Cure::Elect).collect(),
+        }
+    }
+
+    /// Remembers the stuck partitions that have another leader in this new metadata.
+    ///
+    /// Each election restarts Kafka's wait for a bad follower. If one has not helped, further ones
+    /// could keep the partition from ever working.
+    pub(super) fn note_elections(&mut self, new: &Topology) {
+        let mut elected = Vec::new();
+        for (waiting, _) in self.stuck_partitions() {
+            if let Some(now) = new.partitions.get(&waiting.id)
+                && now.leader != waiting.partition.leader
+            {
+                elected.push((waiting.id, waiting.high_watermark));
+            }
+        }
+
+        self.elected_while_stuck.extend(elected);
+        self.elected_while_stuck
+            .retain(|id, _| new.partitions.contains_key(id));
+    }
+
+    /// Allows another election for the partitions whose writes have worked again.
+    pub(super) fn note_progress(&mut self, reading: &OffsetsReading) {
+        self.elected_while_stuck.retain(|id, stuck_at| {
+            reading
+                .high_watermarks
+                .get(id)
+                .is_none_or(|now| *now <= *stuck_at)
+        });
+    }
+}
