@@ -24,6 +24,9 @@ pub const EARLIER_OUTAGES_MAX: usize = 10;
 /// For how long they are remembered.
 pub const EARLIER_OUTAGES_KEPT_FOR: Duration = Duration::from_hours(24);
 
+/// How often Tanist repeats a failed trial by itself. Each one can stop a partition for seconds.
+const TRIAL_REPEATS_MAX: u8 = 3;
+
 /// The default describes a broker against which Tanist holds nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -62,6 +65,8 @@ pub struct BrokerOutage {
     /// How many plans it has had. Plans that changed nothing do not count, nor do failbacks that
     /// restored something.
     pub attempts: u16,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failed_trials: u8,
     /// The partitions from whose ISR Tanist has taken the broker.
     pub removed_from_isr: PartitionSet,
     /// Whether Kafka has neither answered nor carried out a fast failover.
@@ -86,7 +91,7 @@ pub enum Phase {
     Recovering,
     /// The broker leads one partition, to show that it can.
     OnTrial(Trial),
-    /// Tanist takes that partition back. Only a person or a new failure leads to another trial.
+    /// Tanist takes that partition back. See [`BrokerRecord::next_trial_at`] for what follows.
     TrialFailed(Trial),
 }
 
@@ -94,6 +99,7 @@ pub enum Phase {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Trial {
     pub partition: PartitionId,
+    pub began_at: LogTime,
     /// The replicas before the trial, beginning with the leader of that time.
     pub replicas_before: Vec<BrokerId>,
     /// Whether the trial fails unless followers copy a new record. Otherwise, it fails only if they
@@ -154,8 +160,6 @@ pub enum Eligibility {
     NotPreferred,
     /// It is suspected. Tanist gives it one partition as a trial, and others only as a last resort.
     AfterTrial,
-    /// The same, but only a person starts the trial.
-    AfterApproval,
 }
 
 /// The time after a failover in which other brokers are preferred as leaders.
@@ -179,21 +183,16 @@ impl BrokerRecord {
     /// Returns whether the broker's past lets it lead. Failovers, failbacks, changes and advice all
     /// ask this.
     pub fn may_lead(&self, now: LogTime) -> Eligibility {
-        let by_suspicion = self.suspicions.keys().map(|suspicion| match suspicion {
-            Suspicion::FollowersCutOff => Eligibility::AfterTrial,
-            Suspicion::FollowersCutOffWithAcksOne | Suspicion::ClientsCutOff => {
-                Eligibility::AfterApproval
-            }
-        });
         let cools_down = self
             .cool_down
             .is_some_and(|cool_down| now < cool_down.until);
 
-        match by_suspicion.max() {
-            Some(_) if self.failed_trial().is_some() => Eligibility::AfterApproval,
-            Some(eligibility) => eligibility,
-            None if cools_down => Eligibility::NotPreferred,
-            None => Eligibility::Yes,
+        if !self.suspicions.is_empty() {
+            Eligibility::AfterTrial
+        } else if cools_down {
+            Eligibility::NotPreferred
+        } else {
+            Eligibility::Yes
         }
     }
 
@@ -209,12 +208,42 @@ impl BrokerRecord {
             _ => None,
         }
     }
+
+    /// Returns when Tanist repeats a failed trial: after two, four and eight times `failback_after`.
+    ///
+    /// Returns `None` if only a person may start the next one, because a trial may delete records of
+    /// producers with acks=1, or could prove nothing.
+    pub fn next_trial_at(&self, failback_after: Duration) -> Option<LogTime> {
+        let trial = self.failed_trial()?;
+        let failures = self.outage.as_ref()?.failed_trials;
+        let has_unknown_loss = trial
+            .loss
+            .as_ref()
+            .is_some_and(|loss| loss.records.is_none());
+        let needs_approval = self
+            .suspicions
+            .keys()
+            .any(|suspicion| *suspicion != Suspicion::FollowersCutOff);
+        if !trial.is_taken_back
+            || failures > TRIAL_REPEATS_MAX
+            || has_unknown_loss
+            || needs_approval
+        {
+            return None;
+        }
+
+        Some(
+            trial
+                .began_at
+                .plus(failback_after.saturating_mul(2_u32.pow(failures.into()))),
+        )
+    }
 }
 
 impl Eligibility {
     /// Returns whether the broker needs at least a trial before it leads again.
     pub fn is_suspected(self) -> bool {
-        self >= Self::AfterTrial
+        self == Self::AfterTrial
     }
 }
 
@@ -227,6 +256,7 @@ impl BrokerOutage {
             failed_at,
             phase: Phase::Confirmed,
             attempts: 0,
+            failed_trials: 0,
             removed_from_isr: PartitionSet::default(),
             has_unanswered_failover: false,
             proposed_trial: None,

@@ -8,6 +8,7 @@ use crate::control::state::{Incident, Restored};
 use crate::decide::detect::{has_lost_followers, keeps_pausing};
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::{healthy_for, is_all_restored, is_stable, plan_failback};
+use crate::decide::policy::Mode;
 use tanist_model::broker_record::{BrokerRecord, Phase};
 use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::record::{Inaction, NoPlan, Resolution};
@@ -35,8 +36,13 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
         return;
     };
 
+    let is_next_trial_due = policy.mode == Mode::Auto
+        && record
+            .next_trial_at(policy.act.failback_after)
+            .is_some_and(|at| snapshot.taken_at >= at);
     match record.phase() {
         Some(Phase::Confirmed | Phase::Recovering) => {}
+        Some(Phase::TrialFailed(_)) if is_next_trial_due => {}
         Some(Phase::TrialFailed(_)) => {
             return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotCopied));
         }

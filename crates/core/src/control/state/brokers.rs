@@ -217,7 +217,10 @@ impl State {
             (
                 Phase::OnTrial(trial),
                 Transition::TrialFailed | Transition::TrialFailedWithAcksOne,
-            ) => Phase::TrialFailed(trial.clone()),
+            ) => {
+                outage.failed_trials = outage.failed_trials.saturating_add(1);
+                Phase::TrialFailed(trial.clone())
+            }
             (Phase::Evacuated | Phase::Isolated, Transition::Recovered)
             | (Phase::OnTrial(_), Transition::TrialAbandoned)
             | (Phase::OnTrial(_) | Phase::TrialFailed(_), Transition::Cleared(_)) => {
@@ -508,6 +511,7 @@ fn trial_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Trial>
         .filter(|replica| Some(*replica) != moved.leader);
     Some(Trial {
         partition,
+        began_at: snapshot.taken_at,
         replicas_before: moved.leader.into_iter().chain(followers).collect(),
         needs_copy,
         is_taken_back: false,
