@@ -670,6 +670,12 @@ fn send(
     };
 
     let proposal = Proposal::guarded(plan, snapshot, policy);
+    if proposal
+        .plan()
+        .is_some_and(|(_, digest)| round.has_just_run(id.0, digest))
+    {
+        return NextRequest::Waits;
+    }
     if let Some(GuardRuling::Held(objections)) = proposal.ruling() {
         record_objections(round, id, stage, objections);
         return NextRequest::Waits;

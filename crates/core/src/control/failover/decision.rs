@@ -15,7 +15,7 @@ use crate::decide::evaluate::{EvaluatedFinding, GuardedPlan, prune, prune_to_pla
 use crate::decide::guard::guard;
 use crate::decide::plan::plan_digest;
 use crate::decide::policy::{ATTEMPTS_MAX, Mode, PLAN_VALID_FOR, Policy};
-use crate::decide::timing::PERSISTENT_AFTER;
+
 use tanist_model::change::{ChangeId, ChangeStep, ReplicaChange};
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId};
@@ -24,7 +24,7 @@ use tanist_model::plan::{
     Action, Origin, OriginalAssignment, Plan, PlanDigest, Step, StepCondition,
 };
 use tanist_model::record::{
-    Body, DecidedAction, Decision, Inaction, NoPlan, OutcomeStatus, Resolution, Withdrawal,
+    Body, DecidedAction, Decision, Inaction, NoPlan, Resolution, Withdrawal,
 };
 use tanist_model::review::ReviewOutcome;
 use tanist_model::ruling::{GuardRuling, Objection};
@@ -358,7 +358,10 @@ impl DecisionContext<'_, '_> {
         if self.is_rejected(subject) {
             return None;
         }
-        if self.repeats_last_failover(subject) {
+        if subject
+            .incident
+            .is_some_and(|id| self.has_just_run(id, subject.digest))
+        {
             return None;
         }
 
@@ -397,21 +400,11 @@ impl DecisionContext<'_, '_> {
         Some((action, Some(outcome)))
     }
 
-    /// Returns whether exactly this failover has just been done. So the brokers' metadata is late,
-    /// however recently it was read. The same request would meet a state that Tanist does not know,
-    /// and use up an attempt. Newer metadata gives another plan, which does not wait.
-    fn repeats_last_failover(&self, subject: PlanContext<'_>) -> bool {
-        let last_plan = self
-            .recorded_incident(subject)
-            .and_then(|incident| incident.last_plan);
-
-        let has_just_ended = self
-            .plan_ended_at
-            .is_some_and(|at| self.step.now.at.since(at) < PERSISTENT_AFTER);
-
-        subject.finding.is_some()
-            && has_just_ended
-            && last_plan == Some((subject.digest, Some(OutcomeStatus::Done)))
+    /// Returns whether this plan would repeat the last one of its incident or change too soon.
+    pub(crate) fn has_just_run(&self, id: IncidentId, plan: PlanDigest) -> bool {
+        self.incidents
+            .get(&id)
+            .is_some_and(|memory| memory.has_just_run(plan, self.step.now.at))
     }
 
     fn recorded_incident(&self, subject: PlanContext<'_>) -> Option<&Incident> {

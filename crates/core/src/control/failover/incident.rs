@@ -48,6 +48,8 @@ pub(crate) struct IncidentMemory {
     backoff: Option<(Timestamp, Duration)>,
     /// The pause after a failback. It holds only failbacks, because the broker can fail again.
     failback_backoff: Option<(Timestamp, Duration)>,
+    /// The last plan, when it ended, and for how long after that it must not run again.
+    last_plan: Option<(PlanDigest, Timestamp, Duration)>,
     /// When `observe` mode last recorded what it would do.
     pub(super) would_act_at: Option<Timestamp>,
     /// Since when this leader has seen the broker lead the partition of its trial.
@@ -98,8 +100,31 @@ impl IncidentMemory {
         self.is_backing_off(now) || (is_failback && failbacks_wait)
     }
 
+    /// Returns whether exactly this plan has just run. The brokers' metadata is then late, however
+    /// recently it was read, and the same request would meet a state that Tanist does not know. Newer
+    /// metadata gives another plan, which does not wait.
+    pub(crate) fn has_just_run(&self, plan: PlanDigest, now: Timestamp) -> bool {
+        self.last_plan
+            .is_some_and(|(last, ended_at, pause)| last == plan && now.since(ended_at) < pause)
+    }
+
+    fn note_last_plan(&mut self, now: Timestamp, plan: &Plan, outcome: &Outcome) {
+        let (min, max) = BACKOFF;
+        let pause = match self.last_plan {
+            // Late metadata must not use up the few attempts of a failover.
+            _ if outcome.status == OutcomeStatus::Done && is_attempt(plan, outcome) => max,
+            Some((last, _, pause)) if last == outcome.plan => pause.saturating_mul(2).min(max),
+            _ => min,
+        };
+        self.last_plan = Some((outcome.plan, now, pause));
+    }
+
     /// Sets the pause before the next plan, after a plan has ended.
     pub(crate) fn back_off_after(&mut self, now: Timestamp, plan: &Plan, outcome: &Outcome) {
+        if !outcome.changed_nothing() {
+            self.note_last_plan(now, plan, outcome);
+        }
+
         let origin = &plan.origin;
         let is_failback = matches!(origin, Origin::Failback { .. });
         let is_change_or_undo = matches!(origin, Origin::Change { .. } | Origin::Undo { .. });
