@@ -1,8 +1,8 @@
 //! Carries out requested changes, one after the other.
 //!
 //! Each step becomes a short plan, which takes the same way as a failover. While Kafka copies data,
-//! no plan runs, so a failover never waits. If a broker fails, copying stops until the failover is
-//! over.
+//! no plan runs, so a failover never waits. If a broker fails, the copies that stand in the way of
+//! its failover are cancelled, and no new ones begin for a while.
 //!
 //! Only one change moves partitions at a time, and the others wait in a queue. Changes of settings
 //! and new topics do not wait for it, nor do recoveries.
@@ -29,6 +29,7 @@ use tanist_model::change::{
     ChangeStep, ReplicaChange,
 };
 use tanist_model::copying::CopyObstacle;
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Origin, OriginalAssignment, Plan};
 use tanist_model::record::{Body, Inaction, NoPlan, StepRefusal};
@@ -196,11 +197,11 @@ fn continue_change(
     let copies = watch_copies(round, id, change);
     let stop = if copies.must_stop {
         StopCopies::All
-    } else if change.plan.request.is_recovery() {
-        // A failed broker is the reason for it.
+    } else if change.plan.request.is_recovery() || just_failed(round).is_empty() {
+        // A failed broker is the reason for a recovery.
         StopCopies::None
     } else {
-        stop_after_failures(round)
+        StopCopies::OfFailedBrokers
     };
 
     match next_part(change, round, stop) {
@@ -275,19 +276,28 @@ fn partition_left_behind(plan: &ChangePlan, topology: &Topology) -> Option<Parti
         .map(|moved| moved.partition)
 }
 
-/// Returns which copies must stop because brokers have just failed.
-fn stop_after_failures(round: &DecisionContext<'_, '_>) -> StopCopies {
-    let mut stop = StopCopies::None;
-    for incident in failures(round.step.state) {
-        if failed_ago(round, incident.finding.broker) >= WAIT_AFTER_FAILURE {
-            continue;
-        }
-        if incident.failure_count() <= 1 {
-            return StopCopies::All;
-        }
-        stop = StopCopies::OfFailedBrokers;
-    }
-    stop
+/// Returns the brokers whose failover may not be over. Clients that stop writing are too weak a
+/// sign to throw copies away.
+fn just_failed(round: &DecisionContext<'_, '_>) -> BTreeSet<BrokerId> {
+    round
+        .step
+        .state
+        .incidents
+        .values()
+        .map(|incident| &incident.finding)
+        .filter(|finding| {
+            finding.kind.needs_failover() && finding.kind != FindingKind::ClientWritesStopped
+        })
+        .map(|finding| finding.broker)
+        .filter(|broker| failed_ago(round, *broker) < WAIT_AFTER_FAILURE)
+        .collect()
+}
+
+/// Returns whether a copy keeps its partition from getting a failover, or goes to a failed broker.
+fn depends_on(failed: &BTreeSet<BrokerId>, moved: &ReplicaChange, topology: &Topology) -> bool {
+    let partition = topology.partitions.get(&moved.partition);
+    partition.is_some_and(|partition| !partition.isr.is_disjoint(failed))
+        || moved.added().any(|broker| failed.contains(&broker))
 }
 
 fn failed_ago(round: &DecisionContext<'_, '_>, broker: BrokerId) -> Duration {
@@ -352,10 +362,8 @@ fn failures(state: &State) -> impl Iterator<Item = &Incident> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum StopCopies {
     None,
-    /// Those of partitions with a replica on a broker that keeps failing. Otherwise, no copy would
-    /// ever end.
+    /// Those of partitions that depend on a broker which has just failed.
     OfFailedBrokers,
-    /// Others take over the partitions of a failed broker, and copying must not delay that.
     All,
 }
 
@@ -525,8 +533,10 @@ fn next_part_of_stop(
 ) -> NextPart {
     let snapshot = round.snapshot;
     let topology = &snapshot.topology;
+    let just_failed = just_failed(round);
     let dead: BTreeSet<BrokerId> = failures(round.step.state)
         .map(|incident| incident.finding.broker)
+        .chain(just_failed.iter().copied())
         .collect();
 
     let stops_all = stop != StopCopies::OfFailedBrokers || change.status != ChangeStatus::Running;
@@ -536,7 +546,7 @@ fn next_part_of_stop(
         .filter(|moved| is_being_copied(&moved.partition, snapshot))
         // A removal that Kafka does not list has ended, whatever late metadata shows.
         .filter(|moved| moved.copies_data() || snapshot.reassigning.contains(&moved.partition))
-        .filter(|moved| stops_all || has_replica_on(&moved.partition, &dead, topology))
+        .filter(|moved| stops_all || depends_on(&just_failed, moved, topology))
         .filter(|moved| keeps_enough_replicas(moved, round, &dead))
         .map(|moved| moved.partition)
         .collect();
