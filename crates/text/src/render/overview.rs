@@ -11,7 +11,6 @@ use tanist_model::operator::risk::FailureForecast;
 use tanist_model::operator::view::{IncidentState, IncidentView, Quorum, StatusView};
 use tanist_model::plan::PlanDigest;
 use tanist_model::record::{Inaction, NoPlan};
-use tanist_model::snapshot::MissingData;
 
 use super::alerts::{AlertText, LOST_RECORDS};
 use super::change_status::open_change;
@@ -132,7 +131,7 @@ pub fn overview(
 
 /// Returns the alert that the first line is about. Some pages are not about partitions, for example
 /// if no client can connect.
-fn headline_alert(view: &StatusView) -> Option<&Notification> {
+pub(super) fn headline_alert(view: &StatusView) -> Option<&Notification> {
     let is_outage = |alert: &&Notification| alert.is_ongoing_page() && alert.key != LOST_RECORDS;
     if view.impacts.is_empty() {
         view.alerts.iter().find(is_outage)
@@ -196,12 +195,12 @@ fn verdict(
 
     match partition_count {
         // A user without rights sees an empty cluster, too.
-        Some(0) if !view.missing.contains(&MissingData::Topology) => (
+        Some(0) if super::status::has_current_metadata(view) => (
             Urgency::Unknown,
             "Tanist sees no topics.".to_owned(),
             String::new(),
         ),
-        Some(count) if !view.missing.contains(&MissingData::Topology) => {
+        Some(count) if super::status::has_current_metadata(view) => {
             let unchecked = super::status::unchecked_leaders(view);
             if !unchecked.is_empty() {
                 let headline = format!("Tanist cannot check {}.", join_and(unchecked));

@@ -144,13 +144,8 @@ fn summary(view: &StatusView) -> String {
             count_text(number, noun)
         }
     };
-    let knows_all = !view.brokers.is_empty()
-        && !view.missing.contains(&MissingData::Topology)
-        && !view
-            .unavailable_probes
-            .iter()
-            .any(|probe| probe.probe == ProbeKind::Metadata)
-        && unchecked_leaders(view).is_empty();
+    let unchecked = unchecked_leaders(view);
+    let has_page = super::overview::headline_alert(view).is_some();
 
     let writes_wait = view.incidents.iter().any(|incident| {
         matches!(
@@ -163,7 +158,15 @@ fn summary(view: &StatusView) -> String {
     let hung = awaited_brokers(view);
 
     let clients = match view.works_again_for {
-        _ if !view.impacts.is_empty() || writes_wait || !knows_all => String::new(),
+        _ if !view.impacts.is_empty() || writes_wait || view.brokers.is_empty() => String::new(),
+        _ if !has_current_metadata(view) => {
+            "the state of the partitions is unknown without current metadata; ".to_owned()
+        }
+        _ if !unchecked.is_empty() => format!(
+            "it is unknown whether clients can use the partitions of {}; ",
+            join_and(unchecked)
+        ),
+        _ if has_page => String::new(),
         _ if !hung.is_empty() => {
             format!(
                 "all partitions work, but clients that were connected to {} may still wait for \
@@ -188,13 +191,38 @@ fn summary(view: &StatusView) -> String {
     )
 }
 
-/// Returns the brokers that lead partitions, and of which the nodes do not know whether they answer.
+/// Returns whether this node knows which brokers lead now.
+pub(super) fn has_current_metadata(view: &StatusView) -> bool {
+    !view.missing.contains(&MissingData::Topology)
+        && !view
+            .unavailable_probes
+            .iter()
+            .any(|probe| probe.probe == ProbeKind::Metadata)
+}
+
+/// Returns the brokers that lead partitions without a proof that they answer. That Tanist has found
+/// no failure is no such proof.
 pub(super) fn unchecked_leaders(view: &StatusView) -> Vec<BrokerId> {
     view.brokers
         .iter()
-        .filter(|broker| broker.partitions_led > 0 && !broker.answers() && !broker.is_unreachable())
+        .filter(|broker| broker.partitions_led > 0 && !is_reached_now(broker, view))
         .map(|broker| broker.id)
         .collect()
+}
+
+/// Returns whether more nodes get answers from a broker than fail to reach it. A node does not count
+/// if its report is old, or if it still waits for an answer.
+fn is_reached_now(broker: &BrokerView, view: &StatusView) -> bool {
+    let current = broker
+        .observations
+        .iter()
+        .filter(|(node, _)| !view.missing.contains(&MissingData::Report(**node)))
+        .map(|(_, seen)| seen.reachability);
+    let failed = current.clone().filter(|seen| seen.is_unreachable());
+    let answered =
+        current.filter(|seen| matches!(seen, Reachability::Reachable | Reachability::Recovering));
+
+    answered.count() > failed.count()
 }
 
 /// Returns the silent brokers for which clients may still wait. New leaders do not free a client:

@@ -224,6 +224,7 @@ fn status_and_page_name_the_clients_of_a_silent_broker() {
         view.incidents[0].kind = FindingKind::LeaderUnreachable;
         view.incidents[0].open_for = Duration::from_secs(seconds);
         view.brokers[0].trouble = Some(BrokerTrouble::Down);
+        view.brokers[0].partitions_led = 0;
         for seen in view.brokers[0].observations.values_mut() {
             seen.reachability = reachability;
         }
@@ -232,6 +233,35 @@ fn status_and_page_name_the_clients_of_a_silent_broker() {
         let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(200));
         assert_eq!(page.contains("may still wait for b1"), expected, "{page}");
         assert_eq!(text.contains("their own timeouts"), expected, "{text}");
+    }
+}
+
+#[test]
+fn leader_that_no_node_reaches_is_not_called_usable() {
+    for (reachability, is_old, is_usable) in [
+        (Reachability::Reachable, false, true),
+        (Reachability::Reachable, true, false),
+        (Reachability::Late, false, false),
+        (Reachability::Closed, false, false),
+        (Reachability::Refused, false, false),
+        (Reachability::Unknown(ProbeError::ClosedEarly), false, false),
+    ] {
+        let mut view = status();
+        view.alerts.clear();
+        view.incidents.clear();
+        view.brokers.truncate(1);
+        for (node, seen) in &mut view.brokers[0].observations {
+            seen.reachability = reachability;
+            if is_old {
+                view.missing.insert(MissingData::Report(*node));
+            }
+        }
+
+        let page = overview(&view, Some(6), &[]).headline;
+        let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(200));
+        assert_eq!(page.contains("are served"), is_usable, "{page}");
+        assert_eq!(text.contains("can use all"), is_usable, "{text}");
+        assert_eq!(text.starts_with("it is unknown"), !is_usable, "{text}");
     }
 }
 
