@@ -88,7 +88,10 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
             "finding",
             format!("{} again", finding_text(&incident, finding)),
         ),
-        Body::IncidentReclassified { to, .. } => ("finding", finding_text(&incident, to)),
+        Body::IncidentReclassified { to, .. } => (
+            "finding",
+            format!("{incident}{} {} ({})", to.broker, to.kind, votes_text(to)),
+        ),
         Body::Decided(decision) => decision_text(&incident, decision),
         Body::Outcome(outcome) => ("outcome", format!("{incident}{}", outcome_text(outcome))),
         Body::BrokerChanged { broker, transition } => (
@@ -173,6 +176,16 @@ fn brokers_text<'a>(brokers: impl IntoIterator<Item = &'a BrokerId>) -> String {
 }
 
 fn finding_text(incident: &str, finding: &Finding) -> String {
+    let partitions = count_text(finding.partitions_led, "partition");
+    format!(
+        "{incident}{} {}, leads {partitions} ({})",
+        finding.broker,
+        finding.kind,
+        votes_text(finding)
+    )
+}
+
+fn votes_text(finding: &Finding) -> String {
     let votes: Vec<String> = finding
         .votes
         .iter()
@@ -193,13 +206,7 @@ fn finding_text(incident: &str, finding: &Finding) -> String {
         })
         .collect();
 
-    let partitions = count_text(finding.partitions_led, "partition");
-    format!(
-        "{incident}{} {}, leads {partitions} ({})",
-        finding.broker,
-        finding.kind,
-        votes.join(", ")
-    )
+    votes.join(", ")
 }
 
 fn decision_text(incident: &str, decision: &Decision) -> (&'static str, String) {

@@ -89,7 +89,8 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
         Body::IncidentOpened(finding) => sentences::finding(finding).into(),
         Body::FailedAgain(finding) => text!("once more: {}", sentences::finding(finding)),
         Body::IncidentReclassified { to, .. } => {
-            text!("new diagnosis: {}", sentences::new_diagnosis(to))
+            // The finding's number of partitions can be older than Tanist's own failover.
+            text!("new diagnosis: {}", sentences::diagnosis(to))
         }
         Body::Decided(decision) => decision_text(decision, names),
         Body::FailedOverTogether(joint) => text!(

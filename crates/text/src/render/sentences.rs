@@ -661,17 +661,8 @@ pub(super) fn finding(finding: &Finding) -> String {
     format!("{}; it led {}", diagnosis(finding), partitions_led(finding))
 }
 
-/// Like [`finding`], but speaks of now: a failover may have moved the partitions already.
-pub(super) fn new_diagnosis(finding: &Finding) -> String {
-    format!(
-        "{}; it leads {} now",
-        diagnosis(finding),
-        partitions_led(finding)
-    )
-}
-
 /// Says what is wrong, with the finding's name for searches in the documentation.
-fn diagnosis(finding: &Finding) -> String {
+pub(super) fn diagnosis(finding: &Finding) -> String {
     let listener = finding
         .listener
         .as_ref()

@@ -182,7 +182,7 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
                   known yet whether it follows the metadata log
               2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions; elect b2
                 for orders-7 and b3 for orders-0..2 (record 5)
-              2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it leads 4 partitions now (record 6)
+              2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed) (record 6)
                 n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it no
                   longer follows the metadata log
               2026-11-22 03:12:07.460 plan 5e5e5e5e5e5e: done and verified (record 7)
@@ -229,7 +229,7 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
                   known yet whether it follows the metadata log
               2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions; elect b2
                 for orders-7 and b3 for orders-0..2 (record 5)
-              2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it leads 4 partitions now (record 6)
+              2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed) (record 6)
                 n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it no
                   longer follows the metadata log
               2026-11-22 03:12:07.460 plan 5e5e5e5e5e5e: done and verified (record 7)
