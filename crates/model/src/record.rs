@@ -283,7 +283,7 @@ impl Body {
             Self::LeaderElected => "leader elected",
             Self::TrioRecovered { .. } => "recovered",
             Self::MemberJoined { .. } => "member joined",
-            Self::LeadershipTransferred { .. } => "leadership transferred",
+            Self::LeadershipTransferred { .. } => "leadership offered",
             Self::PolicyChanged { .. } => "policy",
             Self::IncidentOpened(_) => "opened",
             Self::FailedAgain(_) => "failed again",

@@ -138,7 +138,7 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
             let why = sentences::unfit_to_lead(*why);
             (
                 "trio",
-                format!("{} transfers leadership to {to}: {why}", record.written_by),
+                format!("{} asks {to} to lead: {why}", record.written_by),
             )
         }
         Body::IncidentClosed { resolution } => (

@@ -237,7 +237,7 @@ async fn ask_after_a_crash(testbed: &Testbed, nodes: &TestTrio, follower: u8, na
     until("the failover and its events", PATIENCE, async || {
         let status = nodes.run_command(follower, &["status"]).await.stdout;
         let events = nodes.run_command(follower, &["events"]).await.stdout;
-        (status.contains("other brokers lead") && events.contains("b1 is down")).then_some(())
+        (status.contains("other brokers lead") && events.contains("has fenced b1")).then_some(())
     })
     .await;
     let report = nodes
@@ -269,7 +269,7 @@ async fn ask_after_a_crash(testbed: &Testbed, nodes: &TestTrio, follower: u8, na
             (
                 ask("what happened in the last 10 minutes?"),
                 ("events", json!({ "since": "10 min ago" })),
-                &["b1 is down"],
+                &["has fenced b1"],
             ),
             (
                 ask("who reads TOPIC?"),

@@ -56,7 +56,7 @@ async fn leadership_is_transferred(testbed: &Testbed, fault: &str, reason: &str)
         "{}",
         listed
             .lines()
-            .filter(|line| line.contains("leadership transferred"))
+            .filter(|line| line.contains("leadership offered"))
             .collect::<String>()
     );
 

@@ -227,7 +227,17 @@ impl PlanExecution {
         }
 
         let number = self.next_step()?.number;
-        self.mark(context.now.at, FailoverStage::Answered(number));
+        match result.status {
+            // The actuator had the step, but has kept it back.
+            StepStatus::NotSent(_) | StepStatus::DryRun => self
+                .timeline
+                .retain(|entry| entry.stage != FailoverStage::Sent(number)),
+            StepStatus::Unanswered => {}
+            StepStatus::Done { .. } | StepStatus::Refused(_) | StepStatus::NotConfirmed => {
+                self.mark(context.now.at, FailoverStage::Answered(number));
+            }
+        }
+
         if let Some(message) = result.message {
             context
                 .effects

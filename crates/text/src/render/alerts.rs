@@ -141,6 +141,8 @@ pub enum Recovery {
     Pausing,
     /// The broker works again, but some of its replicas are not in sync.
     CatchingUp,
+    /// The broker has failed as a leader, and its trial has no result yet.
+    OnTrial,
     InSync,
 }
 
@@ -745,6 +747,16 @@ pub fn slow_brokers<'a>(
 }
 
 fn recovery_title(brokers: &[FailedBroker]) -> String {
+    if let Some(tried) = brokers
+        .iter()
+        .find(|failed| failed.recovery == Recovery::OnTrial)
+    {
+        return format!(
+            "Tanist tests with one partition whether {} can lead again",
+            tried.broker
+        );
+    }
+
     let names: Vec<BrokerId> = brokers.iter().map(|broker| broker.broker).collect();
     if brokers
         .iter()

@@ -242,7 +242,7 @@ fn broker_text(broker: BrokerId, from: Option<BrokerState>, to: Option<BrokerSta
         (None, Some(BrokerState::Active)) => format!("{broker} joined the cluster"),
         (_, Some(BrokerState::Active | BrokerState::ShuttingDown)) => format!("{broker} is back"),
         (_, Some(BrokerState::Fenced | BrokerState::Unknown)) => {
-            format!("{broker} is down, and Kafka has fenced it")
+            format!("Kafka has fenced {broker}")
         }
         (_, Some(BrokerState::Unregistered) | None) => {
             format!("{broker} was removed from the cluster")
@@ -440,7 +440,7 @@ mod tests {
             7 earlier changes are not shown: add --topic, --partition or --broker, or a shorter --since
             TIME (UTC)           WHAT CHANGED
             2026-11-22 03:10:00  this node started; changes with this time happened after 2026-11-22 03:09:00
-            2026-11-22 03:11:00  b2 is down, and Kafka has fenced it
+            2026-11-22 03:11:00  Kafka has fenced b2
             2026-11-22 03:11:00  NO LEADER for clicks-3 (before: b2)
             2026-11-22 03:11:00  b1 (210) and b3 (190) lead 400 partitions: orders-0..399 (before: b2)
             2026-11-22 03:11:00  b2 is out of sync for 408 partitions: orders-0..399, payments-0, payments-2,

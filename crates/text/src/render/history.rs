@@ -71,7 +71,7 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
         ),
         Body::LeadershipTransferred { to, why, .. } => {
             text!(
-                "{} passed Tanist's leadership to {to}: {}",
+                "{} asked {to} to take over Tanist's leadership: {}",
                 record.written_by,
                 sentences::unfit_to_lead(*why)
             )

@@ -379,9 +379,10 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
             "too few nodes see signs of the failure now".into()
         }
         // The finding stays until the broker is healthy, but Tanist only acts while the broker is
-        // unreachable.
+        // unreachable. Votes can also end without an answer from the broker.
         Inaction::NothingToDo(_) => {
-            "the broker answers again, and Tanist waits until it is healthy".into()
+            "the failure is no longer confirmed, and Tanist waits until the broker is healthy"
+                .into()
         }
         Inaction::WarningOnly(FindingKind::MetadataLagging) => {
             "check the broker's disk and its connection to the controllers".into()

@@ -10,7 +10,7 @@ use tanist_model::operator::view::{IncidentState, IncidentView, PlanState, PlanV
 use tanist_model::operator::{
     AuditEntry, DigestPrefix, MissingRecords, NotFound, OperatorResponse, RequestRefusal,
 };
-use tanist_model::record::{Body, Decision, Inaction};
+use tanist_model::record::{Body, DecidedAction, Decision, Inaction};
 use tanist_model::review::Review;
 
 /// How many records of an incident are searched for its newest plan. While a plan is held, the
@@ -76,12 +76,14 @@ impl HistoryReader {
         }
 
         for incident in incidents {
-            let state = match &incident.state {
-                Some(IncidentState::WouldAct(_)) => PlanState::WouldAct,
-                Some(IncidentState::NoAction(Inaction::Held(_))) => PlanState::Held,
-                _ => continue,
-            };
-            let newest_plan = self.newest_plan(incident.id, state).await?;
+            if !matches!(
+                incident.state,
+                Some(IncidentState::WouldAct(_) | IncidentState::NoAction(Inaction::Held(_)))
+            ) {
+                continue;
+            }
+
+            let newest_plan = self.unsent_plan(incident.id).await?;
             active.extend(
                 newest_plan.filter(|new| active.iter().all(|known| known.digest != new.digest)),
             );
@@ -110,11 +112,9 @@ impl HistoryReader {
         Ok(reviews.min_by_key(|review| !review.outcome().holds()))
     }
 
-    async fn newest_plan(
-        &self,
-        incident: IncidentId,
-        state: PlanState,
-    ) -> Result<Option<PlanView>, AuditError> {
+    /// Returns the newest plan of an incident, if its own decision says that the guard or the mode
+    /// has kept it back.
+    async fn unsent_plan(&self, incident: IncidentId) -> Result<Option<PlanView>, AuditError> {
         let query =
             AuditQuery::newest_first(RecordFilter::Incident(incident), INCIDENT_RECORDS_MAX);
         let newest = self
@@ -122,7 +122,16 @@ impl HistoryReader {
             .await?
             .filter_map(with_decision)
             .find(|(_, decision)| decision.plan.is_some());
-        Ok(newest.and_then(|(entry, decision)| plan_view(&entry, &decision, state)))
+        let Some((entry, decision)) = newest else {
+            return Ok(None);
+        };
+
+        let state = match decision.verdict {
+            DecidedAction::WouldAct => PlanState::WouldAct,
+            DecidedAction::DoNothing(Inaction::Held(_)) => PlanState::Held,
+            _ => return Ok(None),
+        };
+        Ok(plan_view(&entry, &decision, state))
     }
 
     /// Returns the plan with this digest from `known`, or else from the audit log.

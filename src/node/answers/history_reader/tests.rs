@@ -368,6 +368,22 @@ async fn plan_list_shows_why_the_guard_stopped_a_plan() {
 }
 
 #[tokio::test]
+async fn plan_that_ran_is_not_stopped_by_a_later_objection() {
+    let act = DecidedAction::Act {
+        valid_for: Duration::from_secs(1),
+        cool_down_until: tanist_model::time::LogTime(0),
+    };
+    let node = TestNode::with(&[record(0, Body::LeaderElected), decision(1, act)]).await;
+    let last = IncidentState::NoAction(Inaction::Held(vec![Objection::Paused]));
+    let plans = node
+        .reader
+        .plans(Vec::new(), &[incident(last)])
+        .await
+        .unwrap();
+    assert!(plans.is_empty(), "{plans:?}");
+}
+
+#[tokio::test]
 async fn finished_plan_is_found_by_digest() {
     let mut records = vec![
         record(0, Body::LeaderElected),

@@ -242,6 +242,10 @@ fn failed_broker<'a>(
     let awaits_proof =
         found.is_none() && snapshot.may_lead(broker).is_suspected() && !has_only_failed_trial;
     let still_lags = is_still_slow_follower(incident, &snapshot.topology);
+    let is_on_trial = record.is_some_and(|record| !record.suspicions.is_empty())
+        && snapshot
+            .outage(broker)
+            .is_some_and(|outage| matches!(outage.phase, Phase::OnTrial(_)));
 
     let lasting = found.filter(|finding| !has_returned || can_last_while_answering(finding.kind));
     let recovery = match lasting {
@@ -252,6 +256,7 @@ fn failed_broker<'a>(
         }
         _ if keeps_pausing => Recovery::Pausing,
         _ if awaits_proof || still_lags || unreplicated_records.is_some() => Recovery::Down,
+        _ if is_on_trial => Recovery::OnTrial,
         _ if is_in_sync(broker, &snapshot.topology)
             && !state.lacks_replicas(broker, &snapshot.topology) =>
         {
@@ -761,7 +766,7 @@ fn fails_often(broker: &FailedBroker, state: &State) -> bool {
             .get(&broker.incident)
             .is_some_and(|incident| incident.failure_count() > FAILURES_MAX),
         Recovery::Pausing => true,
-        Recovery::InSync => false,
+        Recovery::OnTrial | Recovery::InSync => false,
     }
 }
 

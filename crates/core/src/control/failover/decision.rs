@@ -476,7 +476,7 @@ impl DecisionContext<'_, '_> {
         };
 
         // Each node forgets a removed broker when it reads the metadata, perhaps before the leader
-        // does. The votes then end, but the record would say that the broker answers again.
+        // does. The votes then end, but the record would say that Tanist waits for the broker.
         if matches!(&why, Inaction::NothingToDo(kind) if kind.is_failure())
             && is_unlisted_and_silent(open.finding.broker, self.snapshot)
         {

@@ -435,3 +435,21 @@ fn alert_without_an_incident_names_the_partitions() {
     "#]],
     );
 }
+
+#[test]
+fn broker_on_trial_is_not_called_back() {
+    check(
+        &[failed(
+            2,
+            FindingKind::FollowersCutOff,
+            1,
+            Recovery::OnTrial,
+        )],
+        AffectedPartitions::default(),
+        Response::None,
+        expect![[r#"
+            Tanist tests with one partition whether b2 can lead again
+            - Details: tanist why inc-4
+        "#]],
+    );
+}
