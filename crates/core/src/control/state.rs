@@ -56,10 +56,6 @@ pub use parts::{
 /// within seconds, if its answer was lost.
 const REQUESTS_MAX: usize = 1024;
 
-/// Failures that begin this soon after each other probably have the same cause, so people get one
-/// alert for them.
-const SAME_ALERT_WITHIN: Duration = Duration::from_secs(30);
-
 /// How many withdrawn plans are remembered, to tell an operator who approves one what replaced it.
 const WITHDRAWN_PLANS_MAX: usize = 16;
 
@@ -517,12 +513,10 @@ impl State {
     fn open_incident(&mut self, record: &Record, finding: &Finding) {
         // The index of this record is the incident ID.
         let id = IncidentId(self.head.index.0);
-        let previous = self.incidents.values().next_back().filter(|previous| {
-            let answers_again = previous.finding.kind.is_failure()
-                && finding.kind.is_failure()
-                && finding.unreachable_brokers <= 1;
-            !answers_again && record.at.since(previous.opened_at) < SAME_ALERT_WITHIN
-        });
+        let previous = self
+            .incidents
+            .values()
+            .rfind(|previous| previous.began_with(finding, record.at));
 
         let last = self.closed_incidents.remove(&finding.broker);
 
@@ -530,8 +524,10 @@ impl State {
         // earlier failure.
         let alert = match (previous, &last) {
             (Some(previous), _) => previous.alert,
-            (None, Some(last)) => last.alert,
-            (None, None) => id,
+            (None, Some(last)) if self.incidents.values().all(|open| open.alert != last.alert) => {
+                last.alert
+            }
+            (None, _) => id,
         };
 
         let earlier_failures = last.map(|last| last.failures).unwrap_or_default();

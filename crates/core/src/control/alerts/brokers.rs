@@ -76,7 +76,7 @@ pub(super) fn recovered_problems(
         .into_iter()
         .map(|(alert, brokers)| AlertProblem {
             key: alert.to_string(),
-            incident: Some(alert),
+            incident: None,
             text: recovered(&brokers),
             since_wall_ms: None,
             levels: Vec::new(),
@@ -139,7 +139,8 @@ pub(super) fn outage_problem(
     };
     AlertProblem {
         key: alert.to_string(),
-        incident: Some(alert),
+        // The key outlasts its incident, so that a broker that keeps failing has one alert.
+        incident: incidents.iter().map(|(id, _)| *id).min(),
         text: outage(&report),
         since_wall_ms,
         levels,

@@ -330,6 +330,7 @@ impl AlertTracker {
         let mut new = problem.text.written_into(Notification {
             level,
             since_wall_ms,
+            incident: problem.incident.or(alert.incident),
             ..alert.clone()
         });
 

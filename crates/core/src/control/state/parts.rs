@@ -1,6 +1,7 @@
 //! The parts of the replicated state. `state` changes them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +19,9 @@ use tanist_model::record::{Inaction, Outcome, OutcomeStatus, RECORD_VERSION, Rec
 use tanist_model::review::{HoldReason, Review};
 
 use tanist_model::time::LogTime;
+
+/// Tanist finds brokers that fail at the same moment within this time, also if one is only silent.
+const SAME_ALERT_WITHIN: Duration = Duration::from_secs(10);
 
 /// A pause that an operator requested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,6 +123,23 @@ impl Incident {
             awaits_review_since: None,
             broken_rule: None,
         }
+    }
+
+    /// Returns whether the broker of a new finding has failed together with this one: at the same
+    /// time and in the same way. People then get one alert for both.
+    pub(super) fn began_with(&self, finding: &Finding, found_at: LogTime) -> bool {
+        let is_alike = match (self.finding.kind, finding.kind) {
+            // If only one broker is unreachable, the first one answers again.
+            (old, new) if old.is_failure() && new.is_failure() => finding.unreachable_brokers > 1,
+            // A disk that hangs first shows as lag in the metadata log.
+            (
+                FindingKind::DiskStalled | FindingKind::MetadataLagging,
+                FindingKind::DiskStalled | FindingKind::MetadataLagging,
+            ) => true,
+            (old, new) => old == new,
+        };
+
+        is_alike && found_at.since(self.opened_at) < SAME_ALERT_WITHIN
     }
 
     pub(super) fn reclassify(&mut self, finding: &Finding) {
