@@ -1,6 +1,6 @@
 //! Records that a partition has lost, and the leader epochs that show it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use crate::time::Timestamp;
@@ -14,6 +14,14 @@ pub struct LostRecords {
     pub old_leader: BrokerId,
     pub new_leader: BrokerId,
     pub noticed_at: Timestamp,
+}
+
+/// Returns the former leaders, whose disks may still have the records.
+pub fn brokers_with_lost_records(lost: &BTreeMap<PartitionId, LostRecords>) -> BTreeSet<BrokerId> {
+    lost.values()
+        .filter(|loss| loss.old_leader != loss.new_leader)
+        .map(|loss| loss.old_leader)
+        .collect()
 }
 
 /// Asks a leader where an earlier epoch ends in its log.

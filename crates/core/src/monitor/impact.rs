@@ -8,6 +8,7 @@ use super::Monitor;
 use crate::decide::partition_health::{Blame, FreshFailures, UnhealthyPartition};
 use crate::decide::readings::Readings;
 use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::lost_records::brokers_with_lost_records;
 use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact, PartitionsAtRisk};
 use tanist_model::operator::view::{BrokerView, StatusView};
 use tanist_model::time::Timestamp;
@@ -137,6 +138,13 @@ impl Monitor {
             .filter(|broker| broker.is_fenced_but_running())
             .map(|broker| broker.id)
             .collect();
+        let stalled_disks: BTreeSet<BrokerId> = status
+            .brokers
+            .iter()
+            .filter(|broker| broker.trouble == Some(BrokerTrouble::DiskHangs))
+            .map(|broker| broker.id)
+            .collect();
+        let with_lost_records = brokers_with_lost_records(&self.readings.lost_records);
 
         let mut impacts: BTreeMap<(Availability, Blame), Impact> = BTreeMap::new();
         for UnhealthyPartition {
@@ -160,6 +168,8 @@ impl Monitor {
                         down: blame.down.clone(),
                         hung: &blame.down & &hung,
                         fenced_but_running: &blame.down & &fenced_but_running,
+                        stalled_disks: &blame.down & &stalled_disks,
+                        with_lost_records: &blame.down & &with_lost_records,
                         trouble: shared_trouble(&blame.down, &failures),
                         followers: blame.followers.clone(),
                         leaders: BTreeSet::new(),

@@ -20,6 +20,12 @@ pub struct Impact {
     /// Those of them that answer, although Kafka has fenced them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub fenced_but_running: BTreeSet<BrokerId>,
+    /// Those of them that run, but whose disks hang.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub stalled_disks: BTreeSet<BrokerId>,
+    /// Those of them that may still have records which an unclean election has lost.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub with_lost_records: BTreeSet<BrokerId>,
     /// What is wrong with these brokers.
     pub trouble: BrokerTrouble,
     /// Followers that run but are not in sync. Empty if the leaders are the reason.

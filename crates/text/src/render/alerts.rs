@@ -155,6 +155,10 @@ pub struct AffectedPartitions {
     /// The brokers that answer, although Kafka has fenced them.
     pub fenced_but_running: BTreeSet<BrokerId>,
     pub under_min_isr: PartitionSet,
+    /// The stopped brokers of other alerts, without which these partitions refuse writes.
+    pub also_needed: BTreeSet<BrokerId>,
+    /// The failed brokers that may still have records which an unclean election has lost.
+    pub with_lost_records: BTreeSet<BrokerId>,
     pub at_min_isr: PartitionSet,
     /// Kafka moves them, but cannot end that while a broker is down.
     pub reassigning: PartitionSet,
@@ -777,7 +781,7 @@ fn recovery_title(brokers: &[FailedBroker]) -> String {
 }
 
 fn partition_details(partitions: &AffectedPartitions, hung: &BTreeSet<BrokerId>) -> Vec<Text> {
-    let mut details: Vec<Text> = Vec::new();
+    let mut details = Vec::from_iter(sentences::save_logs_first(&partitions.with_lost_records));
     if !partitions.offline.is_empty() {
         let copies = join_and(&partitions.last_copies);
         details.push(match partitions.last_copies.len() {
@@ -1064,7 +1068,15 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
         .filter(must_start)
         .map(|broker| broker.broker)
         .collect();
-    let keeps_disks = down.iter().any(|failed| failed.data != BrokerData::Copied);
+    if !outage.partitions.also_needed.is_empty() {
+        steps.push(text!(
+            "Start {}, which these partitions also need.",
+            join_and(&outage.partitions.also_needed)
+        ));
+    }
+
+    let keeps_disks = !outage.partitions.with_lost_records.is_empty()
+        || down.iter().any(|failed| failed.data != BrokerData::Copied);
     match dead.as_slice() {
         // The alert already says which broker to start first.
         _ if !outage.partitions.offline.is_empty() => {}
@@ -1093,7 +1105,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
     let remedies = down
         .iter()
         .filter_map(|failed| sentences::gray_remedy(failed.kind, failed.broker));
-    steps.extend(remedies.map(|remedy| text!("{remedy}.")));
+    steps.extend(remedies.map(|remedy| text!("{}.", remedy)));
 
     for FailedBroker {
         broker, incident, ..
@@ -1471,11 +1483,9 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
             "{} became leader without being in sync (an unclean election).",
             join_and(&new)
         ));
-        details.push(text!(
-            "{} may still have the records. If it is down, copy its log directories before you \
-             start it: Kafka then deletes these records there, too.",
-            join_and(&old)
-        ));
+        let mut stopped = old;
+        stopped.retain(|broker| !topology.is_active(*broker));
+        details.extend(sentences::save_logs_first(&stopped));
     }
 
     details.push(

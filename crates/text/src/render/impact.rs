@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tanist_model::change::BalanceGoal;
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact};
 use tanist_model::operator::leadership::LeadershipView;
@@ -11,7 +12,10 @@ use tanist_model::operator::{AnswerFound, Explanation};
 use super::Style;
 use super::formatting::{count_text, full_sentence, join_and, time_text, wrap};
 use super::risks::{have, partitions, refuse, total};
-use super::sentences::{bring_back_or_recover, repair_controller_link, start_or_restart};
+use super::sentences::{
+    bring_back_or_recover, gray_remedy, problem, repair_controller_link, save_logs_first,
+    start_or_restart,
+};
 use crate::{Text, actions, text};
 
 /// Returns "4 partitions of orders refuse writes with acks=all since 02:46:44 UTC, because b2 is
@@ -140,12 +144,19 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
         .map(|since| format!(" since {}", time_text(since, now_wall_ms)))
         .unwrap_or_default();
     let is = |count: usize| if count == 1 { "is" } else { "are" };
-    let (cause, next): (String, Text) = match (down.len(), followers.len()) {
+    let (cause, mut next): (String, Text) = match (down.len(), followers.len()) {
         (0, 0) if impact.effect == Availability::RefusesWrites && !leaders.is_empty() => {
             let brokers = join_and(leaders);
             let next = leaders
                 .iter()
-                .map(|broker| text!(" If this lasts: {}", actions::restart_check(*broker)))
+                .filter_map(|broker| {
+                    let remedy = gray_remedy(FindingKind::FollowersCutOff, *broker)?;
+                    Some(text!(
+                        " {}. If this lasts: {}",
+                        remedy,
+                        actions::restart_check(*broker)
+                    ))
+                })
                 .collect();
             (
                 format!(", because other brokers do not copy from {brokers}"),
@@ -180,47 +191,52 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
                 ),
             )
         }
-        (count, _) if *trouble == BrokerTrouble::DiskHangs => {
-            let disk = if count == 1 {
-                "the disk of"
-            } else {
-                "the disks of"
-            };
-            let next = down
-                .iter()
-                .map(|broker| text!(" If this lasts: {}", actions::restart_check(*broker)))
-                .collect();
-
-            (
-                format!(
-                    ", because {disk} {} {}",
-                    join_and(down),
-                    if count == 1 { "hangs" } else { "hang" }
-                ),
-                next,
-            )
-        }
         (count, _) if *trouble == BrokerTrouble::Unresponsive => {
             let does = if count == 1 { "does" } else { "do" };
             let brokers = join_and(down);
             (
                 format!(", because {brokers} {does} not respond"),
-                text!(" Check the host and the disk of {brokers}."),
+                text!(" {}.", start_or_restart(down, down)),
             )
         }
-        (count, _) => (
-            format!(", because {} {} down", join_and(down), is(count)),
-            text!(" {}.", start_or_restart(down, hung)),
-        ),
+        (_, _) => down_reason_and_next(impact),
     };
 
     let is_gone = matches!(trouble, BrokerTrouble::Down | BrokerTrouble::Unresponsive);
     if impact.effect == Availability::NoLeader && is_gone && !down.is_empty() {
-        let next = bring_back_or_recover(down, hung, &impact.fenced_but_running);
-        return (since + &cause, text!(" {}", next));
+        next = text!(
+            " {}",
+            bring_back_or_recover(down, hung, &impact.fenced_but_running)
+        );
+    }
+    if let Some(first) = save_logs_first(&impact.with_lost_records) {
+        next = text!(" {}{}", first, next);
     }
 
     (since + &cause, next)
+}
+
+/// Says why and what to do, in the order of the alerts. Brokers that are down come first, because
+/// their start interrupts no client.
+fn down_reason_and_next(impact: &Impact) -> (String, Text) {
+    let mut causes = Vec::new();
+    let mut next = Text::default();
+
+    let stopped = &impact.down - &impact.stalled_disks;
+    if !stopped.is_empty() {
+        let is = if stopped.len() == 1 { "is" } else { "are" };
+        causes.push(format!("{} {is} down", join_and(&stopped)));
+        next += &text!(" {}.", start_or_restart(&stopped, &impact.hung));
+    }
+
+    for broker in &impact.stalled_disks {
+        causes.push(problem(FindingKind::DiskStalled, *broker));
+        if let Some(remedy) = gray_remedy(FindingKind::DiskStalled, *broker) {
+            next += &text!(" {}.", remedy);
+        }
+    }
+
+    (format!(", because {}", causes.join(", and ")), next)
 }
 
 /// Says why and what to do, if some of the missing brokers still run.

@@ -320,7 +320,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
             ))
         }
         _ if kind.is_gray() => {
-            sentences::gray_remedy(*kind, *broker).map(|remedy| format!("{remedy}."))
+            sentences::gray_remedy(*kind, *broker).map(|remedy| format!("{}.", remedy.plain()))
         }
         _ if answers_again || failback.is_some() => None,
         _ if *kind == FindingKind::ClientListenerUnreachable => Some(format!(
@@ -329,7 +329,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         _ if *kind == FindingKind::BrokerUnresponsive => {
             Some(format!("Restart {broker}, or check its host."))
         }
-        _ if kind.has_stopped() => Some(format!("Start {broker} again.")),
+        _ if kind.has_stopped() => Some(format!("{}.", super::status::start_again(*broker, view))),
         _ => Some(format!("Check {broker}.")),
     };
 
@@ -460,6 +460,8 @@ mod tests {
 
         view.impacts.push(Impact {
             fenced_but_running: [].into(),
+            stalled_disks: [].into(),
+            with_lost_records: [].into(),
             effect: Availability::RefusesWrites,
             down: BTreeSet::from([BrokerId(1), BrokerId(2)]),
             hung: BTreeSet::from([BrokerId(2)]),
@@ -478,6 +480,17 @@ mod tests {
             "{text}"
         );
         assert!(text.ends_with("|Start b1 and restart b2."), "{text}");
+
+        view.impacts[0].stalled_disks.insert(BrokerId(2));
+        view.impacts[0].with_lost_records.insert(BrokerId(1));
+        let text = lines(&overview(&view, Some(6), &[]));
+        for part in [
+            "b1 is down, and the disk of b2 hangs.|",
+            "|Copy the log directories of b1 ",
+            ". Start b1. Check the storage of b2, and restart it when",
+        ] {
+            assert!(text.contains(part), "{text}");
+        }
     }
 
     #[test]

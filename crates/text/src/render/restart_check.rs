@@ -40,6 +40,10 @@ pub(super) fn restart_check(view: &RestartCheckView, style: Style) -> Text {
             .iter()
             .map(|reason| wrap(&text!("  {}", reason_text(reason, broker)), style)),
     );
+    for impact in &view.impacts {
+        text += &wrap(&text!("NOW: {}", impact_without_time(impact)), style);
+    }
+
     text
 }
 

@@ -68,13 +68,15 @@ pub fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
 }
 
 /// Says what people should check after a gray failure. Returns `None` for other kinds.
-pub(super) fn gray_remedy(kind: FindingKind, broker: BrokerId) -> Option<String> {
+pub(super) fn gray_remedy(kind: FindingKind, broker: BrokerId) -> Option<Text> {
     Some(match kind {
-        FindingKind::DiskStalled => {
-            format!("Check the storage of {broker}, and restart it")
-        }
+        // The broker still runs, so its restart can stop more partitions.
+        FindingKind::DiskStalled => text!(
+            "Check the storage of {broker}, and restart it when `{}` allows that",
+            actions::restart_check(broker)
+        ),
         FindingKind::FollowersCutOff => {
-            format!(
+            text!(
                 "Check the network from the other brokers to {broker}, and the address that it \
                  advertises to them"
             )
@@ -83,16 +85,30 @@ pub(super) fn gray_remedy(kind: FindingKind, broker: BrokerId) -> Option<String>
             format!("Check the network between {broker} and its followers, and their disks")
         }
         FindingKind::SlowFollower => {
-            format!("Check the disks of {broker}, and its network to the other brokers")
+            text!("Check the disks of {broker}, and its network to the other brokers")
         }
         FindingKind::ClientWritesStopped => {
-            format!(
+            text!(
                 "Check whether clients can reach {broker} at the address that it advertises, or \
                  have just stopped"
             )
         }
         _ => return None,
     })
+}
+
+/// Says what must happen before these brokers start after an unclean election. Returns `None` if
+/// there are none.
+pub(super) fn save_logs_first(brokers: &BTreeSet<BrokerId>) -> Option<Text> {
+    if brokers.is_empty() {
+        return None;
+    }
+
+    Some(text!(
+        "Copy the log directories of {} before the next start: they may still have the lost \
+         records, and Kafka then deletes these.",
+        join_and(brokers)
+    ))
 }
 
 /// Says how to bring brokers back: "Start b1 and restart b2". A process that hangs must end before

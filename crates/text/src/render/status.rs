@@ -21,7 +21,7 @@ use tanist_model::record::{Inaction, NoPlan, OutcomeStatus};
 use tanist_model::snapshot::MissingData;
 use tanist_model::tanist_setting::ChangedSettings;
 
-use super::alerts::alert_line;
+use super::alerts::{LOST_RECORDS, alert_line};
 use super::change_status::open_change;
 use super::demotions::demotion_lines;
 use super::fast_failover;
@@ -459,7 +459,7 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
         (_, None) => {
             let next = state.as_ref().map_or_else(
                 || "Tanist has not decided yet".into(),
-                |state| next_text(incident, state, &view.impacts),
+                |state| next_text(incident, state, view),
             );
             text!("{}; {}", sentences::problem(*kind, *broker), next)
         }
@@ -527,7 +527,16 @@ fn leaders_after_failover(broker: BrokerId, impacts: &[Impact]) -> &'static str 
     text
 }
 
-fn next_text(incident: &IncidentView, state: &IncidentState, impacts: &[Impact]) -> Text {
+/// Says to start a broker. After an unclean election, its start can delete the last copy of records.
+pub(super) fn start_again(broker: BrokerId, view: &StatusView) -> String {
+    if view.alerts.iter().any(|alert| alert.key == LOST_RECORDS) {
+        format!("Read the alert about lost records before you start {broker}")
+    } else {
+        format!("Start {broker} again")
+    }
+}
+
+fn next_text(incident: &IncidentView, state: &IncidentState, view: &StatusView) -> Text {
     match state {
         IncidentState::InFlight(_)
             if incident.failed_over && incident.kind.hangs()
@@ -562,16 +571,16 @@ fn next_text(incident: &IncidentView, state: &IncidentState, impacts: &[Impact])
         } if incident.failed_over => {
             let IncidentView { broker, kind, .. } = incident;
             let next = match kind {
-                FindingKind::BrokerCrashed => format!("Start {broker} again"),
+                FindingKind::BrokerCrashed => Text::from(start_again(*broker, view)),
                 _ => sentences::gray_remedy(*kind, *broker)
-                    .unwrap_or_else(|| format!("Check {broker}")),
+                    .unwrap_or_else(|| text!("Check {broker}")),
             };
             let done = if *kind == FindingKind::SlowFollower {
                 "Tanist has taken it out of the ISRs"
             } else {
-                leaders_after_failover(*broker, impacts)
+                leaders_after_failover(*broker, &view.impacts)
             };
-            text!("{done}. {next}")
+            text!("{done}. {}", next)
         }
         IncidentState::NoAction(why) => {
             text!(

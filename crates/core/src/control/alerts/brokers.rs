@@ -26,8 +26,10 @@ use tanist_model::copying::CopyObstacle;
 use tanist_model::exact::Minus;
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
+use tanist_model::lost_records::brokers_with_lost_records;
 use tanist_model::notification::AlertLevel;
 use tanist_model::observation::{ProbeError, Reachability};
+use tanist_model::operator::impact::Availability;
 use tanist_model::plan::Origin;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::ruling::Objection;
@@ -111,7 +113,16 @@ pub(super) fn outage_problem(
         }
     }
 
+    let also_needed = stopped_in_other_alerts(alert, unhealthy, situation);
+    let mut with_lost_records = brokers_with_lost_records(&situation.readings.lost_records);
+    with_lost_records.retain(|broker| {
+        let is_own = brokers.iter().any(|failed| failed.broker == *broker);
+        (is_own || also_needed.contains(broker)) && !snapshot.topology.is_active(*broker)
+    });
+
     let partitions = AffectedPartitions {
+        also_needed,
+        with_lost_records,
         reassigning: stuck_reassignments(&brokers, situation),
         fenced_but_running: fenced_but_running(snapshot),
         ..affected_partitions(unhealthy)
@@ -145,6 +156,33 @@ pub(super) fn outage_problem(
         since_wall_ms,
         levels,
     }
+}
+
+/// Returns the stopped brokers that have another alert, and without which these partitions refuse
+/// writes. `status` tells people to start them, so this alert does too.
+fn stopped_in_other_alerts(
+    alert: IncidentId,
+    unhealthy: &[&UnhealthyPartition],
+    situation: Situation<'_>,
+) -> BTreeSet<BrokerId> {
+    let mut needed: BTreeSet<BrokerId> = unhealthy
+        .iter()
+        .filter(|partition| partition.availability == Availability::RefusesWrites)
+        .flat_map(|partition| partition.blame.down.iter().copied())
+        .collect();
+
+    needed.retain(|broker| {
+        let Some((_, incident)) = situation.state.incident_of(*broker) else {
+            return false;
+        };
+        incident.alert != alert
+            && matches!(
+                incident.finding.kind,
+                FindingKind::BrokerCrashed | FindingKind::BrokerShutDown
+            )
+            && !answers(*broker, situation.snapshot, situation.policy)
+    });
+    needed
 }
 
 /// Returns the drains that help in an outage: those of its own brokers, and those of brokers that

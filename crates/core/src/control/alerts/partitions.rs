@@ -135,9 +135,8 @@ pub(super) fn affected_partitions(unhealthy: &[&UnhealthyPartition]) -> Affected
             .collect(),
         under_min_isr: ids_with(unhealthy, Availability::RefusesWrites).collect(),
         at_min_isr: ids_with(unhealthy, Availability::AtMinIsr).collect(),
-        reassigning: PartitionSet::default(),
-        fenced_but_running: BTreeSet::new(),
         leader_unreachable: ids_with(unhealthy, Availability::LeaderUnreachable).count(),
+        ..AffectedPartitions::default()
     }
 }
 

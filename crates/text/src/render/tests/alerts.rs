@@ -453,3 +453,22 @@ fn broker_on_trial_is_not_called_back() {
         "#]],
     );
 }
+
+#[test]
+fn disks_with_lost_records_are_saved_and_not_replaced() {
+    let partitions = AffectedPartitions {
+        with_lost_records: [b(2)].into(),
+        ..AffectedPartitions::default()
+    };
+    check(
+        &[CRASHED],
+        partitions,
+        Response::None,
+        expect![[r#"
+            b2 has crashed
+            - Copy the log directories of b2 before the next start: they may still have the lost records, and Kafka then deletes these.
+            - Start b2.
+            - Details: tanist why inc-4
+        "#]],
+    );
+}
