@@ -284,7 +284,7 @@ pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
     match &summary.status {
         ChangeStatus::AwaitingApproval { .. } => html! {
             @if !is_own && !summary.approvals.contains(&visitor.person) {
-                (parts::approve(visitor, &approve))
+                (parts::approve(visitor, &approve, Some(&summary.request)))
             }
             (reject(visitor, change, "Reject"))
             @if visitor.role < UserRole::Approver {

@@ -38,7 +38,19 @@ impl Attempt {
                 (parts::approval_reason(self.approval_reason.as_ref()))
             }
         };
-        parts::form(request, &fields, &html! { button.button.main { (label) } })
+        let class = match request {
+            RequestBody::Change(ChangeCommand::Propose { request, .. })
+                if request.is_recovery() =>
+            {
+                "button danger"
+            }
+            _ => "button main",
+        };
+        parts::form(
+            request,
+            &fields,
+            &html! { button class=(class) { (label) } },
+        )
     }
 }
 

@@ -4,6 +4,7 @@ use maud::{Markup, Render, html};
 
 use crate::server::access::Visitor;
 use tanist_model::change::ChangeCommand;
+use tanist_model::change::ChangeRequest;
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::Reachability;
 use tanist_model::operator::{DigestPrefix, Reason, RequestBody};
@@ -155,11 +156,19 @@ pub(super) fn approval_reason(given: Option<&Reason>) -> Markup {
 }
 
 /// The button that approves a plan or a change, with a field for the reason.
-pub(super) fn approve(visitor: &Visitor, request: &RequestBody) -> Markup {
+pub(super) fn approve(
+    visitor: &Visitor,
+    request: &RequestBody,
+    change: Option<&ChangeRequest>,
+) -> Markup {
     if !may(visitor, request) {
         return html! {};
     }
-    let button = html! { button.button.main { "Approve" } };
+    let button = if change.is_some_and(ChangeRequest::is_recovery) {
+        html! { button.button.danger { "Approve the recovery (cannot be undone)" } }
+    } else {
+        html! { button.button.main { "Approve" } }
+    };
     form(request, &approval_reason(None), &button)
 }
 
@@ -182,7 +191,7 @@ pub(super) fn decide(visitor: &Visitor, plan: &PlanDigest) -> Markup {
     }
 
     html! {
-        (approve(visitor, &RequestBody::Approve { digest, reason: None }))
+        (approve(visitor, &RequestBody::Approve { digest, reason: None }, None))
         (with_reason(visitor, &reject, "/reject/reason", "Reject"))
     }
 }

@@ -44,6 +44,7 @@ pub(super) fn recovery_lines(plan: &ChangePlan, topology: &Topology) -> Vec<(&'s
         ("omits", omitted),
         ("first", vec![start_first(&all)]),
         ("does", election_lines(&all, &names)),
+        ("then", result_lines(&all, topology, &names)),
         ("copies", copy_lines(&all, &names)),
         ("missing", missing_lines(&all, &names)),
         ("warning", Vec::from_iter(next_replica_warning(&all))),
@@ -218,6 +219,59 @@ fn election_lines(all: &[&PartitionRecovery], names: &TopicNames) -> Vec<Text> {
     }
 
     lines
+}
+
+/// Says what clients can do after the election.
+fn result_lines(all: &[&PartitionRecovery], topology: &Topology, names: &TopicNames) -> Vec<Text> {
+    let mut lines = Vec::new();
+    for (has_enough, result) in [
+        (
+            Some(false),
+            "stay refused, and consumers may get no new records: fewer replicas run than \
+             min.insync.replicas. Bring back another replica after the recovery, or lower that \
+             setting.",
+        ),
+        (
+            None,
+            "may stay refused: Tanist cannot read min.insync.replicas.",
+        ),
+        (
+            Some(true),
+            "work again as soon as enough replicas are in sync.",
+        ),
+    ] {
+        if let Some(partitions) = partitions_where(all, names, |recovery| {
+            has_enough_copies(recovery, topology) == has_enough
+        }) {
+            lines.push(text!(
+                "Clients can read {partitions}. Writes with acks=all {result}"
+            ));
+        }
+    }
+    lines
+}
+
+/// Returns whether the surviving copies reach `min.insync.replicas`, or `None` if that setting is
+/// unknown. Kafka never asks for more replicas than a partition has.
+fn has_enough_copies(recovery: &PartitionRecovery, topology: &Topology) -> Option<bool> {
+    let min_isr = topology.topics.get(&recovery.partition.topic)?.min_isr?;
+    let needed = usize::from(min_isr).min(recovery.new_order().len());
+    Some(recovery.copies().count() >= needed)
+}
+
+/// Says what elections that Kafka has confirmed have done and lost.
+pub(super) fn elected_text(all: &[&PartitionRecovery]) -> String {
+    let leaders: BTreeSet<BrokerId> = all.iter().map(|recovery| recovery.new_leader()).collect();
+    let loss = match total(all.iter().map(|recovery| recovery.best.loss)) {
+        Loss::Nothing => "no known acks=all record".to_owned(),
+        loss => loss_text(loss),
+    };
+
+    format!(
+        "an unclean election of {} for {} lost {loss}",
+        join_and(leaders),
+        count_text(all.len(), "partition")
+    )
 }
 
 /// Returns the brokers whose copies are unknown for this reason, each with its partitions.
@@ -594,6 +648,21 @@ mod tests {
 
         let losses = [Loss::AtLeast(2), Loss::Unknown, Loss::AtLeast(3)];
         assert_eq!(total(losses.into_iter()), Loss::AtLeast(5));
+    }
+
+    #[test]
+    fn plan_with_too_few_copies_says_that_writes_stay_refused() {
+        let mut alone = recovery(0, Loss::AtLeast(7), MissingCopy::Down);
+        assert!(!shown("orders", vec![alone.clone()]).contains("stay refused"));
+
+        alone.others.clear();
+        alone.missing.insert(BrokerId(2), MissingCopy::Down);
+        assert_eq!(
+            elected_text(&[&alone]),
+            "an unclean election of b3 for 1 partition lost at least 7 records"
+        );
+        let text = shown("orders", vec![alone]);
+        assert!(text.contains("acks=all stay refused"), "{text}");
     }
 
     #[test]

@@ -208,7 +208,15 @@ fn explain_incident(
     }
 
     reply.has_details |= reply.detail == Detail::Short;
-    lines.into_iter().for_each(|line| reply.add_line(line));
+
+    // A loss follows the headline, so that a short answer never leaves it out.
+    let mut lines = lines.into_iter();
+    reply.lines.extend(lines.next());
+    reply
+        .lines
+        .extend(recovery::recoveries_in(incident, records));
+    reply.lines.extend(lines);
+
     let own = records
         .iter()
         .filter(|(_, record)| record.incident == Some(incident));

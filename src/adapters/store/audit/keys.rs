@@ -118,6 +118,7 @@ impl MentionedIds {
                 Action::Change(ChangeStep::Recover { partitions }) => {
                     for recovery in partitions {
                         self.partitions.insert(recovery.partition);
+                        self.brokers.extend(&recovery.replicas);
                     }
                 }
                 Action::Change(_) => {}

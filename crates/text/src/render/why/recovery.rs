@@ -1,15 +1,17 @@
 //! Explains a partition that has no leader, or that got its leader from `tanist recover`.
 
+use std::collections::BTreeMap;
+
 use tanist_model::change::ChangeId;
 use tanist_model::change::recovery::PartitionRecovery;
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::question::NamedPartition;
 use tanist_model::operator::{AnswerFound, Explanation};
 use tanist_model::plan::Action;
-use tanist_model::record::{Body, Decision, OutcomeStatus, Record};
+use tanist_model::record::{Body, DecidedAction, Decision, Outcome, OutcomeStatus, Record};
 
 use super::super::formatting::{TopicNames, escape, utc_seconds};
-use super::super::recovery::copy_lines;
+use super::super::recovery::{copy_lines, elected_text};
 use super::ExplanationDraft;
 use super::choice::{is_refused, outcome_of};
 use crate::{Text, actions, text};
@@ -55,6 +57,63 @@ pub(super) fn find_recovery<'a>(
     })
 }
 
+fn is_elected(recovery: &PartitionRecovery, outcome: &Outcome) -> bool {
+    matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial)
+        && !is_refused(recovery.partition, outcome)
+}
+
+/// Returns a line for each recovery that Kafka has confirmed: that of the change `id`, or those of
+/// a broker's partitions during its incident `id`.
+pub(super) fn recoveries_in(id: IncidentId, records: &[(RecordIndex, Record)]) -> Vec<Text> {
+    let mut broker = None;
+    let mut elected: BTreeMap<IncidentId, Vec<&PartitionRecovery>> = BTreeMap::new();
+    for (index, record) in records {
+        let Some(owner) = record.incident else {
+            continue;
+        };
+
+        match &record.body {
+            Body::IncidentOpened(finding) if owner == id => broker = Some(finding.broker),
+            Body::IncidentClosed { .. } if owner == id => break,
+            Body::Decided(decision) => {
+                for recovery in confirmed_recoveries(*index, record, decision, records) {
+                    if owner == id || broker.is_some_and(|own| recovery.replicas.contains(&own)) {
+                        elected.entry(owner).or_default().push(recovery);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    let mut lines = Vec::new();
+    for (owner, all) in elected {
+        let change = ChangeId(owner);
+        lines.push(text!("  recovery in {change}: {}", elected_text(&all)));
+    }
+    lines
+}
+
+fn confirmed_recoveries<'a>(
+    index: RecordIndex,
+    record: &Record,
+    decision: &'a Decision,
+    records: &[(RecordIndex, Record)],
+) -> Vec<&'a PartitionRecovery> {
+    let first_step = decision.plan.as_ref().and_then(|plan| plan.steps.first());
+    if matches!(decision.verdict, DecidedAction::Act { .. })
+        && let Some(Action::Change(step)) = first_step.map(|step| &step.action)
+        && let Some((_, outcome)) = outcome_of(index, record, decision, records)
+    {
+        step.recoveries()
+            .iter()
+            .filter(|recovery| is_elected(recovery, outcome))
+            .collect()
+    } else {
+        Vec::new()
+    }
+}
+
 impl RecordedRecovery<'_> {
     /// Names the new leader, and compares its copy with the others.
     pub(super) fn explain(
@@ -64,10 +123,7 @@ impl RecordedRecovery<'_> {
         reply: &mut ExplanationDraft,
     ) {
         let outcome = outcome_of(self.index, self.record, self.decision, records);
-        let is_confirmed = outcome.is_some_and(|(_, outcome)| {
-            matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial)
-                && !is_refused(self.recovery.partition, outcome)
-        });
+        let is_confirmed = outcome.is_some_and(|(_, outcome)| is_elected(self.recovery, outcome));
         let (verb, but) = if is_confirmed {
             ("became", "")
         } else {
