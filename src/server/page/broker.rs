@@ -179,7 +179,10 @@ fn answers(
             } } }
             div {
                 dt { "What you need to do" } " "
-                dd { (incident.and_then(|open| open.to_do.as_deref()).unwrap_or("Nothing.")) }
+                dd {
+                    @let to_do = incident.and_then(|open| open.to_do.as_deref());
+                    (super::controls::with_code(to_do.unwrap_or("Nothing.")))
+                }
             }
         }
     }

@@ -172,7 +172,7 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
             },
             (None, Some(open)) => {
                 @if story.reason.is_empty() { (with_controls(&open.done, visitor)) }
-                @if let Some(to_do) = &open.to_do { " " b { (to_do) } }
+                @if let Some(to_do) = &open.to_do { " " b { (super::controls::with_code(to_do)) } }
             },
             (None, None) => {},
         }

@@ -3,8 +3,7 @@
 use maud::{Markup, Render, html};
 
 use crate::server::access::Visitor;
-use tanist_model::change::ChangeCommand;
-use tanist_model::change::ChangeRequest;
+use tanist_model::change::{ChangeCommand, ChangeRequest};
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::Reachability;
 use tanist_model::operator::{DigestPrefix, Reason, RequestBody};

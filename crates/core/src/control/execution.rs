@@ -229,7 +229,9 @@ impl PlanExecution {
         let number = self.next_step()?.number;
         match result.status {
             // The actuator had the step, but has kept it back.
-            StepStatus::NotSent(_) | StepStatus::DryRun => self
+            StepStatus::NotSent(_)
+            | StepStatus::DryRun
+            | StepStatus::Refused(StepRefusal::Stale) => self
                 .timeline
                 .retain(|entry| entry.stage != FailoverStage::Sent(number)),
             StepStatus::Unanswered => {}

@@ -141,7 +141,7 @@ pub enum Recovery {
     Pausing,
     /// The broker works again, but some of its replicas are not in sync.
     CatchingUp,
-    /// The broker has failed as a leader, and its trial has no result yet.
+    /// The broker leads one partition as a trial, which has no result yet.
     OnTrial,
     InSync,
 }

@@ -281,10 +281,9 @@ fn failed_broker<'a>(
     let awaits_proof =
         found.is_none() && snapshot.may_lead(broker).is_suspected() && !has_only_failed_trial;
     let still_lags = is_still_slow_follower(incident, &snapshot.topology);
-    let is_on_trial = record.is_some_and(|record| !record.suspicions.is_empty())
-        && snapshot
-            .outage(broker)
-            .is_some_and(|outage| matches!(outage.phase, Phase::OnTrial(_)));
+    let is_on_trial = snapshot
+        .outage(broker)
+        .is_some_and(|outage| matches!(outage.phase, Phase::OnTrial(_)));
 
     let lasting = found.filter(|finding| !has_returned || can_last_while_answering(finding.kind));
     let recovery = match lasting {
