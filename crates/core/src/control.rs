@@ -33,6 +33,7 @@ mod leader;
 mod leadership_transfer;
 mod node_records;
 mod observations;
+mod outages;
 pub mod planning;
 mod records;
 pub mod requests;

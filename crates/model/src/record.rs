@@ -3,6 +3,7 @@
 mod decision;
 mod leader_fitness;
 mod outcome;
+mod write_outage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,6 +31,7 @@ pub use outcome::{
     FailoverStage, JointFailover, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal,
     StepStatus, TimelineEntry,
 };
+pub use write_outage::{Unseen, WriteOutage};
 
 /// The version of the record format. A node stops at a record that it cannot read.
 pub const RECORD_VERSION: u16 = 11;
@@ -123,6 +125,8 @@ pub enum Body {
     },
     Outcome(Outcome),
     FailedOverTogether(JointFailover),
+    /// Partitions have stopped taking writes, or all take them again.
+    WriteOutage(WriteOutage),
     /// An open request can no longer reach Kafka's controllers, and they remove none of its
     /// replicas.
     RequestEnded {
@@ -294,6 +298,7 @@ impl Body {
             Self::IntentExtended { .. } => "intent extended",
             Self::Outcome(_) => "outcome",
             Self::FailedOverTogether(_) => "failed over together",
+            Self::WriteOutage(_) => "write outage",
             Self::RequestEnded { .. } => "request ended",
             Self::Review(_) => "review",
             Self::Approved { .. } => "approved",

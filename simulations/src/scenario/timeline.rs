@@ -22,7 +22,7 @@ use tanist_model::time::Timestamp;
 use tanist_text::render::formatting::{TopicNames, count_text, join_and, join_commas};
 use tanist_text::render::{
     Style, answer, change_line, change_record, fast_failover, no_review, restart_record,
-    review_lines, sentences,
+    review_lines, sentences, write_outage_text,
 };
 
 /// Longer values, such as lists of replicas, are left out.
@@ -101,6 +101,7 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
                 sentences::transition_text(*broker, transition)
             ),
         ),
+        Body::WriteOutage(outage) => ("outage", format!("{incident}{}", write_outage_text(outage))),
         Body::FailedOverTogether(joint) => (
             "outcome",
             format!("{incident}done by the plan of {}", joint.incident),

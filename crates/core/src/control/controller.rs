@@ -53,6 +53,8 @@ pub struct Controller {
     decoded: Option<Box<Record>>,
     /// When this node received the last record.
     last_record_seen_at: Timestamp,
+    /// When this node last stopped leading, or following a leader.
+    leader_lost_at: Timestamp,
     last_operation: OperationId,
     notifications: NotificationSender,
     /// The effects of the current step.
@@ -76,6 +78,7 @@ impl Controller {
             has_followed: false,
             decoded: None,
             last_record_seen_at: Timestamp(u64::MAX),
+            leader_lost_at: Timestamp(0),
             last_operation: OperationId(0),
             notifications: NotificationSender::default(),
             effects: Vec::new(),
@@ -519,12 +522,21 @@ impl Controller {
             return Changed::Nothing;
         }
 
+        if !matches!(before, NodeRole::Leaderless(_)) {
+            self.leader_lost_at = now.at;
+        }
         self.stop_leading();
         match role {
             NodeRole::Leader(term) => {
                 let all_nodes_were_down = !self.has_followed;
+                let unrecorded = self.leader_lost_at.since(self.last_record_seen_at);
                 let (mut context, _) = self.parts(now);
-                self.leader = Some(Leader::new(&mut context, term, all_nodes_were_down));
+                self.leader = Some(Leader::new(
+                    &mut context,
+                    term,
+                    all_nodes_were_down,
+                    unrecorded,
+                ));
             }
             NodeRole::Follower { .. } => self.has_followed = true,
             NodeRole::Leaderless(_) => {}

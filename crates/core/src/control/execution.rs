@@ -77,7 +77,7 @@ pub(super) struct PlanExecution {
     phase: ExecutionPhase,
     timeline: Vec<TimelineEntry>,
     /// When a node first suspected the broker. The timeline starts here.
-    suspected_at: Timestamp,
+    pub(super) suspected_at: Timestamp,
     /// Whether Tanist cannot replace a failed broker until this plan has ended.
     delays_a_failover: bool,
 }

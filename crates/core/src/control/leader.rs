@@ -23,6 +23,7 @@ use super::failover::review::{PlanContext, request_review_once};
 use super::failover::trial::{judge_brokers, take_back_awaits_metadata};
 use super::leadership_transfer::LeadershipTransfer;
 use super::node_records::missing_records;
+use super::outages::OutageAccounts;
 use super::planning::{NewPlan, RequestSender};
 use super::records::{IncidentRef, RecordWriter};
 use super::requests::changes::answer_repeated;
@@ -34,6 +35,7 @@ use crate::decide::timing::ROUND_INTERVAL;
 use crate::decide::together::awaits_neighbour;
 use tanist_model::chain::ChainHead;
 use tanist_model::change::{ChangeId, ChangeRefusal, ChangeStatus};
+use tanist_model::cost::time_until_shown;
 use tanist_model::ids::{BrokerId, IncidentId, Term};
 use tanist_model::notification::Notification;
 use tanist_model::observation::ProbeRequest;
@@ -76,6 +78,7 @@ pub(super) struct Leader {
     probe_requests: ProbeRequests,
     transfer: LeadershipTransfer,
     alerts: AlertTracker,
+    outages: OutageAccounts,
     lost_replicas: LostReplicas,
     open_requests: OpenRequests,
     requests: Vec<WaitingRequest>,
@@ -105,10 +108,13 @@ pub struct Backlog {
 
 impl Leader {
     /// Starts to lead. If all nodes were down, approvals are no longer valid.
+    ///
+    /// `unrecorded` is how long the last leader went on after its last record.
     pub(super) fn new(
         context: &mut StepContext<'_>,
         term: Term,
         all_nodes_were_down: bool,
+        unrecorded: Duration,
     ) -> Self {
         let now = context.now.at;
         let state = context.state;
@@ -122,6 +128,7 @@ impl Leader {
             probe_requests: ProbeRequests::default(),
             transfer: LeadershipTransfer::default(),
             alerts: AlertTracker::default(),
+            outages: OutageAccounts::take_over(state, now, unrecorded),
             lost_replicas: LostReplicas::default(),
             open_requests: OpenRequests::default(),
             requests: Vec::new(),
@@ -381,6 +388,11 @@ impl Leader {
             context.effects.push(Effect::Warn(warning));
         }
 
+        if let Some(after) = time_until_shown(&execution.plan, &outcome) {
+            self.outages
+                .note_verified(execution.suspected_at.plus(after));
+        }
+
         let memory = self.incidents.entry(id).or_default();
         memory.back_off_after(context.now.at, &execution.plan, &outcome);
         self.write_outcome(context, id, outcome);
@@ -409,7 +421,6 @@ impl Leader {
         let Some(Intent { plan, .. }) = context.state.intents.get(&outcome.plan) else {
             return Vec::new();
         };
-        let first = context.state.incidents.get(&incident);
 
         let mut notes = Vec::new();
         for &broker in plan.also_failed.keys() {
@@ -423,11 +434,9 @@ impl Leader {
                 continue;
             }
 
-            let after = first.and_then(|first| first.cost.joint_time(&other.cost, outcome));
             let note = JointFailover {
                 incident,
                 new_leaders: outcome.successors_of(broker, plan),
-                after,
             };
             notes.push((id, note));
         }
@@ -591,6 +600,7 @@ impl Leader {
             return; // Another node is about to lead.
         }
 
+        self.outages.look(context, snapshot);
         self.write_changes(context, snapshot);
         self.probe_requests.send(context, snapshot);
         if switch_off_fast_failover(context, &mut self.records) {
@@ -668,6 +678,9 @@ impl Leader {
         }
 
         self.forget_ended(context, &found);
+        if !has_waiting_failover {
+            self.outages.write(context, &mut self.records);
+        }
         self.write_alerts(context, snapshot);
         if !has_waiting_failover {
             self.write_node_records(context);

@@ -127,6 +127,11 @@ impl RecordWriter {
         self.batch.is_none() && self.queue.is_empty()
     }
 
+    /// Returns whether the next batch lets a plan run.
+    pub(super) fn has_queued_intent(&self) -> bool {
+        self.queue.iter().any(|queued| is_intent(&queued.body))
+    }
+
     pub(super) fn queue_len(&self) -> usize {
         self.queue.len()
     }

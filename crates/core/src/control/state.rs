@@ -36,7 +36,7 @@ use tanist_model::operator::view::Mode;
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{
     Body, DecidedAction, Decision, Inaction, OLDEST_RECORD_VERSION, Outcome, PauseFile,
-    RECORD_VERSION, Record, Resolution, Withdrawal,
+    RECORD_VERSION, Record, Resolution, Withdrawal, WriteOutage,
 };
 use tanist_model::restart::Restart;
 use tanist_model::review::{CheckedPlan, Review, ReviewOutcome};
@@ -114,6 +114,8 @@ pub struct State {
     pub original_orders: BTreeMap<PartitionId, OriginalPartitionOrder>,
     /// What Tanist remembers about brokers that have failed.
     pub brokers: BTreeMap<BrokerId, BrokerRecord>,
+    /// The last record of each outage that goes on, with its incident and its time.
+    pub write_outages: Vec<(Option<IncidentId>, LogTime, WriteOutage)>,
     /// The active alerts by their keys.
     pub alerts: BTreeMap<String, Notification>,
     /// By broker, the last incident if it is closed and people still have its alert.
@@ -459,6 +461,7 @@ impl State {
                 self.member_stores.insert(*node, store.clone());
             }
             Body::TrioRecovered { by, .. } => self.apply_recovery(record, by),
+            Body::WriteOutage(outage) => self.note_write_outage(record, outage),
             Body::LeaderElected => self.leader_elected_at = record.at,
             Body::LeadershipTransferred { .. }
             | Body::IntentExtended { .. }
@@ -470,6 +473,15 @@ impl State {
         if let Some(id) = record.incident.filter(|id| self.incidents.contains_key(id)) {
             self.update_incident(Some(id), |incident| incident.fail_again(record, finding));
             self.begin_outage(id, finding, record.at);
+        }
+    }
+
+    fn note_write_outage(&mut self, record: &Record, outage: &WriteOutage) {
+        self.write_outages
+            .retain(|(incident, ..)| *incident != record.incident);
+        if outage.ended_ago.is_none() {
+            self.write_outages
+                .push((record.incident, record.at, outage.clone()));
         }
     }
 

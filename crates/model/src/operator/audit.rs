@@ -241,6 +241,7 @@ impl Body {
             | Self::IntentExtended { .. }
             | Self::Outcome(_)
             | Self::FailedOverTogether(_)
+            | Self::WriteOutage(_)
             | Self::Withdrawn { .. }
             | Self::Alert { .. }
             | Self::AlertEnded { .. }

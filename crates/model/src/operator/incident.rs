@@ -17,7 +17,7 @@ use crate::notification::{AlertLevel, Notification};
 use crate::plan::{Origin, Plan};
 use crate::record::{
     Body, DecidedAction, Decision, Inaction, JointFailover, NoPlan, Outcome, OutcomeStatus, Record,
-    Resolution,
+    Resolution, Unseen,
 };
 use crate::time::{Millis, millis};
 
@@ -35,6 +35,8 @@ pub struct IncidentsView {
     #[serde(with = "Millis", rename = "session_timeout_ms")]
     pub session_timeout: Duration,
     pub incidents: Vec<IncidentReport>,
+    /// For how long any partition was blocked, also outside of incidents. `None` if none was.
+    pub writes: Option<WriteStop>,
     /// When people were paged, newest first. This includes outages in which no leader failed.
     pub pages: Vec<PageReport>,
     /// Whether the period has more incidents than one answer can contain.
@@ -134,6 +136,10 @@ pub struct IncidentReport {
     pub response: IncidentResponse,
     /// `None` if no writes depended on the broker.
     pub cost: Option<Cost>,
+    /// The other brokers for which the same partitions have waited.
+    pub other_brokers: BTreeSet<BrokerId>,
+    /// What the cost leaves out.
+    pub unseen: BTreeSet<Unseen>,
     /// What people did, oldest first.
     pub interventions: Vec<Intervention>,
 }
@@ -250,6 +256,8 @@ impl IncidentReport {
             partitions_led: opened.leaders_to_replace(),
             response: response(until_kafka_helped(records)),
             cost: meter.cost(session_timeout),
+            other_brokers: &meter.brokers - &[opened.broker].into(),
+            unseen: meter.unseen,
             interventions: interventions(records),
         })
     }

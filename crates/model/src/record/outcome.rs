@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::fast_failover::OpenRequest;
 use crate::ids::{BrokerId, IncidentId};
 use crate::plan::{Move, Plan, PlanDigest};
-use crate::time::{OptionalMillis, truncate_to_ms};
+use crate::time::truncate_to_ms;
 use crate::topology::PartitionSet;
 
 /// What became of a plan and of each of its steps.
@@ -30,9 +30,6 @@ pub struct JointFailover {
     /// The incident that has the plan, its evidence and its outcome.
     pub incident: IncidentId,
     pub new_leaders: BTreeSet<BrokerId>,
-    /// From this broker's last sign of life until writes worked. `None` if that is not known.
-    #[serde(with = "OptionalMillis", rename = "after_ms")]
-    pub after: Option<Duration>,
 }
 
 impl Outcome {
@@ -73,14 +70,6 @@ impl Outcome {
             .iter()
             .find(is_verified)
             .map(|entry| truncate_to_ms(Duration::from_micros(entry.after_us)))
-    }
-
-    /// Returns whether Kafka has carried out the steps up to this one for all their partitions.
-    pub fn has_applied_all_until(&self, last: u16) -> bool {
-        let mut steps = self.steps.iter().filter(|step| step.step <= last);
-        steps.all(
-            |step| matches!(&step.status, StepStatus::Done { refused, .. } if refused.is_empty()),
-        )
     }
 
     /// Returns the moves of the plan that Kafka has carried out for at least one partition.

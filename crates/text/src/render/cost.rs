@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use tanist_model::checkup::{CLIENT_TIMEOUT, Outage};
 use tanist_model::cost::{Cost, WriteStop};
+use tanist_model::operator::incident::IncidentReport;
+use tanist_model::record::{Unseen, WriteOutage};
 
-use super::formatting::{count_text, duration_text};
+use super::formatting::{count_text, duration_text, join_and};
 
 /// Says for a table how long writes stopped.
 pub fn outage_text(cost: Option<Cost>) -> String {
@@ -15,6 +17,7 @@ pub fn outage_text(cost: Option<Cost>) -> String {
 
     match cost.writes {
         WriteStop::Lasted(time) => duration_text(time),
+        WriteStop::About(time) => format!("about {}", rough_text(time)),
         WriteStop::AtLeast(time) => format!("at least {}", duration_text(time)),
         WriteStop::Ongoing(_) => "still refused".to_owned(),
         WriteStop::Unknown => "not known".to_owned(),
@@ -52,9 +55,43 @@ pub(super) fn kafka_alone_with_source(cost: Option<Cost>) -> String {
 pub(super) fn writes_text(writes: WriteStop) -> String {
     match writes {
         WriteStop::Lasted(time) => format!("writes stopped for {}", duration_text(time)),
+        WriteStop::About(time) => format!("writes stopped for about {}", rough_text(time)),
         WriteStop::AtLeast(time) => format!("writes stopped for at least {}", duration_text(time)),
         WriteStop::Ongoing(_) => "some partitions still refuse acks=all writes".to_owned(),
         WriteStop::Unknown => "it is not known how long writes stopped".to_owned(),
+    }
+}
+
+/// Fractions of a second would promise too much.
+fn rough_text(time: Duration) -> String {
+    let rounded = time.saturating_add(Duration::from_millis(500)).as_secs();
+    duration_text(Duration::from_secs(rounded.max(1)))
+}
+
+/// Words the record of an outage.
+pub fn write_outage_text(outage: &WriteOutage) -> String {
+    let mut subject = count_text(outage.partitions, "partition");
+    if !outage.brokers.is_empty() {
+        subject.push_str(&format!(", waiting for {}", join_and(&outage.brokers)));
+    }
+
+    match outage.length() {
+        WriteStop::Ongoing(time) => format!(
+            "no acks=all writes for {} so far ({subject})",
+            rough_text(time)
+        ),
+        length => format!("{} ({subject})", writes_text(length)),
+    }
+}
+
+fn unseen_text(unseen: Unseen) -> &'static str {
+    match unseen {
+        Unseen::BetweenReadings => "Tanist sees waiting writes only every 5 s",
+        Unseen::Beginning => "Tanist did not see when that began",
+        Unseen::WithoutLeader => "Tanist's leader changed, and the time without one is left out",
+        Unseen::ManyPartitions => {
+            "Tanist cannot see how long brokers take to apply so many changes"
+        }
     }
 }
 
@@ -69,8 +106,24 @@ pub(super) fn approval_text(approval: Duration) -> Option<String> {
 }
 
 /// Returns clauses that say what the time includes, and what it leaves out.
-pub(super) fn cost_notes(cost: &Cost) -> Vec<String> {
+pub(super) fn cost_notes(report: &IncidentReport) -> Vec<String> {
+    let Some(cost) = report.cost else {
+        return Vec::new();
+    };
+
     let mut notes = Vec::from_iter(approval_text(cost.approval));
+    if !report.other_brokers.is_empty() {
+        notes.push(format!(
+            "these partitions also waited for {}",
+            join_and(&report.other_brokers)
+        ));
+    }
+    notes.extend(
+        report
+            .unseen
+            .iter()
+            .map(|unseen| unseen_text(*unseen).to_owned()),
+    );
     if !cost.failbacks.is_zero() {
         notes.push(format!(
             "failbacks caused {} of that time",
@@ -99,21 +152,25 @@ fn connected_clients() -> String {
 }
 
 /// Sums up several failures in sentences. Compares only those for which both times are known.
-pub(super) fn total_text(costs: &[Cost]) -> String {
-    let total = duration_text(costs.iter().map(|cost| cost.writes.recorded()).sum());
-    let mut text = if costs.iter().all(|cost| cost.writes.definite().is_some()) {
-        format!("Writes stopped for {total} in total.")
-    } else {
-        format!("Writes stopped for at least {total} in total.")
+pub(super) fn total_text(total: Option<WriteStop>, costs: &[Cost]) -> String {
+    let lacks_some = costs.iter().any(|cost| cost.writes == WriteStop::Unknown);
+    let mut text = match total {
+        None | Some(WriteStop::Unknown) => "It is not known how long writes stopped.".to_owned(),
+        Some(WriteStop::Lasted(time)) if !lacks_some => {
+            format!("Writes stopped for {} in total.", duration_text(time))
+        }
+        Some(WriteStop::About(time)) if !lacks_some => {
+            format!("Writes stopped for about {} in total.", rough_text(time))
+        }
+        Some(other) => format!(
+            "Writes stopped for at least {} in total.",
+            duration_text(other.recorded())
+        ),
     };
-
     if let Some(approval) = approval_text(costs.iter().map(|cost| cost.approval).sum()) {
         text.push_str(&format!(" {approval}."));
     }
-    if costs
-        .iter()
-        .any(|cost| matches!(cost.writes, WriteStop::Ongoing(_)))
-    {
+    if matches!(total, Some(WriteStop::Ongoing(_))) {
         text.push_str(" Some partitions still refuse acks=all writes.");
     }
 

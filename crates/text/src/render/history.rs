@@ -93,6 +93,7 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
             text!("new diagnosis: {}", sentences::diagnosis(to))
         }
         Body::Decided(decision) => decision_text(decision, names),
+        Body::WriteOutage(outage) => super::write_outage_text(outage).into(),
         Body::FailedOverTogether(joint) => text!(
             "the plan of {} has replaced this broker too",
             joint.incident

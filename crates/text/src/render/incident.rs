@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tanist_model::cost::{Cost, WriteStop, affects_clients, silence_before, time_until_verified};
+use tanist_model::cost::{Cost, WriteStop, silence_before, time_until_shown};
 use tanist_model::finding::{Ballot, Finding};
 use tanist_model::ids::{BrokerId, NodeId, RecordIndex};
 use tanist_model::observation::Reachability;
@@ -156,10 +156,8 @@ pub fn incident_story(
         headline: headline(&report, last_failure),
         problem: capitalized(&sentences::problem(report.kind, report.broker)),
         reason: reason(&report),
-        cost_notes: report
-            .cost
-            .iter()
-            .flat_map(cost_notes)
+        cost_notes: cost_notes(&report)
+            .into_iter()
             .map(|note| full_sentence(&note))
             .collect(),
         stages: outcome
@@ -212,13 +210,7 @@ fn new_leaders_after(failure: &[&Record]) -> Option<Duration> {
         return None;
     }
 
-    let last_step = decision
-        .plan
-        .as_ref()?
-        .steps
-        .iter()
-        .rfind(|step| affects_clients(step))?;
-    let took = time_until_verified(outcome, FailoverStage::Suspected, last_step.number)?;
+    let took = time_until_shown(decision.plan.as_ref()?, outcome)?;
     Some(silence_before(decision) + took)
 }
 
@@ -713,7 +705,13 @@ pub fn totals(view: &IncidentsView) -> String {
         ),
     };
     if failures.is_empty() {
-        return format!("{period}, no leader has failed.{paged}");
+        return match view.writes {
+            None => format!("{period}, no leader has failed.{paged}"),
+            total => format!(
+                "{period}, no leader has failed. {}{paged}",
+                total_text(total, &[])
+            ),
+        };
     }
 
     let times = if failures.len() == 1 {
@@ -724,7 +722,7 @@ pub fn totals(view: &IncidentsView) -> String {
 
     format!(
         "{period}, brokers have failed {times}. {}{paged}",
-        total_text(&failures)
+        total_text(view.writes, &failures)
     )
 }
 

@@ -56,6 +56,7 @@ pub fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
         FindingKind::ClientListenerUnreachable => format!("clients could not connect to {broker}"),
         FindingKind::DiskStalled => format!("the disk of {broker} hung"),
         FindingKind::FollowersCutOff => format!("other brokers did not copy from {broker}"),
+        FindingKind::WritesStuck => format!("writes to {broker} were stuck"),
         FindingKind::SlowFollower => format!("{broker} did not copy from other brokers"),
         FindingKind::ClientWritesStopped => format!("clients had stopped writing to {broker}"),
         FindingKind::MetadataLagging => format!("{broker} lagged in the metadata log"),

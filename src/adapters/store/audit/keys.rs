@@ -68,6 +68,7 @@ impl MentionedIds {
             | Body::IntentExtended { .. }
             | Body::Outcome(_)
             | Body::FailedOverTogether(_)
+            | Body::WriteOutage(_)
             | Body::RequestEnded { .. }
             | Body::Review(_)
             | Body::Approved { .. }

@@ -11,7 +11,7 @@ use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::{IncidentReport, IncidentsView, PageReport};
 use tanist_model::operator::moment::Period;
 use tanist_model::operator::{AuditEntry, OperatorResponse};
-use tanist_model::record::{Body, Record};
+use tanist_model::record::{Body, Record, WriteOutage};
 
 /// How many records of an incident are read. A failover has fewer than ten. Later ones mostly
 /// repeat why Tanist waits.
@@ -26,8 +26,8 @@ impl HistoryReader {
         session_timeout: Duration,
     ) -> Result<OperatorResponse, AuditError> {
         let began = period.from_ms;
-        let kinds =
-            ["alert", "alert_ended", "failed_again"].map(|kind| format!("\"body\":{{\"{kind}\":"));
+        let kinds = ["alert", "alert_ended", "failed_again", "write_outage"]
+            .map(|kind| format!("\"body\":{{\"{kind}\":"));
         let scan = self
             .scan_back(RecordIndex(u64::MAX), &kinds, ScanUntil::WallMs(began))
             .await?;
@@ -84,6 +84,11 @@ impl HistoryReader {
             until_wall_ms: period.to_ms,
             session_timeout,
             incidents,
+            writes: WriteOutage::total(
+                scan.entries.iter().rev().map(|entry| &entry.record),
+                began,
+                period.to_ms.unwrap_or(now_wall_ms).min(now_wall_ms),
+            ),
             pages,
             has_more,
             unknown,

@@ -237,7 +237,12 @@ fn incident_story(
             first.broker,
             count_text(first.partitions_led, "partition")
         ));
-        lines.extend(cost_notes(cost).iter().map(|note| text!("    {note}")));
+        lines.extend(
+            report
+                .iter()
+                .flat_map(cost_notes)
+                .map(|note| text!("    {note}")),
+        );
     }
     for loss in losses {
         lines.push(text!(

@@ -1,0 +1,245 @@
+//! What the leader knows about blocked partitions at one moment.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::control::broker_views::observed_brokers;
+use crate::control::context::StepContext;
+use crate::decide::detect::is_failing;
+use crate::decide::partition_health::FreshFailures;
+use tanist_model::cost::WriteStop;
+use tanist_model::finding::FindingKind;
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::observation::MetadataLagState;
+use tanist_model::operator::impact::{Availability, BrokerTrouble};
+use tanist_model::operator::view::BrokerView;
+use tanist_model::record::{Unseen, WriteOutage};
+use tanist_model::snapshot::Snapshot;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{PartitionWithTopic, Topology};
+
+/// The inputs of the judgement. Collecting them takes no pass over the partitions.
+#[derive(Debug, Clone)]
+pub(super) struct Sighting {
+    pub(super) at: Timestamp,
+    topology: Arc<Topology>,
+    failures: FreshFailures,
+    /// The last sign of life of each broker whose trouble is new in this sighting. An older trouble
+    /// has blocked only what earlier sightings show.
+    failed_at: BTreeMap<BrokerId, Timestamp>,
+    /// Since when partitions wait for their followers, according to their offsets.
+    waits_since: BTreeMap<PartitionId, Timestamp>,
+    incidents: BTreeMap<BrokerId, (IncidentId, FindingKind)>,
+    /// Followers can then be seconds late after an election, which no metadata shows.
+    may_be_throttled: bool,
+}
+
+/// The blocked partitions of one incident, or those of none.
+#[derive(Debug)]
+pub(super) struct Blocked {
+    pub(super) since: Timestamp,
+    /// Without times.
+    pub(super) outage: WriteOutage,
+}
+
+impl Sighting {
+    pub(super) fn new(
+        context: &StepContext<'_>,
+        snapshot: &Snapshot,
+        previous: Option<&Self>,
+    ) -> Self {
+        let now = context.now.at;
+        let readings = context.observations.tracker.readings();
+        let mut waits_since: BTreeMap<_, _> = readings
+            .partitions_that_wait()
+            .map(|waiting| (waiting.id, waiting.since))
+            .collect();
+        for (broker, record) in &snapshot.constraints.brokers {
+            // A trial fails before the regular readings show its wait.
+            if let Some(trial) = record.failed_trial()
+                && let Some(partition) = snapshot.topology.partitions.get(&trial.partition)
+                && partition.leader == Some(*broker)
+                && !trial.is_taken_back
+            {
+                waits_since.insert(
+                    trial.partition,
+                    now.minus(snapshot.taken_at.since(trial.began_at)),
+                );
+            }
+        }
+
+        // Only incidents count. Old metadata makes each controlled shutdown look like a crash.
+        let mut brokers = Vec::new();
+        let mut failed_at = BTreeMap::new();
+        let mut incidents = BTreeMap::new();
+        for mut broker in observed_brokers(snapshot) {
+            let Some((id, incident)) = context.state.incident_of(broker.id) else {
+                continue;
+            };
+
+            let kind = incident.finding.kind;
+            let lacks_clients = kind == FindingKind::ClientWritesStopped
+                && is_failing(&incident.finding, snapshot, &context.options.policy);
+            broker.trouble = if lacks_clients {
+                Some(BrokerTrouble::CutOff)
+            } else {
+                confirmed_trouble(&broker, kind)
+            };
+
+            let is_new = previous
+                .is_none_or(|previous| !previous.failures.troubles.contains_key(&broker.id));
+            if broker.trouble.is_some() && is_new {
+                let lasts = match incident.cost.writes() {
+                    WriteStop::Unknown => incident.cost.time_until(context.log_time),
+                    _ => broker.unreachable_for(),
+                };
+                failed_at.insert(broker.id, now.minus(lasts));
+            }
+            incidents.insert(broker.id, (id, kind));
+            brokers.push(broker);
+        }
+
+        Self {
+            at: now,
+            topology: Arc::clone(&snapshot.topology),
+            failures: FreshFailures::of(&brokers, readings),
+            failed_at,
+            waits_since,
+            incidents,
+            may_be_throttled: !snapshot.throttled_topics.is_empty()
+                || !snapshot.reassigning.is_empty(),
+        }
+    }
+
+    /// Returns whether both show the same blocked partitions.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.topology, &other.topology)
+            && self.failures == other.failures
+            && self.waits_since == other.waits_since
+            && self.incidents == other.incidents
+    }
+
+    /// Judges all partitions. One that waits for several brokers counts in the incident of each.
+    pub(super) fn blocked(&self) -> BTreeMap<Option<IncidentId>, Blocked> {
+        let mut all = BTreeMap::new();
+        for row @ (id, partition, _) in self.topology.partitions_with_topics() {
+            let Some((brokers, is_beyond_help)) = self.awaited_brokers(row) else {
+                continue;
+            };
+
+            let waits_since = self.waits_since.get(id).copied();
+            let since = partition
+                .isr
+                .iter()
+                .filter(|member| brokers.contains(member))
+                .filter_map(|member| self.failed_at.get(member).copied())
+                .chain(waits_since)
+                .fold(self.at, Ord::min);
+
+            let mut incidents: Vec<_> = brokers
+                .iter()
+                .filter_map(|broker| self.incidents.get(broker))
+                .map(|(incident, _)| Some(*incident))
+                .collect();
+            if incidents.is_empty() {
+                incidents.push(None);
+            }
+
+            let is_rough = self.may_be_throttled
+                || brokers
+                    .iter()
+                    .any(|broker| self.shows_only_in_offsets(*broker, waits_since.is_some()));
+            for incident in incidents {
+                let blocked = all.entry(incident).or_insert_with(|| Blocked {
+                    since,
+                    outage: WriteOutage::default(),
+                });
+                blocked.since = blocked.since.min(since);
+                blocked.outage.partitions += 1;
+                blocked.outage.beyond_help += u32::from(is_beyond_help);
+                blocked.outage.brokers.extend(&brokers);
+                if is_rough {
+                    blocked.outage.unseen.insert(Unseen::BetweenReadings);
+                }
+            }
+        }
+        all
+    }
+
+    fn shows_only_in_offsets(&self, broker: BrokerId, writes_wait: bool) -> bool {
+        let lacks_clients = matches!(
+            self.incidents.get(&broker),
+            Some((_, FindingKind::ClientWritesStopped))
+        );
+        lacks_clients || (writes_wait && !self.failures.troubles.contains_key(&broker))
+    }
+
+    /// Returns the brokers for which a partition waits, and whether it has too few that run.
+    /// Returns `None` if it takes writes.
+    fn awaited_brokers(&self, row: PartitionWithTopic<'_>) -> Option<(BTreeSet<BrokerId>, bool)> {
+        let (id, partition, topic) = row;
+        let failures = &self.failures;
+        let outlook = failures.outlook(&self.topology, row);
+
+        // The outlook passes over a crashed follower, because Kafka drops it within seconds.
+        let has_dead_member = partition.isr.iter().any(|member| failures.is_down(*member));
+        if outlook.now.accepts_writes() && !has_dead_member && !self.waits_since.contains_key(id) {
+            return None;
+        }
+
+        // A replica outside of the ISR is missed only if too few others remain.
+        let mut brokers: BTreeSet<BrokerId> = partition
+            .replicas
+            .iter()
+            .copied()
+            .filter(|replica| !failures.is_in_sync(id, partition, *replica))
+            .filter(|replica| partition.isr.contains(replica) || !outlook.settled.accepts_writes())
+            .collect();
+        brokers.extend(failures.not_copying.get(id).into_iter().flatten());
+
+        let runs =
+            |broker: &BrokerId| self.topology.is_active(*broker) && !failures.is_down(*broker);
+        if let Some(leader) = partition.leader {
+            let lacks_followers = self
+                .incidents
+                .get(&leader)
+                .is_some_and(|(_, kind)| kind.lacks_followers());
+            if failures.culprits.leaders.contains(&leader) {
+                brokers.retain(|broker| !runs(broker));
+                brokers.insert(leader);
+            } else if failures.troubles.contains_key(&leader)
+                || lacks_followers
+                || brokers.is_empty()
+            {
+                brokers.insert(leader);
+            }
+        }
+
+        let running = partition
+            .replicas
+            .iter()
+            .filter(|replica| runs(replica))
+            .count();
+        let is_beyond_help = outlook.settled == Availability::NoLeader
+            || running < partition.min_isr(topic).unwrap_or(1);
+        Some((brokers, is_beyond_help))
+    }
+}
+
+/// Returns the trouble of a broker whose incident has a finding of this kind.
+fn confirmed_trouble(broker: &BrokerView, kind: FindingKind) -> Option<BrokerTrouble> {
+    match broker.trouble? {
+        BrokerTrouble::DiskHangs => Some(BrokerTrouble::DiskHangs),
+        _ if !kind.needs_failover() => None,
+        // It follows the metadata log, so it runs again, and copies from other leaders.
+        _ if kind != FindingKind::LeaderUnreachable
+            && broker
+                .observations
+                .values()
+                .all(|seen| seen.metadata_lag == MetadataLagState::CaughtUp) =>
+        {
+            Some(BrokerTrouble::CutOff)
+        }
+        trouble => Some(trouble),
+    }
+}
