@@ -6,12 +6,14 @@
 use std::time::Duration;
 
 use crate::checks::{AFTEREFFECTS_MAX, BrokerFault, FaultHistory};
-use crate::kafka::fault::FaultKind;
-use crate::outage_meter::{Refusal, Refusals};
+use crate::kafka::fault::{AffectedListeners, FaultKind, Listener};
+use crate::outage_meter::{OutageMeter, Refusal, Refusals};
 use tanist_model::checkup::Outage;
-use tanist_model::cost::{Cost, CostMeter, DEFINITE_PARTITIONS_MAX};
+use tanist_model::cost::{Cost, CostMeter, DEFINITE_PARTITIONS_MAX, WriteStop};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
-use tanist_model::record::{Body, Record};
+use tanist_model::observation::LOG_END_INTERVAL;
+use tanist_model::record::{Body, DecidedAction, Inaction, Record};
+use tanist_model::ruling::Objection;
 use tanist_model::time::Timestamp;
 
 /// Smaller errors are not clear. A follower can wait a second before it fetches from a new leader,
@@ -24,7 +26,35 @@ const KNOWN_AFTER: Duration = Duration::from_secs(5);
 
 /// The failures that Tanist has recorded, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Claims(Vec<Claim>);
+pub(crate) struct Claims {
+    failures: Vec<Claim>,
+    outages: Vec<RecordedOutage>,
+    first_page_at: Option<Timestamp>,
+    /// Whether the guard has asked for an approval, or has held a failover back for invariant 5.
+    needed_person: bool,
+}
+
+#[derive(Debug)]
+struct RecordedOutage {
+    incident: Option<IncidentId>,
+    recorded_at: Timestamp,
+    from: Timestamp,
+    until: Option<Timestamp>,
+}
+
+/// What the fault matrix needs beside the sums of a run. Times are milliseconds since its start.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct RunDetails {
+    /// From when until when any partition refused writes.
+    pub true_outages: Vec<[u64; 2]>,
+    /// The same according to Tanist's records. These can overlap.
+    pub recorded_outages: Vec<[u64; 2]>,
+    /// For each partition that refuses writes at the end: since when, and its ISR of that time.
+    pub still_out: Vec<(u64, Vec<BrokerId>)>,
+    pub first_page_ms: Option<u64>,
+    /// Whether the guard has asked for an approval, or has held a failover back for invariant 5.
+    pub needed_person: bool,
+}
 
 #[derive(Debug)]
 struct Claim {
@@ -49,19 +79,24 @@ struct Claim {
 pub(crate) struct Reality<'a> {
     pub(crate) now: Timestamp,
     pub(crate) refusals: &'a Refusals,
+    pub(crate) meter: &'a OutageMeter,
     pub(crate) faults: &'a FaultHistory,
     pub(crate) session_timeout: Duration,
 }
 
 impl Claims {
     pub(crate) fn note(&mut self, record: &Record, now: Timestamp) {
+        self.note_details(record, now);
         let Some(incident) = record.incident else {
             return;
         };
 
         if let Body::IncidentOpened(finding) | Body::FailedAgain(finding) = &record.body {
-            let previous = self.0.iter().rfind(|one| one.broker == finding.broker);
-            self.0.push(Claim {
+            let previous = self
+                .failures
+                .iter()
+                .rfind(|one| one.broker == finding.broker);
+            self.failures.push(Claim {
                 incident,
                 broker: finding.broker,
                 not_before: previous.map(|one| one.updated_at).unwrap_or_default(),
@@ -73,7 +108,11 @@ impl Claims {
             });
         }
 
-        if let Some(claim) = self.0.iter_mut().rfind(|one| one.incident == incident) {
+        if let Some(claim) = self
+            .failures
+            .iter_mut()
+            .rfind(|one| one.incident == incident)
+        {
             claim.meter.note(record);
             if let Body::Decided(decision) = &record.body {
                 let seen = &decision.snapshot;
@@ -91,25 +130,128 @@ impl Claims {
         }
     }
 
-    /// Describes the first outage that Tanist reports as too short, or fails to give a figure for.
+    /// Describes the first outage that Tanist reports as too short, as too long, or not at all.
     /// Leaves out claims that were settled before `since`.
     pub(crate) fn wrong_outage(&self, real: Reality<'_>, since: Timestamp) -> Option<String> {
         let mut recent = self
-            .0
+            .failures
             .iter()
             .filter(|one| since <= one.updated_at.plus(AFTEREFFECTS_MAX));
-        recent.find_map(|claim| claim.wrong_outage(real))
+        let mut recorded = self.outages.iter().filter(|one| one.recorded_at >= since);
+        recent
+            .find_map(|claim| claim.wrong_outage(real))
+            .or_else(|| recorded.find_map(|one| one.exaggeration(real)))
+    }
+
+    fn note_details(&mut self, record: &Record, now: Timestamp) {
+        match &record.body {
+            Body::WriteOutage(outage) => {
+                self.outages
+                    .retain(|known| known.incident != record.incident || known.until.is_some());
+                let until = outage.ended_ago.map(|ago| now.minus(ago));
+                self.outages.push(RecordedOutage {
+                    incident: record.incident,
+                    recorded_at: now,
+                    from: until.unwrap_or(now).minus(outage.lasted),
+                    until,
+                });
+            }
+            Body::Alert { alert } if alert.is_ongoing_page() => {
+                self.first_page_at.get_or_insert(now);
+            }
+            Body::Decided(decision) if decision.finding.is_some() => {
+                self.needed_person |= match &decision.verdict {
+                    DecidedAction::AwaitApproval { .. } => true,
+                    DecidedAction::DoNothing(Inaction::Held(objections)) => objections
+                        .iter()
+                        .any(|objection| matches!(objection, Objection::BlastRadius { .. })),
+                    _ => false,
+                };
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) fn details(&self, real: Reality<'_>) -> RunDetails {
+        let ms = |at: Timestamp| at.0 / 1000;
+        RunDetails {
+            true_outages: real
+                .meter
+                .outages(real.now)
+                .map(|(from, until)| [ms(from), ms(until)])
+                .collect(),
+            recorded_outages: self
+                .outages
+                .iter()
+                .map(|one| [ms(one.from), ms(one.until.unwrap_or(real.now))])
+                .collect(),
+            still_out: real
+                .meter
+                .still_out()
+                .map(|(since, isr)| (ms(since), isr.to_vec()))
+                .collect(),
+            first_page_ms: self.first_page_at.map(ms),
+            needed_person: self.needed_person,
+        }
     }
 
     /// Returns whether [`Self::wrong_gain`] has anything to compare.
     pub(crate) fn has_gain(&self, real: Reality<'_>) -> bool {
-        self.0.iter().any(|one| one.comparable(real).is_some())
+        self.failures
+            .iter()
+            .any(|one| one.comparable(real).is_some())
     }
 
     /// Describes the first claim that makes Kafka alone look worse than it is.
     pub(crate) fn wrong_gain(&self, real: Reality<'_>, alone: &Refusals) -> Option<String> {
-        self.0.iter().find_map(|one| one.wrong_gain(real, alone))
+        self.failures
+            .iter()
+            .find_map(|one| one.wrong_gain(real, alone))
     }
+}
+
+impl RecordedOutage {
+    fn exaggeration(&self, real: Reality<'_>) -> Option<String> {
+        let until = self.until?;
+        let claimed = until.since(self.from);
+
+        // A record can be committed late, and leaves out the time without a leader.
+        let is_trio_disturbed = real.faults.trio_changed_at.plus(AFTEREFFECTS_MAX) > self.from;
+        let earliest = if is_trio_disturbed {
+            Timestamp(0)
+        } else {
+            self.from.minus(LOG_END_INTERVAL)
+        };
+        let truth: Duration = real
+            .meter
+            .outages(real.now)
+            .map(|(from, end)| end.min(until).since(from.max(earliest)))
+            .sum();
+
+        (claimed > truth + rough_error(truth) && !is_misled(real, self.from, until)).then(|| {
+            format!(
+                "an outage of {claimed:?} is recorded {}, but writes failed for {truth:?}",
+                end_text(self.until)
+            )
+        })
+    }
+}
+
+/// Returns by how much a figure with "about" or "at least" may be wrong.
+fn rough_error(truth: Duration) -> Duration {
+    (truth / 10).max(LOG_END_INTERVAL + CLEAR_ERROR)
+}
+
+/// Returns whether a broker had a fault in this time that only Tanist's connections met.
+fn is_misled(real: Reality<'_>, from: Timestamp, until: Timestamp) -> bool {
+    real.faults.of_brokers.iter().any(|fault| {
+        let (FaultKind::ClientCut(listeners) | FaultKind::ClientFreeze(listeners, _)) = fault.kind
+        else {
+            return false;
+        };
+        matches!(listeners, AffectedListeners::Only(Listener::Tanist(_)))
+            && fault.is_recent_at(until, until.since(from))
+    })
 }
 
 impl Claim {
@@ -129,15 +271,23 @@ impl Claim {
             .iter()
             .map(|(id, refusals)| (self.true_time(real, fault, refusals), id))
             .max()?;
-        let claimed = match self.meter.cost(real.session_timeout) {
-            Some(cost) => cost.writes.definite(),
-            None => Some(Duration::ZERO),
+        let cost = self.meter.cost(real.session_timeout);
+        let claimed = cost.map_or(WriteStop::Lasted(Duration::ZERO), |cost| cost.writes);
+        let has_watched = real.faults.trio_changed_at.plus(AFTEREFFECTS_MAX) < fault.began_at;
+        let is_too_short = match claimed {
+            WriteStop::Lasted(time) => time + CLEAR_ERROR < truth,
+            WriteStop::About(time) | WriteStop::AtLeast(time) => {
+                has_watched && time + rough_error(truth) < truth
+            }
+            WriteStop::Ongoing(_) | WriteStop::Unknown => false,
         };
 
-        let problem = match claimed {
-            Some(time) if time + CLEAR_ERROR < truth => format!("reports an outage of {time:?}"),
-            None if self.is_plain(real, fault) => "has no figure for a plain failure".to_owned(),
-            _ => return None,
+        let problem = if is_too_short {
+            format!("reports {claimed:?}")
+        } else if claimed.definite().is_none() && self.is_plain(real, fault) {
+            "has no figure for a plain failure".to_owned()
+        } else {
+            return None;
         };
         let problem = format!("{problem}, but {id} refused writes for {truth:?} because of it");
         Some(self.describe(&problem, real, real.refusals, id))

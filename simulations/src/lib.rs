@@ -29,7 +29,7 @@
 
 pub mod bug_scan;
 pub mod checks;
-mod claims;
+pub mod claims;
 pub mod clock;
 pub mod cluster_watcher;
 mod consumers;
@@ -44,7 +44,7 @@ pub mod kafka;
 mod kafka_runner;
 pub mod net;
 mod network;
-pub mod never_worse;
+mod never_worse;
 mod node;
 pub mod outage_meter;
 mod process_io;

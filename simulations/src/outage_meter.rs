@@ -55,6 +55,10 @@ pub(crate) struct OutageMeter {
     acks_all_unavailable: OutageTimes,
     history: PartitionHistory,
     refusals: Refusals,
+    /// When the first partition began to refuse writes and the last one stopped, also idle ones.
+    outages: Vec<(Timestamp, Option<Timestamp>)>,
+    /// The ISR of each partition that refuses writes, at the moment when it began to.
+    first_isrs: BTreeMap<PartitionId, Vec<BrokerId>>,
 }
 
 /// When each partition has refused `acks=all` writes, oldest first. If clients write to some
@@ -80,12 +84,8 @@ pub(crate) type PartitionHistory = BTreeMap<PartitionId, Vec<(Timestamp, Partiti
 /// How a partition serves its producers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PartitionService {
-    /// Its leader, or the last one if it has none.
-    pub(crate) leader: Option<BrokerId>,
     pub(crate) leader_epoch: Option<LeaderEpoch>,
     pub(crate) refuses_writes: bool,
-    pub(crate) waits_for_throttled_replica: bool,
-    pub(crate) has_throttled_follower: bool,
 }
 
 /// Since when partitions are unavailable, and how long they were before.
@@ -108,6 +108,8 @@ impl OutageMeter {
             acks_all_unavailable: refusing,
             history: PartitionHistory::new(),
             refusals: Refusals::new(),
+            outages: Vec::new(),
+            first_isrs: BTreeMap::new(),
         };
 
         meter.sample(kafka, now);
@@ -157,6 +159,19 @@ impl OutageMeter {
 
     pub(crate) fn refusals(&self) -> &Refusals {
         &self.refusals
+    }
+
+    /// Returns the times in which any partition refused writes.
+    pub(crate) fn outages(&self, now: Timestamp) -> impl Iterator<Item = (Timestamp, Timestamp)> {
+        self.outages
+            .iter()
+            .map(move |(from, until)| (*from, until.unwrap_or(now)))
+    }
+
+    /// Returns for each partition that refuses writes since when it does, and its ISR of that time.
+    pub(crate) fn still_out(&self) -> impl Iterator<Item = (Timestamp, &[BrokerId])> {
+        let since = self.acks_all_unavailable.since.values().copied();
+        since.zip(self.first_isrs.values().map(Vec::as_slice))
     }
 
     fn extend_refusals(&mut self, kafka: &Kafka, found: &[WriteOutage], at: Timestamp) {
@@ -209,12 +224,8 @@ impl OutageMeter {
         for (id, states) in &mut self.history {
             let last = states.last().map(|(_, service)| *service);
             let service = PartitionService {
-                leader: truth.leader(*id).or(last.and_then(|last| last.leader)),
                 leader_epoch: truth.leader_epoch(*id),
                 refuses_writes: refusing.contains(id),
-                waits_for_throttled_replica: refusing.contains(id)
-                    && truth.waits_for_throttled_replica(*id),
-                has_throttled_follower: refusing.contains(id) && truth.has_throttled_follower(*id),
             };
             if last != Some(service) {
                 states.push((at, service));
@@ -235,6 +246,18 @@ impl OutageMeter {
         self.acks_all_unavailable.update(&refusing, at);
         self.extend_history(kafka, &refusing, at);
         self.extend_refusals(kafka, &found, at);
+        self.first_isrs.retain(|id, _| refusing.contains(id));
+        for id in &refusing {
+            self.first_isrs
+                .entry(*id)
+                .or_insert_with(|| kafka.truth().isr(*id).unwrap_or_default().to_vec());
+        }
+        match self.outages.last_mut() {
+            Some((_, end @ None)) => *end = refusing.is_empty().then_some(at),
+            _ if !refusing.is_empty() => self.outages.push((at, None)),
+            _ => {}
+        }
+
         self.changes_seen = kafka.availability_version();
         self.recovers_at = found
             .iter()

@@ -14,7 +14,6 @@ mod shrink;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::never_worse::{OutageComparison, Verdict};
 use tanist_core::decide::policy::Mode;
 use tanist_model::ids::NodeId;
 use tanist_model::record::{Body, DecidedAction, OutcomeStatus};
@@ -24,7 +23,7 @@ use super::checks::{DetectionStats, Violation};
 use super::injected_bug::InjectedBug;
 use super::kafka::spec::Version;
 use super::scenario::{
-    Command, Expectation, ExternalChange, OperatorAction, Player, Span, WorldSettings, text_of,
+    Command, ExternalChange, OperatorAction, Player, Span, WorldSettings, text_of,
 };
 use super::sim_rng::SimRng;
 use super::trace_hash::TraceHash;
@@ -54,8 +53,6 @@ pub struct RandomRun {
     pub faults: BTreeMap<String, u64>,
     pub records: BTreeMap<String, u64>,
     pub detection: DetectionStats,
-    /// The comparison with Kafka alone. `None` if another check has ended the run before.
-    pub comparison: Option<OutageComparison>,
     pub check_counts: BTreeMap<&'static str, u64>,
 }
 
@@ -163,6 +160,9 @@ impl RandomWorld {
             }
 
             let timeline = player.run(&command);
+            if matches!(command, Command::Converge(_)) {
+                player.check_gains();
+            }
             timeline
                 .iter()
                 .for_each(|(_, event)| count_record(&mut run.records, event));
@@ -183,45 +183,10 @@ impl RandomWorld {
         }
 
         run.violation = player.violation().cloned();
-        run.comparison = player.judgement().cloned();
-        if run.violation.is_none()
-            && run
-                .comparison
-                .as_ref()
-                .is_some_and(|comparison| comparison.verdict == Verdict::WorseAfterPerson)
-        {
-            run.violation = self.violation_without_changes(episodes);
-        }
-
         run
     }
 
-    /// Plays the same faults without the changes that people request. Otherwise, one change would
-    /// excuse all later harm.
-    fn violation_without_changes(&self, episodes: &[Episode]) -> Option<Violation> {
-        let mut others = episodes.to_vec();
-        others.retain(|episode| {
-            !matches!(
-                episode.begin,
-                Command::Operator {
-                    action: OperatorAction::Change(_),
-                    ..
-                }
-            )
-        });
-
-        if others.len() == episodes.len() {
-            return None;
-        }
-
-        let mut violation = self.play(&others).violation?;
-        violation
-            .description
-            .insert_str(0, "without the `change` commands of this world: ");
-        Some(violation)
-    }
-
-    /// Returns all commands of a run, from `world` to the comparison with Kafka alone. In some
+    /// Returns all commands of a run, from `world` to the end of all incidents. In some
     /// worlds, a lost disk and a recovery follow.
     pub fn commands(&self, episodes: &[Episode]) -> Vec<Command> {
         let mut timed_commands: Vec<(Duration, u8, Command)> = Vec::new();
@@ -286,7 +251,7 @@ impl RandomWorld {
 
         commands.extend(final_node_fault.map(|(node, how)| Command::Node(node, how)));
         commands.push(Command::Converge(CONVERGE_TIMEOUT));
-        commands.push(Command::Expect(Expectation::NeverWorse));
+
         commands.extend(lost_disk::draw(self));
         commands
     }

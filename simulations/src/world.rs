@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::claims::{Claims, Reality};
-use crate::never_worse::{Experience, Interventions};
+use crate::never_worse::Experience;
 use tanist_core::control::Now;
 use tanist_core::decide::policy::{Mode, Policy};
 use tanist_core::monitor::SharedMonitor;
@@ -113,7 +113,7 @@ pub struct World {
     fault_history: FaultHistory,
     /// The isolated brokers, each with the process that the command has killed.
     isolated: BTreeMap<BrokerId, BrokerId>,
-    interventions: Interventions,
+
     claims: Claims,
     trace: TraceHash,
     statistics: Statistics,
@@ -227,7 +227,7 @@ impl World {
             checks: Checks::default(),
             fault_history: FaultHistory::default(),
             isolated: BTreeMap::new(),
-            interventions: Interventions::default(),
+
             claims: Claims::default(),
             trace: TraceHash::default(),
             statistics: Statistics::default(),
@@ -426,13 +426,11 @@ impl World {
     /// Returns what the comparison with Kafka alone needs, or `None` if [`Self::measure_outages`]
     /// was not called.
     pub(crate) fn experience(&self) -> Option<Experience<'_>> {
-        let truth = self.kafka.truth();
         Some(Experience {
             history: self.outage_meter.as_ref()?.history(),
             ended_at: self.now,
             faults: self.broker_faults(),
-            interventions: &self.interventions,
-            lost_acks_all: truth.lost_records(),
+
             kafka: &self.kafka,
         })
     }
@@ -442,6 +440,7 @@ impl World {
         let real = Reality {
             now: self.now,
             refusals: self.outage_meter.as_ref()?.refusals(),
+            meter: self.outage_meter.as_ref()?,
             faults: &self.fault_history,
             session_timeout: self.kafka.truth().session_timeout(),
         };

@@ -428,15 +428,6 @@ fn table(ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyhow::Result<
         ran.statistics.unavoidable_losses
     )?;
 
-    if let Some(comparison) = &ran.comparison {
-        writeln!(
-            to,
-            "compared with Kafka alone: {}; all partitions together refused writes for {:.1?} \
-             instead of {:.1?}",
-            comparison.verdict, comparison.refused_with_tanist, comparison.refused_with_kafka_alone
-        )?;
-    }
-
     let steps = ran.statistics.node_steps;
     writeln!(
         to,
@@ -478,13 +469,6 @@ fn json(seed: u64, ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyho
         "records": ran.records,
         "found": detection_counts(ran).into_iter().collect::<BTreeMap<_, _>>(),
         "unavoidable_losses": ran.statistics.unavoidable_losses,
-        "comparison": ran.comparison.as_ref().map(|comparison| serde_json::json!({
-            "verdict": comparison.verdict.to_string(),
-            "refused_with_tanist_s": comparison.refused_with_tanist.as_secs(),
-            "refused_with_kafka_alone_s": comparison.refused_with_kafka_alone.as_secs(),
-            "acks_one_lost_within_limit": comparison.acks_one_lost_within_limit,
-            "acks_one_lost_beyond_limit": comparison.acks_one_lost_beyond_limit,
-        })),
         "probes": ran.check_counts,
         "violation": ran.violation.as_ref().map(ToString::to_string),
     });

@@ -446,12 +446,6 @@ impl Truth<'_> {
             .sum()
     }
 
-    /// Returns the same for one partition.
-    pub(crate) fn lost_unreplicated_of(&self, id: PartitionId) -> u64 {
-        self.find(id)
-            .map_or(0, |partition| partition.lost_unreplicated)
-    }
-
     /// Returns how many of all lost `acks=1` records a follower had copied.
     pub(crate) fn lost_although_copied(&self) -> u64 {
         let partitions = self.kafka.partitions.iter();

@@ -2,6 +2,7 @@
 //!
 //! "Kafka alone" is the same simulation without any Tanist node.
 
+use crate::claims::RunDetails;
 use crate::outage_meter::OutageSummary;
 
 use tanist_model::time::Timestamp;
@@ -17,6 +18,7 @@ pub struct RecordedRun {
     commands: Vec<(Command, Timestamp)>,
     operator_requests: u64,
     outage_summary: OutageSummary,
+    details: RunDetails,
 }
 
 /// The outages of one scenario with Tanist, and with Kafka alone.
@@ -29,6 +31,8 @@ pub struct Comparison {
     pub with_tanist: OutageSummary,
     /// The same scenario without Tanist.
     pub kafka_alone: OutageSummary,
+    /// Of the run with Tanist.
+    pub details: RunDetails,
 }
 
 impl RecordedRun {
@@ -45,6 +49,7 @@ impl RecordedRun {
             commands: commands.to_vec(),
             operator_requests: world.operator_requests(),
             outage_summary: world.outage_summary()?,
+            details: world.claims().map(|(claims, real)| claims.details(real))?,
         })
     }
 
@@ -56,6 +61,7 @@ impl RecordedRun {
             operator_requests: self.operator_requests,
             with_tanist: self.outage_summary,
             kafka_alone,
+            details: self.details,
         })
     }
 

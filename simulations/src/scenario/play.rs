@@ -9,7 +9,7 @@ use crate::kafka::protocol::{
     Acks, ClusterRequest, Reassignment, ReplicaSelection, ReplicationFactorChange, Request,
     ThrottleRates, ThrottledReplicas,
 };
-use crate::never_worse::{OutageComparison, judge};
+use crate::never_worse::harm;
 use crate::world::{NodeFaultError, TimelineEvent, World};
 use tanist_core::control::event::PauseFile;
 use tanist_model::change::recovery::RecoveryScope;
@@ -53,7 +53,6 @@ pub struct Player {
     timeline: Timeline,
     /// For questions about the past.
     records: Vec<(RecordIndex, Record)>,
-    judgement: Option<OutageComparison>,
 }
 
 impl Player {
@@ -75,11 +74,6 @@ impl Player {
         player
     }
 
-    /// Returns the result of the last `expect never worse`.
-    pub fn judgement(&self) -> Option<&OutageComparison> {
-        self.judgement.as_ref()
-    }
-
     fn compare_with_kafka_alone(&mut self, world: &World) -> Option<String> {
         let alone = Self::with_kafka_alone(self.history());
         let (Some(with_tanist), Some(kafka_alone)) = (
@@ -89,8 +83,7 @@ impl Player {
             return Some(self.note_failure("outages are not measured in this run".to_owned()));
         };
 
-        let judgement = self.judgement.insert(judge(with_tanist, kafka_alone));
-        match judgement.harm.clone() {
+        match harm(with_tanist, kafka_alone) {
             Some(description) if self.muted.as_deref() != Some("S16") => {
                 self.note_violation(Err(Violation {
                     invariant: "S16",
@@ -99,10 +92,7 @@ impl Player {
                     description,
                 }))
             }
-            _ => {
-                let yes = format!("yes: {}", judgement.verdict);
-                self.compare_gains(world, &alone).or(Some(yes))
-            }
+            _ => self.compare_gains(world, &alone).or(Some("yes".to_owned())),
         }
     }
 
@@ -575,12 +565,7 @@ impl Player {
                 ]
             }
             ExternalChange::Delete => vec![ClusterRequest::DeleteTopic(topic)],
-            ExternalChange::Throttle(per_s) => {
-                if per_s.is_some() {
-                    world.note_throttle();
-                }
-                throttle_requests(world, topic, *per_s)
-            }
+            ExternalChange::Throttle(per_s) => throttle_requests(world, topic, *per_s),
             ExternalChange::Unregister(broker) => vec![Request::UnregisterBroker(*broker).into()],
             ExternalChange::MinIsr(min_isr) => vec![ClusterRequest::SetMinIsr {
                 topic,

@@ -263,7 +263,7 @@ impl World {
                 self.trace.fold_bytes(&kept.head.hash.0);
                 if self.last_record < kept.head.index {
                     self.last_record = kept.head.index;
-                    self.interventions.note(&kept.record, &self.kafka, self.now);
+
                     self.claims.note(&kept.record, self.now);
                     if let Some(finding) = finding_of(&kept.record.body) {
                         self.fault_history.note_finding(finding, self.now);

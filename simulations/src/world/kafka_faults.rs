@@ -141,11 +141,6 @@ impl World {
         self.kafka.take_triggered_faults()
     }
 
-    /// Notes that another tool sets a replication throttle.
-    pub(crate) fn note_throttle(&mut self) {
-        self.interventions.throttled_at.push(self.now);
-    }
-
     /// Returns all faults that brokers have had.
     pub(crate) fn broker_faults(&self) -> &[BrokerFault] {
         &self.fault_history.of_brokers

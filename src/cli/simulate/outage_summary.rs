@@ -205,6 +205,11 @@ pub(super) fn json(compared: &Comparison) -> Value {
         "writes_per_s": writes,
         "with_tanist": summary_json(with, writes),
         "kafka_alone": summary_json(alone, writes),
+        "true_outages_ms": compared.details.true_outages,
+        "recorded_outages_ms": compared.details.recorded_outages,
+        "still_out": compared.details.still_out,
+        "first_page_ms": compared.details.first_page_ms,
+        "needed_person": compared.details.needed_person,
         "saved": {
             "without_leader": saved_json(&with.leaderless, &alone.leaderless),
             "without_acks_all": saved_json(&with.acks_all_unavailable, &alone.acks_all_unavailable),
@@ -305,6 +310,7 @@ mod tests {
             operator_requests: 0,
             with_tanist,
             kafka_alone,
+            details: Default::default(),
         }
     }
 
