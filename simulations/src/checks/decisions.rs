@@ -150,7 +150,10 @@ impl Checks {
         self.check_new_leaders_in_sync(scene, record.written_by, &decision.snapshot, plan)?;
         self.check_chosen_logs(scene, record, &decision.snapshot, plan)?;
         for (broker, kind) in plan.failed_brokers() {
-            self.check_broker_had_fault(scene, record, broker)?;
+            // The leader of a stuck partition can be healthy, but the outage must be real.
+            if kind != FindingKind::WritesStuck || !moves_only_blocked_partitions(scene, plan) {
+                self.check_broker_had_fault(scene, record, broker)?;
+            }
             self.check_majority(
                 scene,
                 record.written_by,
@@ -556,6 +559,15 @@ impl Checks {
 
         Ok(())
     }
+}
+
+fn moves_only_blocked_partitions(scene: Scene<'_>, plan: &Plan) -> bool {
+    let truth = scene.kafka.truth();
+    let blocked: BTreeSet<_> = truth
+        .write_outages(scene.now)
+        .map(|outage| outage.partition)
+        .collect();
+    plan.partitions_in_undo().all(|id| blocked.contains(&id))
 }
 
 /// Counts the valid votes in a snapshot that see this gray failure of a broker, or call it
