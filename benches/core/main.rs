@@ -150,6 +150,7 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
             sent_at,
             log_ends,
             high_watermarks: BTreeMap::new(),
+            withheld: [].into(),
         }));
     }
 

@@ -76,6 +76,7 @@ fn add_traffic(tracker: &mut BrokerTracker, topology: &Topology) {
                     sent_at,
                     log_ends,
                     high_watermarks: BTreeMap::new(),
+                    withheld: [].into(),
                 }),
                 Fact::LogDirs(LogDirsReading {
                     broker,

@@ -241,6 +241,7 @@ impl Network for SimulatedNetwork {
                         sent_at,
                         log_ends,
                         high_watermarks,
+                        withheld: [].into(),
                     })
                 }
                 Answer::LogDirs(dirs) => {

@@ -307,6 +307,9 @@ pub struct OffsetsReading {
     /// Of partitions that the broker leads. All in-sync replicas have the records before this
     /// offset. Empty if only log ends were read.
     pub high_watermarks: BTreeMap<PartitionId, Offset>,
+    /// Partitions whose leader does not tell its high watermark, because that has not reached the
+    /// start of its epoch (KIP-207). No write with `acks=all` has succeeded in that epoch.
+    pub withheld: BTreeSet<PartitionId>,
 }
 
 /// The answer to one request of [`ProbeRequest::FreshLogEnds`].

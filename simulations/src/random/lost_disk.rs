@@ -1,8 +1,5 @@
 //! The end of some random simulations: two brokers die, the disk of a third one fails, and a person
 //! recovers the partitions without a leader.
-//!
-//! It follows the comparison with Kafka alone. No person recovers anything in that run, so Tanist
-//! would look better than it is.
 
 use std::time::Duration;
 

@@ -346,20 +346,25 @@ impl Exchange {
             .await?;
 
         // Log ends are useful without high watermarks, too.
-        let high_watermarks = self
+        let answers = self
             .list_offsets(led, ReplicaSide::HighWatermark, names)
             .await
             .unwrap_or_default();
-        let high_watermarks = high_watermarks
-            .into_iter()
+        let withheld = answers
+            .iter()
+            .filter(|end| end.end_offset == Err(ResponseError::OffsetNotAvailable))
+            .filter_map(|end| names.partition(&end.partition))
+            .collect();
+        let high_watermarks = known_offsets(answers, names)
             .map(|(id, end)| (id, end.offset))
             .collect();
 
         Ok(OffsetsReading {
             broker,
             sent_at,
-            log_ends,
+            log_ends: known_offsets(log_ends, names).collect(),
             high_watermarks,
+            withheld,
         })
     }
 
@@ -509,29 +514,15 @@ impl Exchange {
         partitions: &[PartitionId],
         side: ReplicaSide,
         names: &TopicNames,
-    ) -> Result<BTreeMap<PartitionId, LogEnd>, CallError> {
+    ) -> Result<Vec<EndOffset>, CallError> {
         let partitions: Vec<TopicPartition> = partitions
             .iter()
             .filter_map(|id| names.partition_name(*id).ok())
             .collect();
-        let convert = |end: EndOffset| {
-            let log_end = LogEnd {
-                offset: offset(end.end_offset.ok()?)?,
-                leader_epoch: end.leader_epoch.map(LeaderEpoch),
-            };
-            Some((names.partition(&end.partition)?, log_end))
-        };
 
-        let mut offsets = BTreeMap::new();
+        let mut offsets = Vec::new();
         for chunk in partitions.chunks(PARTITIONS_PER_REQUEST) {
-            offsets.extend(
-                self.open
-                    .end_offsets(chunk, side, self.within)
-                    .await?
-                    .body
-                    .into_iter()
-                    .filter_map(convert),
-            );
+            offsets.extend(self.open.end_offsets(chunk, side, self.within).await?.body);
         }
 
         Ok(offsets)
@@ -765,6 +756,20 @@ fn topic_result(outcomes: Vec<TopicOutcome>) -> Result<TopicOutcome, CallError> 
 fn refused(code: ResponseError, message: Option<String>) -> CallError {
     let message = message.map_or_else(|| code.to_string(), |message| format!("{code}: {message}"));
     CallError::sent(Cause::Kafka(code), message)
+}
+
+/// Leaves out the partitions with an error.
+fn known_offsets(
+    answers: Vec<EndOffset>,
+    names: &TopicNames,
+) -> impl Iterator<Item = (PartitionId, LogEnd)> {
+    answers.into_iter().filter_map(|end| {
+        let log_end = LogEnd {
+            offset: offset(end.end_offset.ok()?)?,
+            leader_epoch: end.leader_epoch.map(LeaderEpoch),
+        };
+        Some((names.partition(&end.partition)?, log_end))
+    })
 }
 
 #[cfg(test)]

@@ -96,6 +96,7 @@ fn observations() -> Vec<Fact> {
             sent_at: NOW,
             log_ends: log_ends.collect(),
             high_watermarks: BTreeMap::new(),
+            withheld: [].into(),
         }
     };
 

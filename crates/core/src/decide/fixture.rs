@@ -96,6 +96,7 @@ pub(crate) fn offsets_reading(
         sent_at,
         log_ends,
         high_watermarks: BTreeMap::new(),
+        withheld: [].into(),
     }
 }
 

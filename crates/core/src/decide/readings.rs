@@ -497,7 +497,7 @@ impl Readings {
 
     fn note_high_watermarks(&mut self, reading: &OffsetsReading, is_regular: bool) {
         if let Some(current) = &self.topology
-            && !reading.high_watermarks.is_empty()
+            && !(reading.high_watermarks.is_empty() && reading.withheld.is_empty())
         {
             self.waiting_writes.entry(reading.broker).or_default().note(
                 reading,

@@ -535,6 +535,7 @@ mod tests {
             sent_at: at(seconds),
             log_ends,
             high_watermarks: BTreeMap::new(),
+            withheld: [].into(),
         };
         monitor.note(&Observation {
             at: at(seconds),

@@ -436,6 +436,7 @@ impl World {
                 sent_at,
                 log_ends,
                 high_watermarks,
+                withheld: [].into(),
             }));
 
             if self.log_dirs_read.insert(broker) {

@@ -245,6 +245,7 @@ fn writes_wait_for_followers_that_stop_copying() {
                 sent_at,
                 log_ends,
                 high_watermarks,
+                withheld: [].into(),
             });
         }
 

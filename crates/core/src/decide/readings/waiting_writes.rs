@@ -107,8 +107,17 @@ pub(in crate::decide) struct UncopiedRecords {
 impl WaitingWrites {
     /// Stores a reading of all partitions of the leader (`is_regular`), or of some.
     pub(super) fn note(&mut self, reading: &OffsetsReading, topology: &Topology, is_regular: bool) {
+        let told = reading
+            .high_watermarks
+            .iter()
+            .map(|(id, offset)| (id, *offset));
+        let withheld = reading
+            .withheld
+            .iter()
+            .filter_map(|id| Some((id, self.withheld_high_watermark(id, reading)?)));
+
         let mut waiting = Vec::new();
-        for (id, &high_watermark) in &reading.high_watermarks {
+        for (id, high_watermark) in told.chain(withheld) {
             let log_end = match reading.log_ends.get(id) {
                 Some(end) if end.offset > high_watermark => end.offset,
                 _ => continue,
@@ -159,6 +168,22 @@ impl WaitingWrites {
         self.0
             .retain(|id, _| !is_regular && !reading.log_ends.contains_key(id));
         self.0.extend(waiting);
+    }
+
+    /// Stands in for a high watermark that a new leader does not tell. It is below the log end, and
+    /// counts as unchanged, because no producer gets an answer meanwhile.
+    fn withheld_high_watermark(
+        &self,
+        id: &PartitionId,
+        reading: &OffsetsReading,
+    ) -> Option<Offset> {
+        let end = reading.log_ends.get(id)?;
+        match self.0.get(id) {
+            Some(known) if known.metadata.map(|(epoch, _)| epoch) == end.leader_epoch => {
+                Some(known.high_watermark)
+            }
+            _ => end.offset.0.checked_sub(1).map(Offset),
+        }
     }
 
     /// Forgets the partitions that the broker no longer leads. If it leads them again, their old

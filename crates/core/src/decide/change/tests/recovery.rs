@@ -75,6 +75,7 @@ impl Trial {
             )]
             .into(),
             high_watermarks: [(ID, offset)].into(),
+            withheld: [].into(),
         }));
 
         trial.change_partition(|partition| partition.isr = [b(1)].into());
