@@ -27,6 +27,7 @@ test: ## runs format, Clippy and `cargo test`, a failover and a change on real K
 
 check: setup scenarios ## adds all scenarios, 100 random worlds, a real language model, Prometheus, all pages, and more on Kafka
 	tests/setup/random_worlds.py $(SIMULATOR) 100 1
+	tests/setup/fault_matrix.py $(SIMULATOR) --only '^calm:'
 	@tests/setup/run.sh check
 
 soak: setup ## runs every case on real clusters, 1,000 random worlds and all injected bugs; takes hours, and continues where it stopped (BUDGET=minutes ONLY=regex)
@@ -55,8 +56,10 @@ scenarios: simulator ## plays all scenarios and compares the output with the fil
 checked:
 	CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --release --target-dir $(TARGET)/checked $(ASSERT)
 
-simulate: scenarios checked ## plays all scenarios and random worlds (SEEDS=1000 MINUTES=10), and compares them with Kafka alone
-	tests/setup/random_worlds.py $(TARGET)/checked/release/tanist $(or $(SEEDS),1000) $(or $(MINUTES),10) BENCHMARKS.md
+simulate: scenarios checked ## plays all scenarios, random worlds (SEEDS=1000 MINUTES=10) and the fault matrix, and writes BENCHMARKS.md
+	tests/setup/random_worlds.py $(TARGET)/checked/release/tanist $(or $(SEEDS),1000) $(or $(MINUTES),10)
+	tests/setup/random_ratio.py $(TARGET)/checked/release/tanist 100 $(or $(MINUTES),10)
+	tests/setup/fault_matrix.py $(TARGET)/checked/release/tanist --publish
 
 injected-bugs: release ## finds out which check reports which injected bug, and writes docs/internals/injected-bugs.md
 	$(TARGET)/release/tanist simulate --injected-bugs simulations --seeds $(or $(SEEDS),40) --report docs/internals/injected-bugs.md

@@ -1,10 +1,9 @@
 #!/usr/bin/env python3
-"""Plays random simulated clusters on all cores: random_worlds.py TANIST SEEDS [MINUTES [PAGE]].
+"""Plays random simulated clusters on all cores: random_worlds.py TANIST SEEDS [MINUTES].
 
 Each seed must keep every invariant. A seed that fails is printed with the command that shortens it.
 Ends with a summary of all worlds.
 The run also fails if all worlds together have too many false alarms, or too many failovers that cost replicas.
-With PAGE, it writes the comparison with Kafka alone into that file.
 """
 
 import collections
@@ -64,33 +63,4 @@ recovered = [run["seed"] for run in runs if "S18" in run["probes"]]
 print(f"recovered partitions: {total('probes')['S18']}; seeds: {recovered}")
 failed |= len(recovered) < seeds // WORLDS_PER_RECOVERY_MAX
 
-# A world also fails if it is worse when it is played again without people's changes.
-compared = [run["comparison"] | ({"verdict": "worse"} if run["violation"] else {}) for run in runs if run["comparison"]]
-verdicts = collections.Counter(comparison["verdict"] for comparison in compared)
-summed = lambda key: sum(comparison[key] for comparison in compared)
-rows = [
-    ("worlds in which Tanist was better", verdicts["better"]),
-    ("equal", verdicts["equal"]),
-    ("worse, because a fault hit a broker after it was rightly elected", verdicts["worse_by_later_fault"]),
-    ("worse, because an elected broker had a fault that Tanist had not found", verdicts["worse_by_hidden_fault"]),
-    ("worse, because a broker that `isolate.command` had killed had to start again", verdicts["worse_by_isolation"]),
-    ("worse, because a replication throttle held a follower back", verdicts["worse_by_throttle"]),
-    ("worse only after a person had changed the cluster through Tanist", verdicts["worse_after_person"]),
-    ("worse for another reason, which fails the check", verdicts["worse"]),
-    ("not compared, because another check failed", len(runs) - len(compared)),
-    ("seconds in which partitions refused writes, with Tanist", summed("refused_with_tanist_s")),
-    ("the same with Kafka alone", summed("refused_with_kafka_alone_s")),
-    ("further `acks=1` records lost within the guard's limit", summed("acks_one_lost_within_limit")),
-    ("further `acks=1` records lost in worlds beyond that limit, after a later fault, an approval or a change", summed("acks_one_lost_beyond_limit")),
-    ("fast failovers that lost a replica in the known race", sum(run["unavoidable_losses"] for run in runs)),
-]
-table = f"| {len(runs):,} worlds with {minutes} min of faults | number |\n| --- | ---: |\n"
-table += "".join(f"| {what} | {number:,} |\n" for what, number in rows)
-print(table)
-for path in sys.argv[4:]:
-    begin, end = "<!-- worlds: written by make simulate -->", "<!-- end of worlds -->"
-    with open(path, encoding="utf-8") as page:
-        before, rest = page.read().split(begin)
-    with open(path, "w", encoding="utf-8") as page:
-        page.write(f"{before}{begin}\n\n{table}\n{end}{rest.split(end)[1]}")
 sys.exit(failed or len(runs) < seeds)

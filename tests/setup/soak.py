@@ -120,6 +120,7 @@ def build():
         Suite("deny", [*MAKE, "deny"]),
         Suite("scenarios", [*MAKE, "--assume-old=simulator", "scenarios"]),
         *sorted(programs),
+        Suite("matrix", ["tests/setup/fault_matrix.py", TARGET / "checked/release/tanist"]),
         Suite("worlds", worlds),
     ]
 
