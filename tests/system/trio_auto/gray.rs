@@ -38,7 +38,7 @@ async fn end(testbed: &Testbed, loaded: LoadedTopic) {
     testbed.end(loaded).await;
 }
 
-fn inject(testbed: &Testbed, text: &str) -> (Fault, Instant) {
+pub(crate) fn inject(testbed: &Testbed, text: &str) -> (Fault, Instant) {
     let fault = text.parse().unwrap();
     let at = testbed.cluster.inject(&fault).unwrap();
     (fault, at)
@@ -46,7 +46,7 @@ fn inject(testbed: &Testbed, text: &str) -> (Fault, Instant) {
 
 /// Also writes as a second producer. The only request of a single one may have reached a follower,
 /// which then seems to work.
-async fn cut_off_followers(testbed: &Testbed, loaded: &LoadedTopic) -> (Fault, Instant) {
+pub(crate) async fn cut_off_followers(testbed: &Testbed, loaded: &LoadedTopic) -> (Fault, Instant) {
     let (fault, at) = inject(testbed, "replication-freeze b1");
     for _ in 0..2 {
         testbed.serves(loaded, Acks::Leader, at).await;

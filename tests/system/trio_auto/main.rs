@@ -33,6 +33,7 @@ mod replicas;
 mod restarts;
 mod rolling;
 mod storage;
+mod stuck;
 mod testbed;
 mod throttle;
 
@@ -55,7 +56,7 @@ macro_rules! case {
     };
 }
 
-/// Gray failures come first, because Tanist does not look for them in the minute after a restart.
+/// Gray failures come first, because Tanist makes no diagnosis of them in the minute after a restart.
 const THREE_BROKERS: Group = Group {
     name: "auto",
     cluster: ClusterOptions::default,
@@ -184,6 +185,10 @@ const THROTTLE: Group = Group {
     )],
     ..THREE_BROKERS
 };
+
+/// No trial may add to the outages that these cases measure.
+const STUCK: Group = Group { name: "stuck", trio: |_| mode_auto().with_setting("act.failback_after", "\"1h\""),
+cases: &[case!(stuck::forgotten_throttle_hides_no_failure), case!(stuck::leader_is_cut_off_after_its_restart), case!(stuck::needed_follower_that_cannot_fetch_is_elected)], ..THREE_BROKERS };
 
 /// The trio has an `isolate.command`.
 const STALLED_DISK: Group = Group {
@@ -343,8 +348,7 @@ fn main() -> ExitCode {
         FAILED_DIRECTORY,
         APPLICATIONS,
         SMALL_DISKS,
-        THROTTLE,
-        STALLED_DISK,
+        THROTTLE, STUCK, STALLED_DISK,
         LONG_HANG,
         HARMLESS,
         FORECASTS,

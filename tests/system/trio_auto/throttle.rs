@@ -23,7 +23,7 @@ pub(crate) async fn demotion_waits_for_a_throttle_below_the_traffic(testbed: &Te
         ..TopicPlan::spread(STAYS, 2, &testbed.cluster.brokers())
     };
     let stays = testbed.load_topic_as_planned(stays).await;
-    set_throttle(testbed, Some("500")).await;
+    set_throttle(testbed, &[MOVED, STAYS], Some("500")).await;
 
     // Tanist needs two readings of the new topics' sizes, and then one of their settings.
     await_forecast(testbed, "kB/s").await;
@@ -72,14 +72,14 @@ pub(crate) async fn demotion_waits_for_a_throttle_below_the_traffic(testbed: &Te
         .await;
     println!("{:?}", status.alerts);
 
-    set_throttle(testbed, None).await;
+    set_throttle(testbed, &[MOVED, STAYS], None).await;
     testbed.serves(&loaded, Acks::All, clock::now()).await;
     testbed.nothing_is_lost(STAYS, stays.load).await;
     testbed.end(loaded).await;
 }
 
 /// Waits until the leader's forecast for a crash of the victim contains a word.
-async fn await_forecast(testbed: &Testbed, word: &str) {
+pub(crate) async fn await_forecast(testbed: &Testbed, word: &str) {
     until(&format!("a forecast with \"{word}\""), async || {
         let leader = u8::try_from(testbed.status(1).await?.leader?.0).unwrap();
         let forecast = testbed
@@ -92,7 +92,7 @@ async fn await_forecast(testbed: &Testbed, word: &str) {
     .await;
 }
 
-async fn set_throttle(testbed: &Testbed, bytes_per_s: Option<&str>) {
+pub(crate) async fn set_throttle(testbed: &Testbed, topics: &[&str], bytes_per_s: Option<&str>) {
     let admin = testbed.cluster.admin_client().await.unwrap();
     for broker in testbed.cluster.brokers() {
         let owner = Configured::Broker(broker.0);
@@ -101,7 +101,7 @@ async fn set_throttle(testbed: &Testbed, bytes_per_s: Option<&str>) {
             .await
             .unwrap();
     }
-    for topic in [MOVED, STAYS] {
+    for &topic in topics {
         let owner = Configured::Topic(topic.to_owned());
         admin
             .set_all(&owner, &THROTTLED_REPLICAS, bytes_per_s.and(Some("*")))

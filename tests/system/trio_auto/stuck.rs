@@ -1,0 +1,83 @@
+//! Partitions that stand still in an untidy cluster. Kafka alone never ends these outages.
+
+use std::time::{Duration, Instant};
+
+use tanist::adapters::clock;
+use tanist_lab::{Acks, BrokerId, Fault, FaultKind};
+use tanist_model::finding::FindingKind;
+use tanist_model::observation::LOG_END_INTERVAL;
+use tanist_model::record::{Body, WriteOutage};
+
+use crate::gray::{cut_off_followers, inject, spread_load};
+use crate::testbed::{LoadedTopic, PATIENCE, Testbed, VICTIM, intents};
+use crate::throttle::{await_forecast, set_throttle};
+
+pub(crate) async fn forgotten_throttle_hides_no_failure(testbed: &Testbed) {
+    let loaded = spread_load(testbed, "forgotten").await;
+    set_throttle(testbed, &["forgotten"], Some("1000000000")).await;
+    await_forecast(testbed, "B/s").await;
+    testbed.await_words(&["risks"], "throttle").await;
+
+    let (cut, at) = cut_off_followers(testbed, &loaded).await;
+    is_cured(testbed, &loaded, at, FindingKind::FollowersCutOff).await;
+
+    set_throttle(testbed, &["forgotten"], None).await;
+    end(testbed, loaded, &[cut]).await;
+}
+
+/// A restart script elects the broker, which its followers cannot reach. Under load, Kafka then
+/// withholds the high watermarks (KIP-207).
+pub(crate) async fn leader_is_cut_off_after_its_restart(testbed: &Testbed) {
+    let loaded = spread_load(testbed, "restarted").await;
+    let stop = Fault::at(FaultKind::Terminate, VICTIM);
+    testbed.cluster.inject(&stop).unwrap();
+    testbed.cluster.await_exit(VICTIM).await.unwrap();
+    testbed.cluster.heal(&stop).unwrap();
+    testbed.cluster.await_ready(VICTIM).await.unwrap();
+    testbed.cluster.await_in_sync("restarted", PATIENCE).await.unwrap();
+
+    let (cut, _) = inject(testbed, "replication-freeze b1");
+    let admin = testbed.cluster.admin_client().await.unwrap();
+    admin.elect_preferred(&loaded.topic).await.unwrap();
+    is_cured(testbed, &loaded, clock::now(), FindingKind::WritesStuck).await;
+
+    end(testbed, loaded, &[cut]).await;
+}
+
+/// Only one pair of brokers is left, so no diagnosis can tell which of the two has failed.
+pub(crate) async fn needed_follower_that_cannot_fetch_is_elected(testbed: &Testbed) {
+    let loaded = spread_load(testbed, "needed").await;
+    let (stop, at) = inject(testbed, "terminate b3");
+    testbed.cluster.await_exit(BrokerId(3)).await.unwrap();
+    testbed.serves(&loaded, Acks::All, at).await;
+
+    let (freeze, at) = inject(testbed, "fetch-freeze b1");
+    is_cured(testbed, &loaded, at, FindingKind::WritesStuck).await;
+
+    end(testbed, loaded, &[freeze, stop]).await;
+}
+
+/// Checks that a plan for this finding ends the outage, and that Tanist reports its true length.
+async fn is_cured(testbed: &Testbed, loaded: &LoadedTopic, at: Instant, kind: FindingKind) {
+    testbed.await_records(1, loaded, "a plan for the finding", |records| {
+        intents(records).into_iter().find(|intent| intent.plan.failed_brokers().any(|(_, found)| found == kind))
+    }).await;
+    let took = testbed.serves(loaded, Acks::All, at).await;
+
+    let reported = testbed.await_records(1, loaded, "the end of the outage", |records| {
+        let records = records.iter().map(|entry| &entry.record);
+        let has_ended = records.clone().any(|record| matches!(&record.body, Body::WriteOutage(outage) if outage.ended_ago.is_some()));
+        if has_ended { WriteOutage::total(records, 0, clock::wall_ms()) } else { None }
+    }).await;
+    println!("{}: writes stopped for {took:?}, reported as {reported:?}", loaded.topic.name);
+
+    // Followers and the probe need a moment to find the new leader.
+    let error_max = LOG_END_INTERVAL + Duration::from_secs(3);
+    assert!(reported.recorded().abs_diff(took) < error_max);
+}
+
+async fn end(testbed: &Testbed, loaded: LoadedTopic, faults: &[Fault]) {
+    for fault in faults { testbed.cluster.heal(fault).unwrap(); }
+    testbed.undo_all().await;
+    testbed.end(loaded).await;
+}
