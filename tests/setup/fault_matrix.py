@@ -47,11 +47,12 @@ PAGE_WITHIN_MS = 30_000
 
 # For each situation: its settings, and its commands with their seconds before the fault.
 SITUATIONS = {
-    "calm": ("", []),
-    "restart": ("", [(40, "terminate b1"), (30, "heal terminate b1"), (10, "elect all")]),
-    "throttle": ("", [(35, "throttle 1000000000")]),
-    "drain": ("brokers=4", [(2, "change drain b3 by alice"), (1, "change approve by alice")]),
-    "acks=1": ("writes-one=500", []),
+    "calm": ("writes=20", []),
+    "restart": ("writes=20", [(40, "terminate b1"), (30, "heal terminate b1"), (10, "elect all")]),
+    "throttle": ("writes=20", [(35, "throttle 1000000000")]),
+    # With these logs, the copies outlast the deadline for stuck partitions.
+    "drain": ("brokers=4 writes=40000", [(100, "expect all serve"), (2, "change drain b3 by alice"), (1, "change approve by alice")]),
+    "acks=1": ("writes=20 writes-one=500", []),
 }
 
 # `lasts_s` is None if the fault is never healed.
@@ -73,7 +74,7 @@ class Cell:
         return f"{self.family}: {', '.join(parts)}"
 
     def scenario(self, seed):
-        settings, before = SITUATIONS.get(self.family, ("", []))
+        settings, before = SITUATIONS.get(self.family, SITUATIONS["calm"])
         events = [(-seconds, command) for seconds, command in before]
         for fault in self.faults:
             command = fault.kind.format(f"b{fault.broker}")
@@ -86,7 +87,7 @@ class Cell:
 
         # With each seed, the fault meets the timers of Kafka and Tanist at another moment.
         start_ms = 35_000 + seed * 1_700 % 15_000 - events[0][0] * 1000
-        lines = [f"world seed={seed} writes=20 version=4.4 failback-after=30s {settings}"]
+        lines = [f"world seed={seed} version=4.4 failback-after=30s {settings}"]
         for at_s, command in events:
             lines += [f"until {start_ms + at_s * 1000}ms", command]
         lines.append(f"until {start_ms + (self.faults[-1].at_s + PLAYED_FOR_S) * 1000}ms")

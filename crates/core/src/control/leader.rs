@@ -424,7 +424,7 @@ impl Leader {
 
         let mut notes = Vec::new();
         for &broker in plan.also_failed.keys() {
-            let Some((id, other)) = context.state.incident_of(broker) else {
+            let Some((id, _)) = context.state.incident_of(broker) else {
                 continue;
             };
             let is_replaced = outcome

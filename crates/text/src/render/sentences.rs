@@ -83,7 +83,7 @@ pub(super) fn gray_remedy(kind: FindingKind, broker: BrokerId) -> Option<Text> {
             )
         }
         FindingKind::WritesStuck => {
-            format!("Check the network between {broker} and its followers, and their disks")
+            text!("Check the network between {broker} and its followers, and their disks")
         }
         FindingKind::SlowFollower => {
             text!("Check the disks of {broker}, and its network to the other brokers")

@@ -13,7 +13,6 @@ use crate::decide::detect::detect_broker;
 use crate::decide::forecast::topic_counts;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
 use crate::decide::timing::{FENCED_WITHIN, PERSISTENT_AFTER};
-use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::observation::{ProbeError, ProbeKind};
