@@ -51,7 +51,7 @@ SITUATIONS = {
     "restart": ("writes=20", [(40, "terminate b1"), (30, "heal terminate b1"), (10, "elect all")]),
     "throttle": ("writes=20", [(35, "throttle 1000000000")]),
     # With these logs, the copies outlast the deadline for stuck partitions.
-    "drain": ("brokers=4 writes=40000", [(100, "expect all serve"), (2, "change drain b3 by alice"), (1, "change approve by alice")]),
+    "drain": ("brokers=6 writes=40000", [(100, "expect all serve"), (2, "change drain b3 by alice"), (1, "change approve by alice")]),
     "acks=1": ("writes=20 writes-one=500", []),
 }
 

@@ -124,6 +124,8 @@ pub struct CostMeter {
     silence: Option<Duration>,
     left_clients_waiting: bool,
     has_led: bool,
+    /// Whether Kafka had replaced the broker before Tanist looked, or Tanist had no recent metadata.
+    may_have_hurt_unseen: bool,
     /// Whether one of its partitions needs more than its leader for a write.
     needs_followers: bool,
 
@@ -210,7 +212,11 @@ impl CostMeter {
     /// `session_timeout` is Kafka's `broker.session.timeout.ms`.
     pub fn cost(&self, session_timeout: Duration) -> Option<Cost> {
         let writes = self.writes();
-        if writes == WriteStop::Unknown && !self.has_led && !self.has_acted {
+        if writes == WriteStop::Unknown
+            && !self.has_led
+            && !self.has_acted
+            && !self.may_have_hurt_unseen
+        {
             return None;
         }
 
@@ -241,7 +247,7 @@ impl CostMeter {
         }
 
         // A broker that lagged before it stopped may have a hung disk, or may be fenced already.
-        if self.lagged_since.is_some() {
+        if self.lagged_since.is_some() || self.writes() == WriteStop::Unknown {
             return None;
         }
 
@@ -312,6 +318,10 @@ impl CostMeter {
         self.note_finding(finding, at);
         if self.silence.is_none() {
             self.silence = Some(silence_before(decision));
+            let load = decision.snapshot.loads.get(&finding.broker);
+            self.may_have_hurt_unseen = decision.snapshot.may_lead_unseen(finding.broker)
+                || load.is_some_and(|load| load.replicas > 0 && load.shared_isrs == 0);
+
             let mut partitions = decision.snapshot.topology.partitions_with_topics();
             self.needs_followers = partitions.any(|(_, partition, topic)| {
                 partition.leader == Some(finding.broker)

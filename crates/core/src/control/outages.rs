@@ -18,7 +18,7 @@ use tanist_model::cost::DEFINITE_PARTITIONS_MAX;
 use tanist_model::ids::IncidentId;
 use tanist_model::observation::LOG_END_INTERVAL;
 use tanist_model::record::{Body, Unseen, WriteOutage};
-use tanist_model::snapshot::Snapshot;
+use tanist_model::snapshot::{MissingData, Snapshot};
 use tanist_model::time::{Timestamp, truncate_to_ms};
 
 /// The regular metadata shows a change within this time.
@@ -80,7 +80,8 @@ impl OutageAccounts {
 
     /// Notes what the cluster looks like now. Must be called in each decision round.
     pub(super) fn look(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
-        if context.topology().is_none() {
+        // A new leader can have metadata from before a failover that has long ended the outage.
+        if self.newest.is_none() && snapshot.missing.contains(&MissingData::Topology) {
             return;
         }
 
@@ -210,9 +211,9 @@ impl OutageAccounts {
                 .unwrap_or_default(),
         );
 
-        let may_be_older = self.watched_since.is_none_or(|first| {
-            at.since(first) < SETTLES_WITHIN && (is_from_offsets || since <= first)
-        });
+        let may_be_older = self
+            .watched_since
+            .is_none_or(|first| at.since(first) < SETTLES_WITHIN && is_from_offsets);
         if may_be_older && !self.open.contains_key(&incident) {
             seen.unseen.insert(Unseen::Beginning);
         }
@@ -251,7 +252,8 @@ impl Account {
             .find(|(known, ..)| *known == incident)
         {
             None if incident.is_some() => quiet_for >= SHOWN_WITHIN,
-            None => quiet_for >= PERSISTENT_AFTER,
+            // By then, a stuck partition has an incident.
+            None => quiet_for >= 2 * PERSISTENT_AFTER,
             Some((_, recorded_at, recorded)) => {
                 let has_changed = recorded.brokers != self.outage.brokers
                     || (recorded.beyond_help == 0 && self.outage.beyond_help > 0);

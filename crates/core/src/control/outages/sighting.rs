@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::control::broker_views::observed_brokers;
 use crate::control::context::StepContext;
 use crate::decide::detect::is_failing;
 use crate::decide::partition_health::FreshFailures;
+use crate::decide::timing::FENCED_WITHIN;
 use tanist_model::cost::WriteStop;
-use tanist_model::finding::FindingKind;
+use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
-use tanist_model::observation::MetadataLagState;
+use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::operator::impact::{Availability, BrokerTrouble};
 use tanist_model::operator::view::BrokerView;
 use tanist_model::record::{Unseen, WriteOutage};
@@ -24,6 +26,8 @@ pub(super) struct Sighting {
     pub(super) at: Timestamp,
     topology: Arc<Topology>,
     failures: FreshFailures,
+    /// The brokers with a trouble, also if their clients still write.
+    troubled: BTreeSet<BrokerId>,
     /// The last sign of life of each broker whose trouble is new in this sighting. An older trouble
     /// has blocked only what earlier sightings show.
     failed_at: BTreeMap<BrokerId, Timestamp>,
@@ -70,6 +74,7 @@ impl Sighting {
 
         // Only incidents count. Old metadata makes each controlled shutdown look like a crash.
         let mut brokers = Vec::new();
+        let mut troubled = BTreeSet::new();
         let mut failed_at = BTreeMap::new();
         let mut incidents = BTreeMap::new();
         for mut broker in observed_brokers(snapshot) {
@@ -78,20 +83,34 @@ impl Sighting {
             };
 
             let kind = incident.finding.kind;
-            let lacks_clients = kind == FindingKind::ClientWritesStopped
-                && is_failing(&incident.finding, snapshot, &context.options.policy);
-            broker.trouble = if lacks_clients {
-                Some(BrokerTrouble::CutOff)
-            } else {
-                confirmed_trouble(&broker, kind)
-            };
+            let trouble = confirmed_trouble(&broker, &incident.finding, context, snapshot);
+            let is_new = previous.is_none_or(|previous| !previous.troubled.contains(&broker.id));
+            if trouble.is_some() {
+                troubled.insert(broker.id);
+            }
 
-            let is_new = previous
+            // If its partitions still gain records, only Tanist cannot reach it.
+            let seen = snapshot
+                .reports
+                .values()
+                .filter_map(|received| received.report.brokers.get(&broker.id));
+            let has_clients = trouble == Some(BrokerTrouble::CutOff)
+                && seen
+                    .clone()
+                    .any(|own| matches!(own.client_traffic, ClientTraffic::Active(_)));
+            broker.trouble = if has_clients { None } else { trouble };
+
+            let has_begun = previous
                 .is_none_or(|previous| !previous.failures.troubles.contains_key(&broker.id));
-            if broker.trouble.is_some() && is_new {
+            if broker.trouble.is_some() && has_begun {
+                let silence = silent_for(broker.id, snapshot);
                 let lasts = match incident.cost.writes() {
-                    WriteStop::Unknown => incident.cost.time_until(context.log_time),
-                    _ => broker.unreachable_for(),
+                    _ if !is_new => seen
+                        .map(|own| own.metadata_lag.stalled_for)
+                        .max()
+                        .unwrap_or_default(),
+                    WriteStop::Unknown => incident.cost.time_until(context.log_time).max(silence),
+                    _ => broker.unreachable_for().max(silence),
                 };
                 failed_at.insert(broker.id, now.minus(lasts));
             }
@@ -103,6 +122,7 @@ impl Sighting {
             at: now,
             topology: Arc::clone(&snapshot.topology),
             failures: FreshFailures::of(&brokers, readings),
+            troubled,
             failed_at,
             waits_since,
             incidents,
@@ -115,6 +135,7 @@ impl Sighting {
     pub(super) fn is_like(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.topology, &other.topology)
             && self.failures == other.failures
+            && self.troubled == other.troubled
             && self.waits_since == other.waits_since
             && self.incidents == other.incidents
     }
@@ -148,7 +169,7 @@ impl Sighting {
             let is_rough = self.may_be_throttled
                 || brokers
                     .iter()
-                    .any(|broker| self.shows_only_in_offsets(*broker, waits_since.is_some()));
+                    .any(|broker| self.has_only_rough_signs(*broker, waits_since.is_some()));
             for incident in incidents {
                 let blocked = all.entry(incident).or_insert_with(|| Blocked {
                     since,
@@ -166,12 +187,15 @@ impl Sighting {
         all
     }
 
-    fn shows_only_in_offsets(&self, broker: BrokerId, writes_wait: bool) -> bool {
-        let lacks_clients = matches!(
+    fn has_only_rough_signs(&self, broker: BrokerId, writes_wait: bool) -> bool {
+        let is_found_late = matches!(
             self.incidents.get(&broker),
-            Some((_, FindingKind::ClientWritesStopped))
+            Some((
+                _,
+                FindingKind::ClientWritesStopped | FindingKind::MetadataLagging
+            ))
         );
-        lacks_clients || (writes_wait && !self.failures.troubles.contains_key(&broker))
+        is_found_late || (writes_wait && !self.failures.troubles.contains_key(&broker))
     }
 
     /// Returns the brokers for which a partition waits, and whether it has too few that run.
@@ -226,9 +250,47 @@ impl Sighting {
     }
 }
 
-/// Returns the trouble of a broker whose incident has a finding of this kind.
-fn confirmed_trouble(broker: &BrokerView, kind: FindingKind) -> Option<BrokerTrouble> {
+/// Returns the time since the last answer of a broker that has timed out, and otherwise zero.
+fn silent_for(broker: BrokerId, snapshot: &Snapshot) -> Duration {
+    snapshot
+        .reports
+        .values()
+        .filter_map(|received| {
+            let seen = received.report.brokers.get(&broker)?;
+            let silent_for = seen.silent_for?.saturating_add(received.age);
+            (seen.reachability == Reachability::TimedOut).then_some(silent_for)
+        })
+        .min()
+        .unwrap_or_default()
+}
+
+/// Returns the trouble of a broker whose incident has this finding.
+fn confirmed_trouble(
+    broker: &BrokerView,
+    finding: &Finding,
+    context: &StepContext<'_>,
+    snapshot: &Snapshot,
+) -> Option<BrokerTrouble> {
+    let kind = finding.kind;
+    if kind == FindingKind::ClientWritesStopped
+        && is_failing(finding, snapshot, &context.options.policy)
+    {
+        return Some(BrokerTrouble::CutOff);
+    }
+
+    // A broker that reaches the controllers again is active a moment before its lag is seen to end.
+    let unfenced_at = context
+        .observations
+        .tracker
+        .readings()
+        .unfenced_at
+        .get(&broker.id);
+    let is_just_unfenced = unfenced_at.is_some_and(|at| context.now.at.since(*at) < FENCED_WITHIN);
+
     match broker.trouble? {
+        BrokerTrouble::DiskHangs if kind == FindingKind::MetadataLagging && is_just_unfenced => {
+            None
+        }
         BrokerTrouble::DiskHangs => Some(BrokerTrouble::DiskHangs),
         _ if !kind.needs_failover() => None,
         // It follows the metadata log, so it runs again, and copies from other leaders.
