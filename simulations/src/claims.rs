@@ -358,7 +358,9 @@ impl Claim {
             }
         };
 
+        // For partitions that lacked replicas, Tanist claims no gain.
         let is_comparable = cost.writes.definite().is_some()
+            && cost.beyond_help == 0
             && self.not_before <= fault.began_at
             && is_only_fault(real, fault, fault.began_at, until);
         is_comparable.then_some((fault, cost))
