@@ -200,6 +200,8 @@ fn continue_change(
     } else if change.plan.request.is_recovery() || just_failed(round).is_empty() {
         // A failed broker is the reason for a recovery.
         StopCopies::None
+    } else if has_first_failure(round) {
+        StopCopies::All
     } else {
         StopCopies::OfFailedBrokers
     };
@@ -291,6 +293,17 @@ fn just_failed(round: &DecisionContext<'_, '_>) -> BTreeSet<BrokerId> {
         .map(|finding| finding.broker)
         .filter(|broker| failed_ago(round, *broker) < WAIT_AFTER_FAILURE)
         .collect()
+}
+
+/// Returns whether a broker has just become unreachable, and is not one that keeps failing.
+///
+/// All copies stop then. Those that went on would use up a throttle that another tool has set for
+/// all replicas. Followers then stall for 30 s in each partition that gets a new leader epoch.
+fn has_first_failure(round: &DecisionContext<'_, '_>) -> bool {
+    failures(round.step.state).any(|incident| {
+        incident.failure_count() <= 1
+            && failed_ago(round, incident.finding.broker) < WAIT_AFTER_FAILURE
+    })
 }
 
 /// Returns whether a copy keeps its partition from getting a failover, or goes to a failed broker.
