@@ -90,6 +90,8 @@ pub struct Readings {
     throttled_fetches: BTreeMap<BrokerId, throttles::ThrottledFetches>,
     /// The most bytes per second that the logs of one broker have recently gained, and when.
     peak_traffic: Option<(u64, Timestamp)>,
+    /// When a topic last lost a tight throttle. Older offsets can still show its effect.
+    throttle_eased_at: Timestamp,
     /// The release that each broker ran when it last answered.
     pub releases: BTreeMap<BrokerId, KafkaRelease>,
     /// When this node last saw each broker become active. Brokers that were active from the start
@@ -211,6 +213,20 @@ impl Readings {
 
     /// Stores an observation about the cluster. Ignores observations about connections.
     pub fn note(&mut self, observation: &Observation) {
+        let throttled = match observation.fact {
+            Fact::TopicSettings { .. } | Fact::BrokerSettings { .. } => {
+                self.tightly_throttled_topics()
+            }
+            _ => BTreeSet::new(),
+        };
+
+        self.store(observation);
+        if !throttled.is_empty() && !throttled.is_subset(&self.tightly_throttled_topics()) {
+            self.throttle_eased_at = observation.at;
+        }
+    }
+
+    fn store(&mut self, observation: &Observation) {
         match &observation.fact {
             Fact::Topology(reading) => self.note_topology(reading),
             Fact::Quorum(reading) => self.note_quorum(reading),

@@ -32,8 +32,9 @@ impl Readings {
 
         self.partitions_that_wait()
             .filter(move |waiting| waiting.confirmed_at.since(waiting.since) >= still_min)
-            // A new leader epoch or a smaller ISR may be just about to end the wait.
+            // A new leader epoch, a smaller ISR or a lifted throttle may be about to end the wait.
             .filter(|waiting| waiting.confirmed_at.since(waiting.unchanged_since) >= STOPPED_AFTER)
+            .filter(|waiting| waiting.confirmed_at.since(self.throttle_eased_at) >= STOPPED_AFTER)
             .map(|waiting| {
                 let cures = self.cures(&waiting);
                 (waiting, cures)
@@ -60,15 +61,14 @@ impl Readings {
             .topology()
             .and_then(|topology| topology.topics.get(&id.topic));
         let working = partition.isr.len().saturating_sub(followers.len());
-        let are_enough = working > 1
-            && partition
-                .min_isr(topic)
-                .is_none_or(|min_isr| working >= min_isr);
+        let are_enough = partition
+            .min_isr(topic)
+            .is_none_or(|min_isr| working >= min_isr);
 
         match followers.as_slice() {
-            [only] if are_enough => vec![Cure::RemoveFromIsr(*only)],
-            // Kafka will drop them.
-            _ if are_enough => Vec::new(),
+            [only] if are_enough && working > 1 => vec![Cure::RemoveFromIsr(*only)],
+            // Kafka will drop them, and an election could restart its wait for all but one.
+            [_, _, ..] if are_enough => Vec::new(),
             _ if self.elected_while_stuck.contains_key(id) => Vec::new(),
             _ => followers.iter().copied().map(Cure::Elect).collect(),
         }
