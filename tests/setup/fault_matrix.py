@@ -42,6 +42,8 @@ MIN_ISR = 2
 PLAYED_FOR_S = 90
 WORSE_BY_S = 1
 READING_INTERVAL_MS = 5_000
+# A wait counts after one reading and 3 s of samples, so Tanist may not see a shorter outage at all.
+SEEN_AFTER_MS = READING_INTERVAL_MS + 3_000
 # Kafka's replica.lag.time.max.ms. A later page comes too late for a clean election.
 PAGE_WITHIN_MS = 30_000
 
@@ -142,7 +144,8 @@ def wrong_account(summary):
     true, recorded = summary["true_outages_ms"], merged(summary["recorded_outages_ms"])
     for start, end in merged(true + recorded):
         truth, claim = (sum(to - since for since, to in spans if start <= since <= end) for spans in (true, recorded))
-        if abs(truth - claim) > max(truth / 10, READING_INTERVAL_MS):
+        is_visible = claim > 0 or truth > SEEN_AFTER_MS
+        if is_visible and abs(truth - claim) > max(truth / 10, READING_INTERVAL_MS):
             return f"{truth / 1000:.1f} s from {start / 1000:.1f} s on are reported as {claim / 1000:.1f} s"
     return None
 
