@@ -164,9 +164,9 @@ fn stalled_followers(readings: &Readings) -> BTreeMap<BrokerId, PartitionSet> {
 
 fn stuck_by_cure(readings: &Readings) -> Vec<(Cure, PartitionSet)> {
     let mut stuck: BTreeMap<Cure, Vec<PartitionId>> = BTreeMap::new();
-    for (waiting, cures) in readings.stuck_partitions() {
+    for (id, cures) in readings.cures_by_partition() {
         for cure in cures {
-            stuck.entry(cure).or_default().push(waiting.id);
+            stuck.entry(cure).or_default().push(id);
         }
     }
 
