@@ -681,6 +681,8 @@ mod tests {
                         recovery is done. Replace disks only afterwards: Kafka can elect an empty replica, which
                         erases all copies.
               does    elects the best copy (an unclean election): b3 for 1 partition
+              then    Clients can read orders-0. Writes with acks=all work again as soon as enough replicas are
+                        in sync.
               copies  orders-0: b3 (epoch 1, log end 5000) is the best and loses nothing; b2 (epoch 1, log end
                         1000) would lose at least 4000 records
               missing b1 is down, so Tanist cannot compare its copy of orders-0.
@@ -704,6 +706,8 @@ mod tests {
                         erases all copies.
               does    elects the best copy (an unclean election): b3 for 1 partition
                       removes the replica on b1 from orders-0, because b1 is not registered
+              then    Clients can read orders-0. Writes with acks=all work again as soon as enough replicas are
+                        in sync.
               copies  orders-0: b3 (epoch 1, log end 5000) is the best and loses at least 1 record; b2 (epoch 1,
                         log end 1000) would lose at least 4001 records
               missing b1 is not registered, so Tanist cannot compare its copy of orders-0.
@@ -732,6 +736,8 @@ mod tests {
               does    elects the best copy (an unclean election): b3 for 1 partition
                       removes the replica on b1 from __consumer_offsets-0, only if it turns out that b1 is not
                         registered
+              then    Clients can read __consumer_offsets-0. Writes with acks=all work again as soon as enough
+                        replicas are in sync.
               copies  __consumer_offsets-0: b3 (epoch 1, log end 5000) is the best and loses an unknown number
                         of records; b2 (epoch 1, log end 1000) would lose at least 4000 records
               missing b1 is down or not registered, so Tanist cannot compare its copy of __consumer_offsets-0.
@@ -774,6 +780,8 @@ mod tests {
                         recovery is done. Replace disks only afterwards: Kafka can elect an empty replica, which
                         erases all copies.
               does    elects the best copy (an unclean election): b3 for 1000 partitions
+              then    Clients can read 1000 partitions (orders-0..999). Writes with acks=all work again as soon
+                        as enough replicas are in sync.
               copies  orders-900: b3 (epoch 1, log end 5000) is the best and loses at least 500 records; b2
                         (epoch 1, log end 1000) would lose at least 4500 records
                       orders-800: b3 (epoch 1, log end 5000) is the best and loses at least 20 records; b2

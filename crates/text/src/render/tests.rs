@@ -175,8 +175,7 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
     asks(
         "inc-4",
         expect![[r#"
-            inc-4: b1 has crashed; Tanist's plan was carried out; the new leaders showed after 210 ms; writes stopped for
-              at least 451 ms; the broker is healthy and leads its partitions again
+            inc-4: b1 has crashed; Tanist's plan was carried out; the broker is healthy and leads its partitions again
               2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
                 n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it is not
                   known yet whether it follows the metadata log
@@ -211,8 +210,7 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
         "b3 at 03:35",
         expect![[r#"
             inc-10: b3 does not respond; Tanist did not act: Tanist is paused; 2 brokers are unreachable at once, and the
-              limit is 1: check the network first; some partitions still refuse acks=all writes; the incident is still
-              open
+              limit is 1: check the network first; the incident is still open
               2026-11-22 03:31:00.000 b3 does not respond (BrokerUnresponsive); it led 4 partitions (record 10)
                 n1 timed out for 1.24 s, n2 timed out for 1.24 s, n3 timed out for 1.24 s; it is 3 records behind in the
                   metadata log; no client writes to its partitions; 2 brokers are unreachable at once
@@ -222,8 +220,7 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
                 and the limit is 1: check the network first (record 12)
               2026-11-22 03:32:00.001 page: clients cannot reach the leader of 4 partitions: b3 does not respond. Tanist
                 does not act: Tanist is paused. Start b3 again, or replace it. (record 13)
-            inc-4: b1 has crashed; Tanist's plan was carried out; the new leaders showed after 210 ms; writes stopped for
-              at least 451 ms; the broker is healthy and leads its partitions again
+            inc-4: b1 has crashed; Tanist's plan was carried out; the broker is healthy and leads its partitions again
               2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
                 n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it is not
                   known yet whether it follows the metadata log
@@ -266,16 +263,16 @@ fn short_answers_have_at_most_ten_lines() {
 
     expect![[r#"
         inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
-          impact: the new leaders showed after 210 ms; writes stopped for at least 451 ms; b1 led 4 partitions
+          impact: the new leaders showed after 210 ms; it is not known how long writes stopped; b1 led 4 partitions
           new leaders: b2 and b3
-          Kafka alone: about 8.90 s (calculated)
+          Kafka alone: not known
           ended at 2026-11-22 03:20:00 UTC: the broker is healthy and leads its partitions again
         Details: tanist why inc-4 --details
 
         inc-10, since 2026-11-22 03:30:59 UTC: b3 does not respond
-          impact: some partitions still refuse acks=all writes; b3 led 4 partitions
+          impact: it is not known how long writes stopped; b3 led 4 partitions
             clients that were connected to a silent broker can wait longer, until their own timeout (by default up to 60 s)
-          Kafka alone: about 8.90 s (calculated)
+          Kafka alone: not known
           now: Tanist is paused; 2 brokers are unreachable at once, and the limit is 1: check the network first
           not ended yet; to see how b3 is now: tanist status
         inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
@@ -309,10 +306,22 @@ fn short_answers_have_at_most_ten_lines() {
 
 #[test]
 fn why_calculates_with_the_session_timeout_of_the_cluster() {
+    let mut records = history();
+    let (_, record) = records
+        .iter_mut()
+        .find(|(_, record)| matches!(record.body, Body::IncidentReclassified { .. }))
+        .unwrap();
+    record.body = Body::WriteOutage(tanist_model::record::WriteOutage {
+        lasted: Duration::from_millis(210),
+        ended_ago: Some(Duration::ZERO),
+        partitions: 4,
+        ..Default::default()
+    });
+
     let told = |timeout| {
         super::why(
             &"inc-4".parse().unwrap(),
-            &history(),
+            &records,
             ReadFrom::START,
             timeout,
         )

@@ -32,8 +32,7 @@ fn audit_list_has_one_row_per_record() {
             4       2026-11-22 03:12:07  inc-4   -       b1 is unreachable (LeaderUnreachable); it led 4 partitions
             5       2026-11-22 03:12:07  inc-4   Tanist  Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4
                                                          partitions; elect b2 for orders-7 and b3 for orders-0..2
-            6       2026-11-22 03:12:07  inc-4   -       new diagnosis: b1 has crashed (BrokerCrashed); it leads 4
-                                                         partitions now
+            6       2026-11-22 03:12:07  inc-4   -       new diagnosis: b1 has crashed (BrokerCrashed)
             7       2026-11-22 03:12:07  inc-4   Tanist  plan 5e5e5e5e5e5e: done and verified
             8       2026-11-22 03:20:00  inc-4   Tanist  incident closed: the broker is healthy and leads its partitions
                                                          again

@@ -30,7 +30,8 @@ fn status_shows_incidents_before_tables() {
     shows(
         &OperatorResponse::Status(Box::new(status())),
         expect![[r#"
-            clients can use all partitions; 2 of 3 brokers reachable, 1 open incident, 1 alert (03:32:00 UTC)
+            it is unknown whether clients can use the partitions of b1; 2 of 3 brokers reachable, 1 open incident, 1 alert
+              (03:32:00 UTC)
 
             Open incidents
               inc-4: b1 has crashed; Tanist would have acted, but the mode is observe: tanist plan show 5e5e5e5e5e5e (open
