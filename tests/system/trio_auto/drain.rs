@@ -222,8 +222,14 @@ pub(crate) async fn broker_is_drained_although_leading_nodes_die(testbed: &Testb
     println!("return: clients: {:?}", loaded.load.stats());
     assert_eq!(partitions_on_victim(testbed, &loaded).await, PARTITIONS);
 
-for intent in intents(&testbed.records(1, &loaded).await) { assert_eq!(intent.plan.failed_brokers().next(), None, "copies are no failure"); }
-testbed.end(loaded).await;
+    for intent in intents(&testbed.records(1, &loaded).await) {
+        assert_eq!(
+            intent.plan.failed_brokers().next(),
+            None,
+            "copies are no failure"
+        );
+    }
+    testbed.end(loaded).await;
 }
 
 /// Moves the replicas back. The leading node dies when the first batch is copied and the second one

@@ -187,8 +187,16 @@ const THROTTLE: Group = Group {
 };
 
 /// No trial may add to the outages that these cases measure.
-const STUCK: Group = Group { name: "stuck", trio: |_| mode_auto().with_setting("act.failback_after", "\"1h\""),
-cases: &[case!(stuck::forgotten_throttle_hides_no_failure), case!(stuck::leader_is_cut_off_after_its_restart), case!(stuck::needed_follower_that_cannot_fetch_is_elected)], ..THREE_BROKERS };
+const STUCK: Group = Group {
+    name: "stuck",
+    trio: |_| mode_auto().with_setting("act.failback_after", "\"1h\""),
+    cases: &[
+        case!(stuck::forgotten_throttle_hides_no_failure),
+        case!(stuck::leader_is_cut_off_after_its_restart),
+        case!(stuck::needed_follower_that_cannot_fetch_is_elected),
+    ],
+    ..THREE_BROKERS
+};
 
 /// The trio has an `isolate.command`.
 const STALLED_DISK: Group = Group {
@@ -348,7 +356,9 @@ fn main() -> ExitCode {
         FAILED_DIRECTORY,
         APPLICATIONS,
         SMALL_DISKS,
-        THROTTLE, STUCK, STALLED_DISK,
+        THROTTLE,
+        STUCK,
+        STALLED_DISK,
         LONG_HANG,
         HARMLESS,
         FORECASTS,

@@ -34,7 +34,11 @@ pub(crate) async fn leader_is_cut_off_after_its_restart(testbed: &Testbed) {
     testbed.cluster.await_exit(VICTIM).await.unwrap();
     testbed.cluster.heal(&stop).unwrap();
     testbed.cluster.await_ready(VICTIM).await.unwrap();
-    testbed.cluster.await_in_sync("restarted", PATIENCE).await.unwrap();
+    testbed
+        .cluster
+        .await_in_sync("restarted", PATIENCE)
+        .await
+        .unwrap();
 
     let (cut, _) = inject(testbed, "replication-freeze b1");
     let admin = testbed.cluster.admin_client().await.unwrap();
@@ -59,9 +63,13 @@ pub(crate) async fn needed_follower_that_cannot_fetch_is_elected(testbed: &Testb
 
 /// Checks that a plan for this finding ends the outage, and that Tanist reports its true length.
 async fn is_cured(testbed: &Testbed, loaded: &LoadedTopic, at: Instant, kind: FindingKind) {
-    testbed.await_records(1, loaded, "a plan for the finding", |records| {
-        intents(records).into_iter().find(|intent| intent.plan.failed_brokers().any(|(_, found)| found == kind))
-    }).await;
+    testbed
+        .await_records(1, loaded, "a plan for the finding", |records| {
+            intents(records)
+                .into_iter()
+                .find(|intent| intent.plan.failed_brokers().any(|(_, found)| found == kind))
+        })
+        .await;
     let took = testbed.serves(loaded, Acks::All, at).await;
 
     let reported = testbed.await_records(1, loaded, "the end of the outage", |records| {
@@ -69,7 +77,10 @@ async fn is_cured(testbed: &Testbed, loaded: &LoadedTopic, at: Instant, kind: Fi
         let has_ended = records.clone().any(|record| matches!(&record.body, Body::WriteOutage(outage) if outage.ended_ago.is_some()));
         if has_ended { WriteOutage::total(records, 0, clock::wall_ms()) } else { None }
     }).await;
-    println!("{}: writes stopped for {took:?}, reported as {reported:?}", loaded.topic.name);
+    println!(
+        "{}: writes stopped for {took:?}, reported as {reported:?}",
+        loaded.topic.name
+    );
 
     // Followers and the probe need a moment to find the new leader.
     let error_max = LOG_END_INTERVAL + Duration::from_secs(3);
@@ -77,7 +88,9 @@ async fn is_cured(testbed: &Testbed, loaded: &LoadedTopic, at: Instant, kind: Fi
 }
 
 async fn end(testbed: &Testbed, loaded: LoadedTopic, faults: &[Fault]) {
-    for fault in faults { testbed.cluster.heal(fault).unwrap(); }
+    for fault in faults {
+        testbed.cluster.heal(fault).unwrap();
+    }
     testbed.undo_all().await;
     testbed.end(loaded).await;
 }

@@ -45,49 +45,71 @@ impl Readings {
     }
 
     /// Returns what can end the wait of each stuck partition, and of those that wait behind it.
-///
-/// A broker reads no further request of a producer while one waits. So the leader's other
-/// partitions look idle, and would become stuck one after the other, 15 s each. They count too if
-/// they depend on the same followers, and these have copied nothing of them since.
-pub(in crate::decide) fn cures_by_partition(&self) -> BTreeMap<PartitionId, Vec<Cure>> {
-    let mut all = BTreeMap::new();
-    let mut stalled_since = BTreeMap::new();
-    for (waiting, cures) in self.stuck_partitions() {
-        if !cures.is_empty() {
-            for follower in &waiting.followers { stalled_since.insert((waiting.partition.leader, *follower), waiting.since); }
+    ///
+    /// A broker reads no further request of a producer while one waits. So the leader's other
+    /// partitions look idle, and would become stuck one after the other, 15 s each. They count too if
+    /// they depend on the same followers, and these have copied nothing of them since.
+    pub(in crate::decide) fn cures_by_partition(&self) -> BTreeMap<PartitionId, Vec<Cure>> {
+        let mut all = BTreeMap::new();
+        let mut stalled_since = BTreeMap::new();
+        for (waiting, cures) in self.stuck_partitions() {
+            if !cures.is_empty() {
+                for follower in &waiting.followers {
+                    stalled_since.insert((waiting.partition.leader, *follower), waiting.since);
+                }
+            }
+            all.insert(waiting.id, cures);
         }
-        all.insert(waiting.id, cures);
+
+        let Some(topology) = self.topology() else {
+            return all;
+        };
+        if stalled_since.is_empty() {
+            return all;
+        }
+
+        for (id, partition) in &topology.partitions {
+            let followers: Vec<BrokerId> = partition
+                .isr
+                .iter()
+                .copied()
+                .filter(|follower| {
+                    let since = stalled_since.get(&(partition.leader, *follower));
+                    since.is_some_and(|since| self.has_stood_still(*follower, id, *since))
+                })
+                .collect();
+            if !followers.is_empty()
+                && partition
+                    .leader
+                    .is_some_and(|leader| self.has_stood_still_briefly(leader, id))
+            {
+                all.entry(*id)
+                    .or_insert_with(|| self.cures(id, partition, &followers));
+            }
+        }
+        all
     }
 
-    let Some(topology) = self.topology() else { return all; };
-    if stalled_since.is_empty() { return all; }
-
-    for (id, partition) in &topology.partitions {
-        let followers: Vec<BrokerId> = partition.isr.iter().copied().filter(|follower| {
-            let since = stalled_since.get(&(partition.leader, *follower));
-            since.is_some_and(|since| self.has_stood_still(*follower, id, *since))
-        }).collect();
-        if !followers.is_empty() && partition.leader.is_some_and(|leader| self.has_stood_still_briefly(leader, id)) {
-            all.entry(*id).or_insert_with(|| self.cures(id, partition, &followers));
-        }
+    /// Returns whether a log has not grown since the first reading after this time.
+    fn has_stood_still(&self, broker: BrokerId, id: &PartitionId, since: Timestamp) -> bool {
+        let Some(own) = self.log_ends.get(&broker) else {
+            return false;
+        };
+        own.get(id)
+            .zip(own.still_for(id))
+            .is_some_and(|((_, read_at), still_for)| {
+                read_at.minus(still_for) <= since.plus(LOG_END_INTERVAL)
+            })
     }
-    all
-}
 
-/// Returns whether a log has not grown since the first reading after this time.
-fn has_stood_still(&self, broker: BrokerId, id: &PartitionId, since: Timestamp) -> bool {
-    let Some(own) = self.log_ends.get(&broker) else { return false; };
-    own.get(id).zip(own.still_for(id)).is_some_and(|((_, read_at), still_for)| read_at.minus(still_for) <= since.plus(LOG_END_INTERVAL))
-}
+    /// A leader's log that still grows has producers with acks=1, whose records no vote has counted.
+    fn has_stood_still_briefly(&self, leader: BrokerId, id: &PartitionId) -> bool {
+        let still_for = self.log_ends.get(&leader).and_then(|own| own.still_for(id));
+        still_for.is_some_and(|still_for| still_for >= STOPPED_AFTER)
+    }
 
-/// A leader's log that still grows has producers with acks=1, whose records no vote has counted.
-fn has_stood_still_briefly(&self, leader: BrokerId, id: &PartitionId) -> bool {
-    let still_for = self.log_ends.get(&leader).and_then(|own| own.still_for(id));
-    still_for.is_some_and(|still_for| still_for >= STOPPED_AFTER)
-}
-
-fn cures(&self, id: &PartitionId, partition: &Partition, followers: &[BrokerId]) -> Vec<Cure> {
-// A follower that only tries to join the ISR can neither lead nor be taken out.
+    fn cures(&self, id: &PartitionId, partition: &Partition, followers: &[BrokerId]) -> Vec<Cure> {
+        // A follower that only tries to join the ISR can neither lead nor be taken out.
         if followers
             .iter()
             .any(|follower| !partition.isr.contains(follower))

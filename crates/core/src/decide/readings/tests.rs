@@ -306,8 +306,17 @@ fn read_p0(readings: &mut Readings, seconds: u64, ends: [u64; 3], high_watermark
     let id = partition(0);
     let known = readings.topology().unwrap().partitions[&id].clone();
     for (broker, offset) in [1, 2, 3].map(BrokerId).into_iter().zip(ends) {
-        let end = LogEnd { offset: Offset(offset), leader_epoch: Some(known.leader_epoch) };
-        let mut reading = OffsetsReading { broker, sent_at: at(1000 * seconds), log_ends: [(id, end)].into(), high_watermarks: [].into(), withheld: [].into() };
+        let end = LogEnd {
+            offset: Offset(offset),
+            leader_epoch: Some(known.leader_epoch),
+        };
+        let mut reading = OffsetsReading {
+            broker,
+            sent_at: at(1000 * seconds),
+            log_ends: [(id, end)].into(),
+            high_watermarks: [].into(),
+            withheld: [].into(),
+        };
         match high_watermark {
             _ if known.leader != Some(broker) => {}
             Some(offset) => reading.high_watermarks = [(id, Offset(offset))].into(),
@@ -322,9 +331,14 @@ fn cures_after(min_isr: u8, ends: [u64; 3], high_watermarks: &[Option<u64>]) -> 
     let cluster = PLAIN.replace("min 2", &format!("min {min_isr}"));
     let mut readings = Readings::default();
     readings.note_topology(&topology_reading(&cluster, at(0)));
-    for (turn, high_watermark) in (0..).zip(high_watermarks) { read_p0(&mut readings, 5 * turn, ends, *high_watermark); }
+    for (turn, high_watermark) in (0..).zip(high_watermarks) {
+        read_p0(&mut readings, 5 * turn, ends, *high_watermark);
+    }
 
-    readings.stuck_partitions().flat_map(|(_, cures)| cures).collect()
+    readings
+        .stuck_partitions()
+        .flat_map(|(_, cures)| cures)
+        .collect()
 }
 
 #[test]
@@ -332,15 +346,28 @@ fn stuck_partition_gets_the_cure_that_its_logs_show() {
     let [b2, b3] = [2, 3].map(BrokerId);
     let still = [Some(100); 4];
 
-    assert_eq!(cures_after(2, [110, 100, 100], &still), [Cure::Elect(b2), Cure::Elect(b3)]);
-    assert_eq!(cures_after(2, [110, 110, 100], &still), [Cure::RemoveFromIsr(b3)]);
+    assert_eq!(
+        cures_after(2, [110, 100, 100], &still),
+        [Cure::Elect(b2), Cure::Elect(b3)]
+    );
+    assert_eq!(
+        cures_after(2, [110, 110, 100], &still),
+        [Cure::RemoveFromIsr(b3)]
+    );
     assert_eq!(cures_after(3, [110, 110, 100], &still), [Cure::Elect(b3)]);
 }
 
 #[test]
 fn slow_or_briefly_waiting_partition_is_not_stuck() {
     assert_eq!(cures_after(2, [110, 100, 100], &[Some(100); 3]), []);
-    assert_eq!(cures_after(2, [110, 100, 100], &[98, 98, 99, 99, 99, 100, 100].map(Some)), []);
+    assert_eq!(
+        cures_after(
+            2,
+            [110, 100, 100],
+            &[98, 98, 99, 99, 99, 100, 100].map(Some)
+        ),
+        []
+    );
 }
 
 #[test]
