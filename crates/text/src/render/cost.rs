@@ -90,7 +90,7 @@ fn unseen_text(unseen: Unseen) -> &'static str {
         Unseen::Beginning => "Tanist did not see when that began",
         Unseen::WithoutLeader => "Tanist's leader changed, and the time without one is left out",
         Unseen::ManyPartitions => {
-            "Tanist cannot see how long brokers take to apply so many changes"
+            "Tanist cannot see when the brokers have applied a large failover"
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Finds partitions that have stood still for so long that Tanist acts without a diagnosis.
+//! Finds stuck partitions, on which Tanist acts without a diagnosis.
 //!
 //! If too few followers copy, Kafka drops them from the ISR after `replica.lag.time.max.ms`. From
 //! then on, no clean election can help. So all reasons for patience end after half of that time.
