@@ -204,25 +204,27 @@ fn still_for(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>) -> Opt
     Some(read_at.since(grew_at))
 }
 
+/// Judges each partition by its longest log. A shorter one also grows while it catches up, and its
+/// last reading stays if its replica is removed or its broker fails.
 fn summarize_growth(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>) -> ClientTraffic {
-    // The entries are sorted by partition, so `dedup` removes partitions that grew on several
-    // replicas.
-    let mut grew: Vec<PartitionId> = replicas
-        .iter()
-        .filter(|(_, replica)| replica.growth == Growth::Grew)
-        .map(|((partition, _), _)| *partition)
-        .collect();
-    grew.dedup();
+    let mut longest: BTreeMap<PartitionId, &ReplicaGrowth> = BTreeMap::new();
+    for ((partition, _), replica) in replicas {
+        if replica.growth != Growth::NotCompared {
+            let known = longest.entry(*partition).or_insert(replica);
+            *known = std::cmp::max_by_key(*known, replica, |log| {
+                (log.end.leader_epoch, log.end.offset, log.sent_at)
+            });
+        }
+    }
 
-    if !grew.is_empty() {
-        ClientTraffic::Active(u32::try_from(grew.len()).unwrap_or(u32::MAX))
-    } else if replicas
+    match longest
         .values()
-        .any(|replica| replica.growth == Growth::Unchanged)
+        .filter(|log| log.growth == Growth::Grew)
+        .count()
     {
-        ClientTraffic::None
-    } else {
-        ClientTraffic::Unknown
+        0 if longest.is_empty() => ClientTraffic::Unknown,
+        0 => ClientTraffic::None,
+        grew => ClientTraffic::Active(u32::try_from(grew).unwrap_or(u32::MAX)),
     }
 }
 
