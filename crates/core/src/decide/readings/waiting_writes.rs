@@ -33,9 +33,10 @@ pub struct WaitingPartition<'a> {
     pub high_watermark: Offset,
     /// When the high watermark was read last.
     pub confirmed_at: Timestamp,
-    /// The records that the leader has added since the high watermark stopped. 0 if its log has
-    /// stopped too.
+    /// The records that the leader has added since the high watermark stopped.
     pub added_records: u64,
+    /// When a reading last showed more of them.
+    pub grew_at: Timestamp,
 }
 
 /// Names a single follower for the partitions whose log ends blame none, if its failure explains
@@ -239,22 +240,14 @@ impl WaitingWrites {
                     unchanged_since: write.unchanged_since,
                     high_watermark: write.high_watermark,
                     confirmed_at: write.confirmed_at,
-                    added_records: write.added_records(),
+                    added_records: write.log_end.0.saturating_sub(write.first_log_end.0),
+                    grew_at: write.grew_at,
                 })
             })
     }
 }
 
 impl WaitingWrite {
-    fn added_records(&self) -> u64 {
-        let still_grows = self.confirmed_at.since(self.grew_at) < COPIED_WITHIN;
-        if still_grows {
-            self.log_end.0.saturating_sub(self.first_log_end.0)
-        } else {
-            0
-        }
-    }
-
     fn is_lacked_at(&self, log_end: Option<(LogEnd, Timestamp)>) -> bool {
         log_end.is_none_or(|(end, _)| end.offset <= self.high_watermark)
     }

@@ -463,8 +463,13 @@ fn share_rack(one: BrokerId, other: BrokerId, readings: &Readings) -> bool {
 /// Returns the parts of the evidence whose change the other nodes should learn at once.
 fn votes(
     evidence: &BTreeMap<BrokerId, GrayEvidence>,
-) -> impl Iterator<Item = (BrokerId, FindingKind, bool)> {
-    evidence
-        .iter()
-        .map(|(broker, evidence)| (*broker, evidence.kind, evidence.is_certain))
+) -> impl Iterator<Item = (BrokerId, FindingKind, bool, bool)> {
+    evidence.iter().map(|(broker, evidence)| {
+        (
+            *broker,
+            evidence.kind,
+            evidence.is_certain,
+            evidence.is_overdue,
+        )
+    })
 }

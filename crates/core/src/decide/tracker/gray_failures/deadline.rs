@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 
 use super::BrokerSigns;
-use super::rules::{GrayEvidence, acks_one_records};
+use super::rules::{GrayEvidence, records_in_growing_logs};
 use crate::decide::readings::{Readings, WaitingPartition};
-use crate::decide::timing::STOPPED_AFTER;
+use crate::decide::timing::{COPIED_WITHIN, STOPPED_AFTER};
 use tanist_model::copying::Cure;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::BrokerId;
+use tanist_model::observation::LOG_END_INTERVAL;
 
 /// Marks the diagnoses that stuck partitions support as overdue, and adds a vote where there is no
 /// diagnosis.
@@ -33,7 +34,8 @@ pub(super) fn add_votes(
         match (known.kind, kind) {
             (FindingKind::FollowersCutOff, FindingKind::WritesStuck)
             | (FindingKind::SlowFollower, FindingKind::SlowFollower) => {
-                known.is_overdue = vote.is_overdue
+                known.is_overdue = vote.is_overdue;
+                known.acks_one_records = known.acks_one_records.max(vote.acks_one_records);
             }
             // An election comes first, because Kafka drops a slow follower by itself.
             (FindingKind::SlowFollower | FindingKind::ClientWritesStopped, _) => *known = vote,
@@ -96,9 +98,13 @@ fn vote_on(
         partitions: partitions.len(),
         is_certain: false,
         is_overdue: !is_throttled && readings.stuck_deadline().is_some(),
-        // Only an election deletes records.
+        // Only an election deletes records. By now, producers with acks=all have long sent their
+        // one request, so any growth counts.
         acks_one_records: if kind == FindingKind::WritesStuck {
-            acks_one_records(partitions.iter())
+            records_in_growing_logs(
+                partitions.iter(),
+                LOG_END_INTERVAL.saturating_sub(COPIED_WITHIN),
+            )
         } else {
             0
         },

@@ -288,27 +288,31 @@ fn followers_cut_off(
     }
 
     let is_due = is_certain || now.since(since) >= PROOF_AWAITED_FOR;
+    let added_records = records_in_growing_logs(led.iter().copied(), COPIED_WITHIN);
     let evidence = GrayEvidence {
         kind: FindingKind::FollowersCutOff,
         since,
         partitions: led.len(),
         is_certain,
         is_overdue: false,
-        acks_one_records: acks_one_records(led.iter().copied()),
+        acks_one_records: if added_records > WAITING_RECORDS_MAX {
+            added_records
+        } else {
+            0
+        },
     };
     (followers.len() >= 2 && !is_copied && is_due).then_some(evidence)
 }
 
-/// Returns how many records producers with acks=1 keep adding to these partitions of one leader.
-pub(super) fn acks_one_records<'a>(led: impl Iterator<Item = &'a WaitingPartition<'a>>) -> u64 {
-    let added_records = led
+/// Returns how many uncopied records one leader has added to those of its logs that have grown
+/// within this time.
+pub(super) fn records_in_growing_logs<'a>(
+    led: impl Iterator<Item = &'a WaitingPartition<'a>>,
+    within: Duration,
+) -> u64 {
+    led.filter(|waiting| waiting.confirmed_at.since(waiting.grew_at) < within)
         .map(|waiting| waiting.added_records)
-        .fold(0, u64::saturating_add);
-    if added_records > WAITING_RECORDS_MAX {
-        added_records
-    } else {
-        0
-    }
+        .fold(0, u64::saturating_add)
 }
 
 /// Returns the leaders from which a follower has copied records after this time.
