@@ -238,7 +238,7 @@ impl GrayFailures {
             }
         }
 
-        evidence.extend(rules::replication_failures(now, readings, |waiting| {
+        evidence.extend(rules::replication_failures(readings, |waiting| {
             self.partition_settled_at(waiting, signs, readings)
         }));
 
@@ -317,10 +317,10 @@ impl GrayFailures {
         // Writes with acks=all also stop while a follower is disturbed.
         let disturbed_until = followers_of(leader, readings)
             .into_iter()
-            .filter_map(|follower| self.broker_settled_at(follower, signs, readings))
+            .filter_map(|follower| self.broker_settled_at(follower, signs))
             .fold(leads_since, Ord::max);
 
-        let settled_at = self.broker_settled_at(leader, signs, readings)?;
+        let settled_at = self.broker_settled_at(leader, signs)?;
         Some(settled_at.max(disturbed_until))
     }
 
@@ -342,34 +342,28 @@ impl GrayFailures {
         }
 
         for broker in waiting.followers.iter().chain(&waiting.partition.leader) {
-            latest = latest.max(self.broker_settled_at(*broker, signs, readings)?);
+            latest = latest.max(self.broker_settled_at(*broker, signs)?);
+            if let Some(unfenced_at) = readings.unfenced_at.get(broker) {
+                latest = latest.max(unfenced_at.plus(RECOVERS_WITHIN));
+            }
         }
 
         Some(latest)
     }
 
-    /// Returns from when on a broker has no harmless reason to hold back writes. That can be in the
-    /// future.
+    /// Returns the end of a broker's last pause or lag, which stops all its work at once.
     ///
-    /// A process that pauses stops everything at once, and one that has just started needs time to
-    /// catch up. Each such disturbance restarts the clock, so it delays a finding, but never hides
-    /// one. Returns `None` if the broker does not answer, which is left to the timeout (decision
-    /// 11).
+    /// Each such disturbance restarts the clock, so it delays a finding, but never hides one.
+    /// Returns `None` if the broker does not answer, which is left to the timeout (decision 11).
     fn broker_settled_at(
         &self,
         broker: BrokerId,
         signs: &BTreeMap<BrokerId, BrokerSigns>,
-        readings: &Readings,
     ) -> Option<Timestamp> {
         let answers_since = signs.get(&broker)?.answers_since?;
-        let has_caught_up_at = readings
-            .unfenced_at
-            .get(&broker)
-            .map(|at| at.plus(RECOVERS_WITHIN))
-            .unwrap_or_default();
         let lagged_at = self.lagged_at.get(&broker).copied().unwrap_or_default();
 
-        Some(answers_since.max(has_caught_up_at).max(lagged_at))
+        Some(answers_since.max(lagged_at))
     }
 
     fn probes(
