@@ -244,7 +244,14 @@ fn shows_any_failure(broker: BrokerId, context: &GuardContext<'_>) -> bool {
 fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
     match plan.origin {
         Origin::Finding { .. } => plan.failed_brokers().any(|(broker, kind)| {
-            kind.is_gray() && is_gray_failover_doubtful(kind, broker, context)
+            if kind.is_gray() {
+                is_gray_failover_doubtful(kind, broker, context)
+            } else {
+                // Kafka would leave this leader alone. If the suspected one still fails, the ISR
+                // shrinks to it, and the old leader cannot take over again.
+                !context.is_lagging(broker)
+                    && moves::elected_suspects(plan, context).next().is_some()
+            }
         }),
         Origin::Failback { broker, .. } => is_trial_doubtful(plan, broker, context),
         Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,

@@ -16,6 +16,7 @@ use std::time::Duration;
 pub use self::lag::ReplicaEnds;
 use super::detect::keeps_pausing;
 use super::policy::{Policy, PromotionRule, ScorePolicy};
+use super::timing::FENCED_WITHIN;
 use super::votes;
 use tanist_model::broker_record::Eligibility;
 use tanist_model::copying::Cure;
@@ -562,10 +563,11 @@ fn broker_candidate(
         && ineligible_if_reachable(broker, failed, snapshot, policy).is_none();
 
     // A leader need not fetch, and a partition that is stuck has little to lose to a suspected one.
+    // But if a suspected broker leads already, followers that copy would have cleared it.
     let only_fails_to_fetch = votes::gray_failure(broker, snapshot, policy)
         .is_some_and(|(kind, _)| kind == FindingKind::SlowFollower);
     let ineligible_as_cure = match ineligible {
-        Some(Ineligible::Suspected) => None,
+        Some(Ineligible::Suspected) if load.partitions_led == 0 => None,
         Some(Ineligible::GrayFailure) if only_fails_to_fetch => None,
         other => other,
     };
@@ -638,7 +640,7 @@ fn ineligible_if_reachable(
     } else if snapshot.may_lead(broker).is_suspected()
         && !failed
             .iter()
-            .all(|failed| will_be_fenced(*failed, snapshot, policy))
+            .all(|failed| is_not_worth_waiting_for(*failed, snapshot, policy))
     {
         // If its failure lasts, Kafka shrinks the ISR to it, and the old leader cannot take over
         // again when it recovers.
@@ -648,10 +650,12 @@ fn ineligible_if_reachable(
     }
 }
 
-/// Returns whether Kafka misses a broker too, and will elect other leaders by itself.
-fn will_be_fenced(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    votes::count_votes(broker, snapshot, policy).is_unreachable_for_majority()
-        && votes::is_lagging(broker, snapshot, policy)
+/// Returns whether Kafka misses a broker too, and will elect other leaders by itself, or whether
+/// clients have missed it for as long as Kafka would wait. The guard then asks for an approval.
+fn is_not_worth_waiting_for(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let votes = votes::count_votes(broker, snapshot, policy);
+    votes.is_unreachable_for_majority()
+        && (votes::is_lagging(broker, snapshot, policy) || votes.unreachable_for >= FENCED_WITHIN)
 }
 
 /// Returns the longest silence relative to the timeout, among the nodes that do not see the broker

@@ -56,15 +56,21 @@ fn check_second_failure(
 /// A suspected broker gets leadership only through its own trial, or from a failed broker if no
 /// other replica can take it.
 fn check_suspected_leaders(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
-    for moved in all_moves(plan) {
-        let elected = moved.new_leader;
-        if moved.leader != Some(elected)
-            && context.is_suspected(elected)
-            && !may_elect_suspected(elected, plan, context)
-        {
+    for elected in elected_suspects(plan, context) {
+        if !may_elect_suspected(elected, plan, context) {
             objections.insert(Objection::Suspected(elected));
         }
     }
+}
+
+pub(super) fn elected_suspects(
+    plan: &Plan,
+    context: &GuardContext<'_>,
+) -> impl Iterator<Item = BrokerId> {
+    all_moves(plan)
+        .filter(|moved| moved.leader != Some(moved.new_leader))
+        .map(|moved| moved.new_leader)
+        .filter(|elected| context.is_suspected(*elected))
 }
 
 fn may_elect_suspected(elected: BrokerId, plan: &Plan, context: &GuardContext<'_>) -> bool {
