@@ -200,7 +200,7 @@ fn continue_change(
     } else if change.plan.request.is_recovery() || just_failed(round).is_empty() {
         // A failed broker is the reason for a recovery.
         StopCopies::None
-    } else if has_first_failure(round) {
+    } else if would_copies_stall_failover(round) {
         StopCopies::All
     } else {
         StopCopies::OfFailedBrokers
@@ -295,15 +295,23 @@ fn just_failed(round: &DecisionContext<'_, '_>) -> BTreeSet<BrokerId> {
         .collect()
 }
 
-/// Returns whether a broker has just become unreachable, and is not one that keeps failing.
+/// Returns whether all copies must stop, because they use up a throttle that also names followers
+/// of a failover. These would stall for 30 s in their new leader epoch.
 ///
-/// All copies stop then. Those that went on would use up a throttle that another tool has set for
-/// all replicas. Followers then stall for 30 s in each partition that gets a new leader epoch.
-fn has_first_failure(round: &DecisionContext<'_, '_>) -> bool {
-    failures(round.step.state).any(|incident| {
-        incident.failure_count() <= 1
-            && failed_ago(round, incident.finding.broker) < WAIT_AFTER_FAILURE
-    })
+/// A broker that keeps failing does not count, or the change would never end.
+fn would_copies_stall_failover(round: &DecisionContext<'_, '_>) -> bool {
+    let failed = failures(round.step.state)
+        .filter(|incident| incident.failure_count() <= 1)
+        .map(|incident| incident.finding.broker)
+        .filter(|broker| failed_ago(round, *broker) < WAIT_AFTER_FAILURE)
+        .collect();
+
+    round
+        .step
+        .observations
+        .tracker
+        .readings()
+        .throttles_followers_beside(&failed)
 }
 
 /// Returns whether a copy keeps its partition from getting a failover, or goes to a failed broker.

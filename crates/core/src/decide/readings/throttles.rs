@@ -69,6 +69,24 @@ impl Readings {
         is_named && (has_copies || self.may_reach_a_throttle())
     }
 
+    /// Returns whether a throttle names an in-sync follower of a partition that has a replica on one
+    /// of these brokers.
+    pub fn throttles_followers_beside(&self, brokers: &BTreeSet<BrokerId>) -> bool {
+        let Some(topology) = self.topology() else {
+            return false;
+        };
+
+        self.throttled_fetches.iter().any(|(follower, fetches)| {
+            fetches
+                .partitions
+                .iter()
+                .filter_map(|id| topology.partitions.get(&id))
+                .filter(|partition| partition.isr.contains(follower))
+                .flat_map(|partition| &partition.replicas)
+                .any(|replica| brokers.contains(replica))
+        })
+    }
+
     /// Must be called after each reading of log directories.
     pub(super) fn note_peak_traffic(&mut self, now: Timestamp) {
         let busiest = self
