@@ -15,7 +15,7 @@ use super::records::{IncidentRef, RecordWriter};
 use super::state::State;
 use crate::decide::timing::{PERSISTENT_AFTER, SETTLES_WITHIN};
 use tanist_model::cost::DEFINITE_PARTITIONS_MAX;
-use tanist_model::ids::IncidentId;
+use tanist_model::ids::{IncidentId, PartitionId};
 use tanist_model::observation::LOG_END_INTERVAL;
 use tanist_model::record::{Body, Unseen, WriteOutage};
 use tanist_model::snapshot::{MissingData, Snapshot};
@@ -50,6 +50,8 @@ struct Account {
     outage: WriteOutage,
     /// When this leader noticed it, or last recorded it.
     noted_at: Timestamp,
+    /// Those that the last sighting showed, sorted.
+    partitions: Vec<PartitionId>,
 }
 
 impl OutageAccounts {
@@ -67,6 +69,7 @@ impl OutageAccounts {
                     since: now,
                     outage,
                     noted_at: now,
+                    partitions: Vec::new(),
                 },
             );
             accounts.counted_until.insert(*incident, now);
@@ -111,7 +114,12 @@ impl OutageAccounts {
         }
 
         let mut outages = Vec::new();
-        for (incident, ended_at, outage) in self.ended.drain(..) {
+        for (incident, ended_at, mut outage) in self.ended.drain(..) {
+            if let Some(newest) = &self.newest
+                && newest.has_lagging_broker_beside(&outage.brokers)
+            {
+                outage.unseen.insert(Unseen::BetweenReadings);
+            }
             outages.push((
                 incident,
                 WriteOutage {
@@ -156,7 +164,11 @@ impl OutageAccounts {
 
     fn judge(&mut self, sighting: &Sighting, state: &State) {
         let at = sighting.at;
-        let blocked = sighting.blocked();
+        let blocked = sighting.blocked(|incident, id| {
+            self.open
+                .get(&Some(incident))
+                .is_some_and(|account| account.partitions.binary_search(id).is_ok())
+        });
         let over: Vec<_> = self
             .open
             .keys()
@@ -176,13 +188,19 @@ impl OutageAccounts {
             };
 
             // Writes often wait for some seconds before there is an incident.
-            let is_taken_over = incident.is_none()
-                && state
-                    .write_outages
+            let is_taken_over =
+                incident.is_none() && self.open.values().any(|other| other.since <= account.since);
+            let was_mistaken = account.outage.brokers.len() == 1
+                && account
+                    .outage
+                    .brokers
                     .iter()
-                    .all(|(recorded, ..)| recorded.is_some())
-                && self.open.values().any(|other| other.since <= account.since);
-            if !is_taken_over {
+                    .all(|broker| sighting.still_serves_clients(*broker));
+            let is_recorded = state
+                .write_outages
+                .iter()
+                .any(|(recorded, ..)| *recorded == incident);
+            if is_recorded || !(is_taken_over || was_mistaken) {
                 self.counted_until.insert(incident, ended_at);
                 self.ended
                     .push((incident, ended_at, account.until(ended_at)));
@@ -194,6 +212,7 @@ impl OutageAccounts {
         let Blocked {
             mut since,
             outage: mut seen,
+            partitions,
         } = blocked;
         let is_from_offsets = seen.unseen.contains(&Unseen::BetweenReadings);
 
@@ -204,12 +223,11 @@ impl OutageAccounts {
         {
             since = since.min(last_end);
         }
-        let since = since.max(
-            self.counted_until
-                .get(&incident)
-                .copied()
-                .unwrap_or_default(),
-        );
+        let counted_until = match incident {
+            Some(_) => self.counted_until.get(&incident),
+            None => self.counted_until.values().max(),
+        };
+        let since = since.max(counted_until.copied().unwrap_or_default());
 
         let may_be_older = self
             .watched_since
@@ -225,8 +243,10 @@ impl OutageAccounts {
             since,
             outage: WriteOutage::default(),
             noted_at: at,
+            partitions: Vec::new(),
         });
         account.since = account.since.min(since);
+        account.partitions = partitions;
         let outage = &mut account.outage;
         outage.partitions = outage.partitions.max(seen.partitions);
         outage.beyond_help = outage.beyond_help.max(seen.beyond_help);

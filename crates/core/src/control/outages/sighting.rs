@@ -28,6 +28,8 @@ pub(super) struct Sighting {
     failures: FreshFailures,
     /// The brokers with a trouble, also if their clients still write.
     troubled: BTreeSet<BrokerId>,
+    /// Those of them that have never answered most nodes, so that their failure can be of any age.
+    never_seen: BTreeSet<BrokerId>,
     /// The last sign of life of each broker whose trouble is new in this sighting. An older trouble
     /// has blocked only what earlier sightings show.
     failed_at: BTreeMap<BrokerId, Timestamp>,
@@ -44,6 +46,8 @@ pub(super) struct Blocked {
     pub(super) since: Timestamp,
     /// Without times.
     pub(super) outage: WriteOutage,
+    /// Sorted.
+    pub(super) partitions: Vec<PartitionId>,
 }
 
 impl Sighting {
@@ -122,6 +126,11 @@ impl Sighting {
             at: now,
             topology: Arc::clone(&snapshot.topology),
             failures: FreshFailures::of(&brokers, readings),
+            never_seen: troubled
+                .iter()
+                .copied()
+                .filter(|broker| !has_answered_most_nodes(*broker, snapshot))
+                .collect(),
             troubled,
             failed_at,
             waits_since,
@@ -140,8 +149,28 @@ impl Sighting {
             && self.incidents == other.incidents
     }
 
+    /// Returns whether only Tanist cannot reach a broker.
+    pub(super) fn still_serves_clients(&self, broker: BrokerId) -> bool {
+        self.troubled.contains(&broker) && !self.failures.troubles.contains_key(&broker)
+    }
+
+    /// Returns whether a broker other than these lags in the metadata log, and is not fenced yet.
+    /// It does not learn of an election, so writes can wait for it afterwards.
+    pub(super) fn has_lagging_broker_beside(&self, brokers: &BTreeSet<BrokerId>) -> bool {
+        self.incidents.iter().any(|(broker, (_, kind))| {
+            *kind == FindingKind::MetadataLagging
+                && self.topology.is_active(*broker)
+                && !brokers.contains(broker)
+        })
+    }
+
     /// Judges all partitions. One that waits for several brokers counts in the incident of each.
-    pub(super) fn blocked(&self) -> BTreeMap<Option<IncidentId>, Blocked> {
+    ///
+    /// It stays in an incident until it takes writes, also if the blame moves to another broker.
+    pub(super) fn blocked(
+        &self,
+        was_blocked_in: impl Fn(IncidentId, &PartitionId) -> bool,
+    ) -> BTreeMap<Option<IncidentId>, Blocked> {
         let mut all = BTreeMap::new();
         for row @ (id, partition, _) in self.topology.partitions_with_topics() {
             let Some((brokers, is_beyond_help)) = self.awaited_brokers(row) else {
@@ -157,10 +186,13 @@ impl Sighting {
                 .chain(waits_since)
                 .fold(self.at, Ord::min);
 
-            let mut incidents: Vec<_> = brokers
+            let mut incidents: Vec<_> = self
+                .incidents
                 .iter()
-                .filter_map(|broker| self.incidents.get(broker))
-                .map(|(incident, _)| Some(*incident))
+                .filter(|(broker, (incident, _))| {
+                    brokers.contains(broker) || was_blocked_in(*incident, id)
+                })
+                .map(|(_, (incident, _))| Some(*incident))
                 .collect();
             if incidents.is_empty() {
                 incidents.push(None);
@@ -174,11 +206,16 @@ impl Sighting {
                 let blocked = all.entry(incident).or_insert_with(|| Blocked {
                     since,
                     outage: WriteOutage::default(),
+                    partitions: Vec::new(),
                 });
                 blocked.since = blocked.since.min(since);
                 blocked.outage.partitions += 1;
                 blocked.outage.beyond_help += u32::from(is_beyond_help);
                 blocked.outage.brokers.extend(&brokers);
+                blocked.partitions.push(*id);
+                if !brokers.is_disjoint(&self.never_seen) {
+                    blocked.outage.unseen.insert(Unseen::Beginning);
+                }
                 if is_rough {
                     blocked.outage.unseen.insert(Unseen::BetweenReadings);
                 }
@@ -248,6 +285,15 @@ impl Sighting {
             || running < partition.min_isr(topic).unwrap_or(1);
         Some((brokers, is_beyond_help))
     }
+}
+
+fn has_answered_most_nodes(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    let answered = snapshot
+        .reports
+        .values()
+        .filter_map(|received| received.report.brokers.get(&broker)?.silent_for)
+        .count();
+    answered > snapshot.voters.len() / 2
 }
 
 /// Returns the time since the last answer of a broker that has timed out, and otherwise zero.
