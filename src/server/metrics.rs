@@ -515,6 +515,13 @@ fn write_tanist(
         "Plans for open incidents: waiting for approval, held back by Tanist's checks, or running",
         plans.map(|(state, count)| ([("state", state)], count)),
     )?;
+    page.counter(
+        "tanist_write_outage_seconds",
+        "Time in which any partition took no acks=all writes. An outage counts in full \
+         when it ends",
+        [(NO_LABELS, cluster.write_outages.as_secs_f64())],
+    )?;
+
     let phases = cluster
         .failover_times
         .iter()

@@ -22,6 +22,7 @@ mod replication;
 mod restart_check;
 pub mod risks;
 pub mod trends;
+mod write_outages;
 
 #[cfg(test)]
 mod consistency;
@@ -66,6 +67,7 @@ pub struct Monitor {
     started_at: Option<Timestamp>,
     reassignments: Reassignments,
     stopped: StoppedPartitions,
+    write_outages: write_outages::WriteOutages,
     ended_processes: EndedProcesses,
     pub trends: Trends,
 }
@@ -100,6 +102,8 @@ impl Monitor {
 
     /// Receives each committed record.
     pub fn note_record(&mut self, record: &Record) {
+        self.write_outages.note(record);
+
         let Some(incident) = record.incident else {
             return;
         };

@@ -196,6 +196,16 @@ impl Monitor {
             *impact.topics.entry(name).or_default() += 1;
         }
 
+        // This node's own estimate counts only until the outage is recorded.
+        for ((_, blame), impact) in &mut impacts {
+            let mut blamed = &blame.down | &blame.followers;
+            blamed.extend(blame.leader);
+            impact.since_wall_ms = self
+                .write_outages
+                .began_wall_ms(&blamed)
+                .or(impact.since_wall_ms);
+        }
+
         impacts.into_values().collect()
     }
 

@@ -33,6 +33,8 @@ pub struct ClusterMetrics {
     pub changes: ChangeCounts,
     pub response_times: BTreeMap<BrokerId, DurationCounts>,
     pub failover_times: BTreeMap<FailoverPhase, DurationCounts>,
+    /// For how long any partition has taken no writes, according to the records.
+    pub write_outages: Duration,
     /// Time since the metadata was last confirmed, or since this node started.
     pub metadata_age: Duration,
     /// Whether Kafka's controller answers through a broker. `None` if this node cannot tell.
@@ -99,6 +101,7 @@ impl Monitor {
             response_times: self.response_times.clone(),
             failover_times,
             metadata_age,
+            write_outages: self.write_outages.total,
             reaches_controller,
             controllers_behind: (reaches_controller == Some(true))
                 .then(|| self.readings.silent_controllers().len()),

@@ -63,6 +63,13 @@ impl WriteOutage {
         }
     }
 
+    /// Returns its beginning and its end so far, given the time of its record. All are milliseconds
+    /// since 1970 UTC.
+    pub fn span_ms(&self, recorded_ms: u64) -> (u64, u64) {
+        let end = recorded_ms.saturating_sub(self.ended_ago.map_or(0, millis));
+        (end.saturating_sub(millis(self.lasted)), end)
+    }
+
     /// Returns for how long any partition was blocked between two times, in milliseconds since 1970
     /// UTC. Outages that overlap count once. The records come oldest first. `None` if they show no
     /// outage in that period.
@@ -78,10 +85,7 @@ impl WriteOutage {
                 continue;
             };
 
-            let end = record
-                .wall_ms
-                .saturating_sub(outage.ended_ago.map_or(0, millis));
-            let start = end.saturating_sub(millis(outage.lasted));
+            let (start, end) = outage.span_ms(record.wall_ms);
             if outage.ended_ago.is_some() {
                 ongoing.remove(&record.incident);
                 spans.push((start, end, outage.length()));

@@ -1,0 +1,96 @@
+//! Follows the recorded outages, so that `status` and the metrics agree with `why` and `report`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::record::{Body, Record, Unseen, WriteOutage};
+
+#[derive(Debug, Default)]
+pub(super) struct WriteOutages {
+    /// With their beginning in milliseconds since 1970 UTC.
+    ongoing: BTreeMap<IncidentId, (u64, WriteOutage)>,
+    /// Outages that overlap count once.
+    pub(super) total: Duration,
+    counted_until_ms: u64,
+}
+
+impl WriteOutages {
+    pub(super) fn note(&mut self, record: &Record) {
+        if let Some(incident) = record.incident
+            && matches!(
+                record.body,
+                Body::WriteOutage(_) | Body::IncidentClosed { .. }
+            )
+        {
+            self.ongoing.remove(&incident);
+        }
+        let Body::WriteOutage(outage) = &record.body else {
+            return;
+        };
+
+        let (start_ms, end_ms) = outage.span_ms(record.wall_ms);
+        let from_ms = self
+            .ongoing
+            .values()
+            .map(|(began_ms, _)| *began_ms)
+            .fold(start_ms, Ord::min)
+            .max(self.counted_until_ms);
+        self.total += Duration::from_millis(end_ms.saturating_sub(from_ms));
+        self.counted_until_ms = self.counted_until_ms.max(end_ms);
+
+        if let Some(incident) = record.incident
+            && outage.ended_ago.is_none()
+        {
+            self.ongoing.insert(incident, (start_ms, outage.clone()));
+        }
+    }
+
+    /// Returns when the newest outage began that still waits for one of these brokers. `None` if
+    /// no record shows that.
+    pub(super) fn began_wall_ms(&self, brokers: &BTreeSet<BrokerId>) -> Option<u64> {
+        let (began_ms, outage) = self
+            .ongoing
+            .values()
+            .filter(|(_, outage)| !outage.brokers.is_disjoint(brokers))
+            .max_by_key(|(began_ms, _)| *began_ms)?;
+
+        (!outage.unseen.contains(&Unseen::Beginning)).then_some(*began_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_model::fixture::history;
+    use tanist_model::ids::RecordIndex;
+
+    fn record(broker: u8, from_s: u64, until_s: u64, ended_ago: Option<Duration>) -> Record {
+        let (_, any) = history().remove(0);
+        Record {
+            incident: Some(IncidentId(RecordIndex(broker.into()))),
+            wall_ms: until_s * 1000,
+            body: Body::WriteOutage(WriteOutage {
+                lasted: Duration::from_secs(until_s - from_s),
+                ended_ago,
+                brokers: [BrokerId(broker.into())].into(),
+                ..WriteOutage::default()
+            }),
+            ..any
+        }
+    }
+
+    #[test]
+    fn outage_within_another_counts_once() {
+        let b1 = [BrokerId(1)].into();
+        let mut outages = WriteOutages::default();
+        outages.note(&record(1, 100, 101, None));
+        outages.note(&record(2, 110, 111, Some(Duration::ZERO)));
+        assert_eq!(outages.began_wall_ms(&b1), Some(100_000));
+
+        outages.note(&record(1, 100, 160, Some(Duration::ZERO)));
+        outages.note(&record(2, 200, 202, Some(Duration::ZERO)));
+        assert_eq!(outages.began_wall_ms(&b1), None);
+        assert_eq!(outages.total, Duration::from_secs(62));
+    }
+}
