@@ -504,6 +504,13 @@ fn no_eligible_replica(chosen: &LeaderChoices<'_>, snapshot: &Snapshot) -> NoPla
         return NoPlan::ReplicaUnregistered(*broker, blocked.map(|target| target.id).collect());
     }
 
+    if let Some(why) = chosen.shared_passing_reason() {
+        return NoPlan::ElectionPostponed(
+            why,
+            chosen.no_eligible_replica.iter().copied().collect(),
+        );
+    }
+
     let unmoved = chosen.targets.iter().map(|target| target.id);
     NoPlan::NoEligibleReplica(
         chosen

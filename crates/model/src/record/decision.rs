@@ -9,7 +9,7 @@ use crate::copying::BlockingFollowers;
 use crate::fast_failover::LeftInIsr;
 use crate::finding::{Finding, FindingKind};
 use crate::ids::BrokerId;
-use crate::plan::{Plan, PlanDigest};
+use crate::plan::{Ineligible, Plan, PlanDigest};
 use crate::review::ReviewOutcome;
 use crate::ruling::{GuardRuling, Objection};
 use crate::snapshot::Snapshot;
@@ -132,6 +132,7 @@ impl Inaction {
             | Self::Held(_)
             | Self::NoPlan(
                 NoPlan::NoEligibleReplica(_)
+                | NoPlan::ElectionPostponed(..)
                 | NoPlan::NotReadyToRestore(_)
                 | NoPlan::TopologyUnknown
                 | NoPlan::BrokerNeeded(_)
@@ -154,6 +155,8 @@ pub enum NoPlan {
     /// leadership.
     NothingAffected,
     NoEligibleReplica(PartitionSet),
+    /// Other replicas can lead these partitions as soon as this reason has ended.
+    ElectionPostponed(Ineligible, PartitionSet),
     /// Kafka refuses every new order of these partitions, because they have a replica on this
     /// unregistered broker.
     ReplicaUnregistered(BrokerId, PartitionSet),

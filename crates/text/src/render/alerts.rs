@@ -120,6 +120,11 @@ pub struct FailedBroker<'a> {
     pub full_disk: Option<log_dirs::FullDisk<'a>>,
     /// Whether only a proof or a person can end its failure, which shows no signs now.
     pub awaits_proof: bool,
+    /// Whether Tanist will repeat its failed trial.
+    pub gets_another_trial: bool,
+    /// When `replica.lag.time.max.ms` has passed, in milliseconds since 1970 UTC. `None` unless a
+    /// failover waits for a person, and the followers leave the ISR after this kind of failure.
+    pub deadline_wall_ms: Option<u64>,
 }
 
 /// Whether records would be lost with the disks of a failed broker.
@@ -195,9 +200,6 @@ pub enum Response<'a> {
     Doubted {
         plan: PlanDigest,
         doubt: HoldReason,
-        /// When `replica.lag.time.max.ms` has passed, in milliseconds since 1970 UTC.
-        /// `None` if the followers stay in sync after this kind of failure.
-        deadline_wall_ms: Option<u64>,
     },
     DoesNotAct(&'a Inaction),
     PlanFailed,
@@ -419,9 +421,10 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         .iter()
         .filter(|broker| broker.recovery == Recovery::Down)
         .collect();
-    let has_failed_over = down
-        .iter()
-        .all(|failed| matches!(failed.response, Response::FailedOver { .. }));
+    let has_failed_over = down.iter().all(|failed| match failed.response {
+        Response::FailedOver { writes, .. } => !matches!(writes, WriteStop::Ongoing(_)),
+        _ => false,
+    });
     let effect = effect(&outage.partitions, outage.topology);
     let hung = down
         .iter()
@@ -429,12 +432,19 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     let hung: BTreeSet<BrokerId> = hung.map(|failed| failed.broker).collect();
     let mut details = partition_details(&outage.partitions, &hung);
     details.extend(responses(outage, effect.is_some()));
+    details.extend(deadline_text(&outage.brokers));
     for failed in &outage.brokers {
+        if failed.gets_another_trial {
+            details.push(text!(
+                "Tanist will repeat the trial of {} after a longer pause.",
+                failed.broker
+            ));
+        }
         if let Some(loss) = failed.trial_loss {
             let names = names_of(&loss.partitions, outage.topology);
             details.push(text!(
                 "{}.",
-                capitalized(&sentences::trial_loss(failed.broker, loss, &names))
+                capitalized(&sentences::election_loss(failed.broker, loss, &names))
             ));
         }
     }
@@ -468,6 +478,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
                         ..
                     },
                 ] => "they have taken over",
+
                 _ => "other brokers have taken over",
             };
 
@@ -641,6 +652,9 @@ fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
                     "{} has stopped responding {} times",
                     broker.broker, broker.failures
                 )
+            }
+            (FindingKind::WritesStuck, _) if broker.awaits_proof => {
+                format!("writes to {} were stuck", broker.broker)
             }
             _ => sentences::problem(broker.kind, broker.broker),
         };
@@ -843,6 +857,28 @@ fn responses(outage: &Outage<'_>, clients_suffer: bool) -> Vec<Text> {
         .collect()
 }
 
+/// Says until when a person can still approve a failover.
+fn deadline_text(brokers: &[FailedBroker]) -> Option<Text> {
+    let deadline_wall_ms = brokers
+        .iter()
+        .filter_map(|failed| failed.deadline_wall_ms)
+        .min()?;
+    let may_run = brokers
+        .iter()
+        .any(|failed| matches!(failed.response, Response::AwaitsApproval(_, 0)));
+    let unless_rejected = if may_run {
+        " In mode auto, Tanist may act after half of that time, unless you reject the plan."
+    } else {
+        ""
+    };
+
+    Some(text!(
+        "The deadline is {} UTC (replica.lag.time.max.ms): followers that cannot copy then leave \
+         the ISR, and can no longer take over.{unless_rejected}",
+        super::formatting::utc_seconds(deadline_wall_ms)
+    ))
+}
+
 fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
     Some(match &failed.response {
         Response::None => return None,
@@ -860,25 +896,9 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
             count_text(*records, "acknowledged record"),
             actions::show_plan(plan)
         ),
-        Response::Doubted {
-            plan,
-            doubt,
-            deadline_wall_ms: None,
-        } => text!(
+        Response::Doubted { plan, doubt } => text!(
             "The failover waits for your approval, because {}. Read its reasons: {}",
             super::review::hold_reason(*doubt),
-            actions::show_plan(plan)
-        ),
-        Response::Doubted {
-            plan,
-            doubt,
-            deadline_wall_ms: Some(deadline_wall_ms),
-        } => text!(
-            "The failover waits for your approval, because {}. The deadline is {} UTC \
-             (replica.lag.time.max.ms): followers that cannot copy then leave the ISR, and can no \
-             longer take over. Read its reasons: {}",
-            super::review::hold_reason(*doubt),
-            super::formatting::utc_seconds(*deadline_wall_ms),
             actions::show_plan(plan)
         ),
         Response::WouldBlockWrites(plan, followers) => text!(
@@ -902,6 +922,7 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
             let names = match why {
                 Inaction::NoPlan(
                     NoPlan::NoEligibleReplica(set)
+                    | NoPlan::ElectionPostponed(_, set)
                     | NoPlan::NotReadyToRestore(set)
                     | NoPlan::ReplicaUnregistered(_, set),
                 ) => names_of(set, topology),
@@ -1048,6 +1069,16 @@ fn drain_text(offer: &DrainOffer) -> Text {
     )
 }
 
+fn start_also_needed(partitions: &AffectedPartitions) -> Option<Text> {
+    let brokers = &partitions.also_needed;
+    (!brokers.is_empty()).then(|| {
+        text!(
+            "Start {}, which these partitions also need.",
+            join_and(brokers)
+        )
+    })
+}
+
 /// Says what the reader should do with the brokers.
 fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<'_>) -> Vec<Text> {
     let mut steps: Vec<Text> = Vec::new();
@@ -1068,12 +1099,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
         .filter(must_start)
         .map(|broker| broker.broker)
         .collect();
-    if !outage.partitions.also_needed.is_empty() {
-        steps.push(text!(
-            "Start {}, which these partitions also need.",
-            join_and(&outage.partitions.also_needed)
-        ));
-    }
+    steps.extend(start_also_needed(&outage.partitions));
 
     let keeps_disks = !outage.partitions.with_lost_records.is_empty()
         || down.iter().any(|failed| failed.data != BrokerData::Copied);
@@ -1203,6 +1229,7 @@ pub fn cluster(
     let mut running = partitions.last_copies.clone();
     running.retain(|broker| error.is_none() && topology.is_active(*broker));
     let mut details = partition_details(partitions, &running);
+    details.extend(start_also_needed(partitions));
     let is_about_partitions = effect.is_some();
     let cause = if partitions.offline.is_empty() {
         stuck_title(stuck)

@@ -236,6 +236,17 @@ fn down_reason_and_next(impact: &Impact) -> (String, Text) {
         }
     }
 
+    if !impact.followers.is_empty() {
+        let followers = join_and(&impact.followers);
+        let is = if impact.followers.len() == 1 {
+            "is"
+        } else {
+            "are"
+        };
+        causes.push(format!("{followers} {is} not in sync"));
+        next += &text!(" If this lasts, check the disk and the network of {followers}.");
+    }
+
     (format!(", because {}", causes.join(", and ")), next)
 }
 

@@ -83,7 +83,7 @@ pub(super) fn gray_remedy(kind: FindingKind, broker: BrokerId) -> Option<Text> {
             )
         }
         FindingKind::WritesStuck => {
-            text!("Check the network between {broker} and its followers, and their disks")
+            text!("Either {broker} or a follower is the cause: check their network and disks")
         }
         FindingKind::SlowFollower => {
             text!("Check the disks of {broker}, and its network to the other brokers")
@@ -414,6 +414,11 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
                 names.partitions(set)
             )
         }
+        Inaction::NoPlan(NoPlan::ElectionPostponed(why, set)) => text!(
+            "the election for {} is postponed, because {}",
+            names.partitions(set),
+            ineligible(*why)
+        ),
         Inaction::NoPlan(NoPlan::ReplicaUnregistered(broker, set)) => text!(
             "Kafka accepts no other leader for {}, because their replica {broker} is not \
              registered: start {broker}, or run `{}` once all its partitions have a leader",
@@ -440,7 +445,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
         }
         Inaction::NoPlan(NoPlan::BrokerNeeded(set)) => {
             text!(
-                "too few other replicas of {} are in sync: bring the broker back",
+                "too few other replicas of {} are in sync: repair this broker or theirs",
                 names.partitions(set)
             )
         }
@@ -497,8 +502,8 @@ pub fn transition_text(broker: BrokerId, transition: &Transition) -> String {
     }
 }
 
-/// Says what taking back the partition of a failed trial has cost. Has no final full stop.
-pub(super) fn trial_loss(broker: BrokerId, loss: &RecordsAtRisk, names: &TopicNames) -> String {
+/// Says what replacing a leader without followers has cost. Has no final full stop.
+pub(super) fn election_loss(broker: BrokerId, loss: &RecordsAtRisk, names: &TopicNames) -> String {
     let amount = match loss.records {
         Some(records) => format!(
             "{} at the last reading, and any later ones",
@@ -508,7 +513,7 @@ pub(super) fn trial_loss(broker: BrokerId, loss: &RecordsAtRisk, names: &TopicNa
     };
 
     format!(
-        "taking {} back after the trial deleted what only {broker} had: {amount}. Records with \
+        "electing another leader for {} deleted what only {broker} had: {amount}. Records with \
          acks=1 among them are lost; those with acks=all were not acknowledged",
         names.partitions(&loss.partitions)
     )
@@ -1119,7 +1124,9 @@ pub fn withdrawal(why: &Withdrawal) -> String {
     match why {
         Withdrawal::Expired => "it expired before enough people approved it".to_owned(),
         Withdrawal::Superseded { by: Some(by) } => format!("plan {} replaces it", by.short()),
-        Withdrawal::Superseded { by: None } => "it is no longer needed".to_owned(),
+        Withdrawal::Superseded { by: None } => {
+            "it no longer fits the state of the cluster".to_owned()
+        }
         Withdrawal::IncidentClosed => "the incident was closed".to_owned(),
         Withdrawal::TrioRecovered => "Tanist was recovered, which cancels approvals".to_owned(),
         Withdrawal::AllNodesDown => {

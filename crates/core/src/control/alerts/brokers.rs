@@ -18,6 +18,7 @@ use crate::decide::detect::{
 use crate::decide::disk_growth::NEARLY_FULL_PERCENT;
 use crate::decide::partition_health::{UnhealthyPartition, is_in_sync};
 use crate::decide::plan::is_all_restored;
+use crate::decide::policy::Mode;
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
 use crate::decide::timing::{DOWN_MAX, FENCED_WITHIN, PERSISTENT_AFTER, SHUT_DOWN_MAX};
@@ -113,7 +114,7 @@ pub(super) fn outage_problem(
         }
     }
 
-    let also_needed = stopped_in_other_alerts(alert, unhealthy, situation);
+    let also_needed = stopped_in_other_alerts(Some(alert), unhealthy, situation);
     let mut with_lost_records = brokers_with_lost_records(&situation.readings.lost_records);
     with_lost_records.retain(|broker| {
         let is_own = brokers.iter().any(|failed| failed.broker == *broker);
@@ -160,8 +161,8 @@ pub(super) fn outage_problem(
 
 /// Returns the stopped brokers that have another alert, and without which these partitions refuse
 /// writes. `status` tells people to start them, so this alert does too.
-fn stopped_in_other_alerts(
-    alert: IncidentId,
+pub(super) fn stopped_in_other_alerts(
+    alert: Option<IncidentId>,
     unhealthy: &[&UnhealthyPartition],
     situation: Situation<'_>,
 ) -> BTreeSet<BrokerId> {
@@ -175,7 +176,7 @@ fn stopped_in_other_alerts(
         let Some((_, incident)) = situation.state.incident_of(*broker) else {
             return false;
         };
-        incident.alert != alert
+        Some(incident.alert) != alert
             && matches!(
                 incident.finding.kind,
                 FindingKind::BrokerCrashed | FindingKind::BrokerShutDown
@@ -309,6 +310,10 @@ fn failed_broker<'a>(
         incident: id,
         response: response(id, incident, recovery, situation),
         failures: incident.failures().get(&kind).copied().unwrap_or(1),
+        deadline_wall_ms: approval_deadline_wall_ms(id, incident, situation),
+        gets_another_trial: policy.mode == Mode::Auto
+            && record
+                .is_some_and(|record| record.next_trial_at(policy.act.failback_after).is_some()),
         awaits_proof: awaits_proof && unreplicated_records.is_none(),
         recovery,
         isolation: record.and_then(|record| record.isolation),
@@ -328,6 +333,25 @@ fn failed_broker<'a>(
             BrokerData::Copied
         },
     }
+}
+
+/// See [`FailedBroker::deadline_wall_ms`].
+fn approval_deadline_wall_ms(
+    id: IncidentId,
+    incident: &Incident,
+    situation: Situation<'_>,
+) -> Option<u64> {
+    let (_, pending) = situation.state.pending_plan_for(id)?;
+    let Origin::Finding { kind, broker } = pending.plan.origin else {
+        return None;
+    };
+
+    // A later plan is for partitions that have stopped at another time.
+    let is_first_plan = !situation.state.outage(broker)?.has_had_plan();
+    let drops_followers = kind.lacks_followers() || kind == FindingKind::DiskStalled;
+    let lag_time_max_ms = millis(situation.readings.replica_lag_time_max());
+    (is_first_plan && drops_followers)
+        .then_some(incident.began_wall_ms.saturating_add(lag_time_max_ms))
 }
 
 /// Returns whether a broker has recovered, and neither a node nor Kafka sees a new failure. Late
@@ -526,17 +550,7 @@ fn response<'a>(
             && is_first_plan
             && acks_one_records == 0
         {
-            let lag_time_max = millis(situation.readings.replica_lag_time_max());
-            let deadline = incident.began_wall_ms.saturating_add(lag_time_max);
-            let drops_followers = matches!(
-                incident.finding.kind,
-                FindingKind::FollowersCutOff | FindingKind::DiskStalled | FindingKind::WritesStuck
-            );
-            return Response::Doubted {
-                plan: *plan,
-                doubt,
-                deadline_wall_ms: drops_followers.then_some(deadline),
-            };
+            return Response::Doubted { plan: *plan, doubt };
         }
         if let Some(followers) = &pending.blocking_followers {
             return Response::WouldBlockWrites(*plan, followers);

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::brokers::stopped_in_other_alerts;
 use super::problem::{
     AlertProblem, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation, has_login_failures,
 };
@@ -178,6 +179,7 @@ pub(super) fn cluster_problem(
     }
 
     let mut partitions = affected_partitions(unexplained);
+    partitions.also_needed = stopped_in_other_alerts(None, unexplained, situation);
     let stuck = stuck_followers(unexplained, failures, situation);
     let mut levels = Vec::new();
     if !partitions.offline.is_empty() {

@@ -43,6 +43,29 @@ pub(super) struct LeaderChoices<'a> {
     pub(super) choices: Vec<LeaderChoice>,
 }
 
+impl LeaderChoices<'_> {
+    /// Returns the reason that keeps all partitions from an election, if it ends without a repair.
+    pub(super) fn shared_passing_reason(&self) -> Option<Ineligible> {
+        if self.choices.is_empty() {
+            return None;
+        }
+
+        let passing = [
+            Ineligible::Reassigning,
+            Ineligible::FollowerThrottled,
+            Ineligible::FollowerStalled,
+        ];
+        passing.into_iter().find(|why| {
+            self.choices.iter().all(|choice| {
+                choice
+                    .candidates
+                    .iter()
+                    .any(|candidate| candidate.result == CandidateResult::Ineligible(*why))
+            })
+        })
+    }
+}
+
 pub(super) fn led_by(
     broker: BrokerId,
     snapshot: &Snapshot,

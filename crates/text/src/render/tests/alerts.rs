@@ -97,6 +97,8 @@ const CRASHED: FailedBroker = FailedBroker {
     unreplicated_records: None,
     full_disk: None,
     trial_loss: None,
+    gets_another_trial: false,
+    deadline_wall_ms: None,
     data: BrokerData::Copied,
     incident: IncidentId(4),
     response: Response::None,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRecord, ChangeStatus};
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::{IncidentReport, IncidentResponse, failures_in, finding_of};
-use tanist_model::plan::RecordsAtRisk;
+use tanist_model::plan::{Origin, Plan, RecordsAtRisk};
 use tanist_model::record::{Body, DecidedAction, Decision, Record};
 
 use super::super::change_status::{change_record, why_stopped};
@@ -191,7 +191,7 @@ fn incident_story(
 ) -> Vec<Text> {
     let names = TopicNames::from_records(own.iter().copied());
     let failures = failures_in(own).count();
-    let losses = trial_losses(own);
+    let losses = election_losses(own);
     let Some(own) = failures_in(own).next_back() else {
         return Vec::new();
     };
@@ -247,7 +247,7 @@ fn incident_story(
     for loss in losses {
         lines.push(text!(
             "  loss: {}",
-            sentences::trial_loss(last.broker, loss, &names)
+            sentences::election_loss(last.broker, loss, &names)
         ));
     }
     if let Some(IncidentResponse::MovedLeadership { new_leaders, .. }) = response
@@ -300,20 +300,33 @@ fn incident_story(
     lines
 }
 
-/// Returns what each failed trial of an incident has deleted.
-fn trial_losses<'a>(records: &[&'a Record]) -> Vec<&'a RecordsAtRisk> {
+/// Returns what the elections of an incident have deleted.
+fn election_losses<'a>(records: &[&'a Record]) -> Vec<&'a RecordsAtRisk> {
     let mut losses = Vec::new();
-    let mut planned = None;
+    let mut planned = Vec::new();
     for record in records {
         match &record.body {
             Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }) => {
-                planned = decision.plan.as_ref().and_then(|plan| plan.trial_loss());
+                planned = decision.plan.iter().flat_map(uncopied_records).collect();
             }
-            Body::Outcome(outcome) if !outcome.changed_nothing() => losses.extend(planned.take()),
+            Body::Outcome(outcome) if !outcome.changed_nothing() => losses.append(&mut planned),
             _ => {}
         }
     }
     losses
+}
+
+/// Returns the records that followers could not copy. After other failures, they may have copied
+/// the records at risk since the last reading.
+fn uncopied_records(plan: &Plan) -> Vec<&RecordsAtRisk> {
+    match plan.origin {
+        Origin::Finding { kind, .. } if kind.lacks_followers() => plan
+            .records_at_risk
+            .iter()
+            .filter(|risk| risk.records != Some(0))
+            .collect(),
+        _ => Vec::from_iter(plan.trial_loss()),
+    }
 }
 
 /// Says what Tanist last decided, if that still matters.
