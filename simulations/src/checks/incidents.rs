@@ -326,7 +326,8 @@ impl Checks {
         // after it was written.
         let late = self
             .metadata_delay_of_open_intents
-            .max(scene.kafka.truth().metadata_delay_max());
+            .max(scene.kafka.truth().metadata_delay_max())
+            .max(scene.kafka.truth().round_trip_delay_max());
         self.metadata_delay_of_open_intents = late;
         let open_max = |digest: &PlanDigest| match self.plans.get(digest) {
             Some((
