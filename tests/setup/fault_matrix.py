@@ -36,6 +36,8 @@ MORE = ["client-freeze {} from clients", "client-cap {}", "client-deny {}", "cli
 STOPS_PROCESS = {"kill {}", "terminate {}", "hang {}"}
 # With one of these faults, a broker neither leads nor copies.
 STOPS_BROKER = STOPS_PROCESS | {"controller-cut {}", "controller-freeze {}", "disk-freeze {}", "disk-stall {}", "disk-fail {}"}
+# Pings show these faults, so Tanist needs no offsets to see their outages.
+STOPS_ANSWERS = STOPS_PROCESS | {"client-cut {}", "client-freeze {}"}
 
 PARTITIONS = 6
 MIN_ISR = 2
@@ -140,11 +142,11 @@ def merged(spans, gap_ms=0):
     return result
 
 
-def wrong_account(summary):
+def wrong_account(summary, cell):
     true, recorded = summary["true_outages_ms"], merged(summary["recorded_outages_ms"])
     for start, end in merged(true + recorded):
         truth, claim = (sum(to - since for since, to in spans if start <= since <= end) for spans in (true, recorded))
-        is_visible = claim > 0 or truth > SEEN_AFTER_MS
+        is_visible = claim > 0 or truth > SEEN_AFTER_MS or all(fault.kind in STOPS_ANSWERS for fault in cell.faults)
         if is_visible and abs(truth - claim) > max(truth / 10, READING_INTERVAL_MS):
             return f"{truth / 1000:.1f} s from {start / 1000:.1f} s on are reported as {claim / 1000:.1f} s"
     return None
@@ -188,7 +190,7 @@ def play(tanist, cell, seeds):
             is_left_to_person = summary["needed_person"] and paged_ms is not None and paged_ms <= since_ms + PAGE_WITHIN_MS
             if is_curable(isr, cell) and not is_left_to_person:
                 result.misses["out"] = f"seed {seed}: since {since_ms / 1000:.1f} s, with the ISR {isr}"
-        if wrong := wrong_account(summary):
+        if wrong := wrong_account(summary, cell):
             result.misses["account"] = f"seed {seed}: {wrong}"
 
     if result.extra_s > WORSE_BY_S:

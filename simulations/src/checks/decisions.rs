@@ -567,7 +567,8 @@ fn moves_only_blocked_partitions(scene: Scene<'_>, plan: &Plan) -> bool {
         .write_outages(scene.now)
         .map(|outage| outage.partition)
         .collect();
-    plan.partitions_in_undo().all(|id| blocked.contains(&id))
+    let moved: BTreeSet<_> = plan.partitions_in_undo().collect();
+    !moved.is_empty() && moved.is_subset(&blocked)
 }
 
 /// Counts the valid votes in a snapshot that see this gray failure of a broker, or call it
