@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{
-    DescriptorEncoder, EncodeGaugeValue, EncodeLabelSet, prometheus_text, text,
+    DescriptorEncoder, EncodeCounterValue, EncodeGaugeValue, EncodeLabelSet, prometheus_text, text,
 };
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
@@ -567,11 +567,11 @@ impl MetricsWriter<'_> {
     }
 
     /// Writes a counter. The encoder adds `_total` to the name.
-    fn counter<L: EncodeLabelSet>(
+    fn counter<L: EncodeLabelSet, V: EncodeCounterValue>(
         &mut self,
         name: &str,
         help: &str,
-        values: impl IntoIterator<Item = (L, u64)>,
+        values: impl IntoIterator<Item = (L, V)>,
     ) -> fmt::Result {
         let mut values = values.into_iter().peekable();
         if values.peek().is_none() {
@@ -583,7 +583,7 @@ impl MetricsWriter<'_> {
         values.try_for_each(|(labels, value)| {
             metric
                 .encode_family(&labels)?
-                .encode_counter::<NoLabels, u64, f64>(&value, None)
+                .encode_counter::<NoLabels, V, f64>(&value, None)
         })
     }
 

@@ -201,7 +201,7 @@ def play(tanist, cell, seeds):
 def table(results):
     lines = ["| faults | cells | worse | stay out (Kafka alone) | of these curable | refused time | misreported | `acks=1` records lost (Kafka alone) |",
              "| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |"]
-    for family, title in matrix_picture.TITLES.items():
+    for family, title in {**matrix_picture.TITLES, "demotion": "a demotion, against none"}.items():
         own = [result for result in results if result.cell.family == family]
         if not own:
             continue

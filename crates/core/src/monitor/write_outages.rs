@@ -63,12 +63,11 @@ impl WriteOutages {
 mod tests {
     use super::*;
     use tanist_model::fixture::history;
-    use tanist_model::ids::RecordIndex;
 
     fn record(broker: u8, from_s: u64, until_s: u64, ended_ago: Option<Duration>) -> Record {
         let (_, any) = history().remove(0);
         Record {
-            incident: Some(IncidentId(RecordIndex(broker.into()))),
+            incident: Some(IncidentId(broker.into())),
             wall_ms: until_s * 1000,
             body: Body::WriteOutage(WriteOutage {
                 lasted: Duration::from_secs(until_s - from_s),
