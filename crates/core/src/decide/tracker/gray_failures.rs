@@ -271,7 +271,11 @@ impl GrayFailures {
             }
         }
 
-        deadline::add_votes(&mut evidence, signs, readings);
+        deadline::add_votes(
+            &mut evidence,
+            |broker| self.broker_settled_at(broker, signs),
+            readings,
+        );
 
         evidence
     }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use super::BrokerSigns;
 use super::rules::{GrayEvidence, records_in_growing_logs};
 use crate::decide::readings::{Readings, WaitingPartition};
 use crate::decide::timing::{COPIED_WITHIN, STOPPED_AFTER};
@@ -13,17 +12,18 @@ use tanist_model::copying::Cure;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::LOG_END_INTERVAL;
+use tanist_model::time::Timestamp;
 
 /// Marks the diagnoses that stuck partitions support as overdue, and adds a vote where there is no
-/// diagnosis.
+/// diagnosis. `works_since` gives the end of a broker's last pause or lag.
 pub(super) fn add_votes(
     evidence: &mut BTreeMap<BrokerId, GrayEvidence>,
-    signs: &BTreeMap<BrokerId, BrokerSigns>,
+    works_since: impl Fn(BrokerId) -> Option<Timestamp>,
     readings: &Readings,
 ) {
     let mut stuck: BTreeMap<_, Vec<WaitingPartition<'_>>> = BTreeMap::new();
     for (waiting, cures) in readings.stuck_partitions() {
-        if let Some(subject) = subject_of(&waiting, &cures, signs) {
+        if let Some(subject) = subject_of(&waiting, &cures, &works_since) {
             stuck.entry(subject).or_default().push(waiting);
         }
     }
@@ -51,16 +51,11 @@ pub(super) fn add_votes(
 fn subject_of(
     waiting: &WaitingPartition<'_>,
     cures: &[Cure],
-    signs: &BTreeMap<BrokerId, BrokerSigns>,
+    works_since: impl Fn(BrokerId) -> Option<Timestamp>,
 ) -> Option<(BrokerId, FindingKind)> {
     let leader = waiting.partition.leader?;
     let runs = |broker: BrokerId| {
-        signs.get(&broker).is_some_and(|own| {
-            !own.metadata_lag.is_lagging()
-                && own
-                    .answers_since
-                    .is_some_and(|at| waiting.confirmed_at.since(at) >= STOPPED_AFTER)
-        })
+        works_since(broker).is_some_and(|at| waiting.confirmed_at.since(at) >= STOPPED_AFTER)
     };
     if !runs(leader) {
         return None;
