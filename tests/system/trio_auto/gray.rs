@@ -226,12 +226,13 @@ pub(crate) async fn follower_that_does_not_copy_leaves_the_isrs(testbed: &Testbe
 }
 
 /// The victim leads all partitions, so nothing shows whether its followers work.
-pub(crate) async fn without_other_traffic_the_deadline_acts(testbed: &Testbed) {
+pub(crate) async fn without_other_traffic_a_person_decides(testbed: &Testbed) {
     let loaded = testbed.load_topic("no-proof").await;
     let (fault, at) = cut_off_followers(testbed, &loaded).await;
+    approve(testbed).await;
     is_handled(testbed, &loaded, at).await;
     fails_back_only_when_healed(testbed, &fault).await;
-    has_found(testbed, &loaded, &[FindingKind::WritesStuck]).await;
+    has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
     end(testbed, loaded).await;
 }
 

@@ -64,7 +64,7 @@ const THREE_BROKERS: Group = Group {
     cases: &[
         case!(gray::leader_without_followers_is_replaced),
         case!(gray::follower_that_does_not_copy_leaves_the_isrs),
-        case!(gray::without_other_traffic_the_deadline_acts),
+        case!(gray::without_other_traffic_a_person_decides),
         case!(gray::leader_without_clients_needs_a_person),
         case!(gray::ticket_about_a_slow_broker_demotes_it),
         case!(gray::next_failover_spares_the_cut_off_broker),

@@ -238,7 +238,7 @@ impl GrayFailures {
             }
         }
 
-        evidence.extend(rules::replication_failures(readings, |waiting| {
+        evidence.extend(rules::replication_failures(now, readings, |waiting| {
             self.partition_settled_at(waiting, signs, readings)
         }));
 

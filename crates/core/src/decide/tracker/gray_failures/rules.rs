@@ -23,6 +23,9 @@ pub(super) const STALLED_AFTER: Duration = Duration::from_secs(2);
 /// regular readings.
 const BUSY_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(3);
 
+/// How long a node looks for traffic that proves whose fault it is, before it lets a person decide.
+const PROOF_AWAITED_FOR: Duration = LOG_END_INTERVAL.saturating_add(COPIED_WITHIN);
+
 /// Writes count as stopped if they had flowed steadily for the first time, and have been missing
 /// for the second. Producers with little traffic leave single partitions out for many seconds.
 const STEADY_WRITES_MIN: Duration = LOG_END_INTERVAL
@@ -141,6 +144,7 @@ fn stands_still(replica: &ReplicaLogEnd, since: Timestamp) -> bool {
 /// [`FreshFailures`]. If only one pair of brokers fails, or all of them do, it blames none, and
 /// the `deadline` applies.
 pub(super) fn replication_failures(
+    now: Timestamp,
     readings: &Readings,
     settled_at: impl Fn(&WaitingPartition<'_>) -> Option<Timestamp>,
 ) -> BTreeMap<BrokerId, GrayEvidence> {
@@ -174,7 +178,9 @@ pub(super) fn replication_failures(
     // A broker that is cut off in both directions is both. It loses its leadership first, and is
     // then a slow follower.
     for &broker in &culprits.leaders {
-        if let Some(evidence) = followers_cut_off(broker, &waiting, &culprits.leaders, readings) {
+        if let Some(evidence) =
+            followers_cut_off(broker, &waiting, &culprits.leaders, now, readings)
+        {
             failures.insert(broker, evidence);
         }
     }
@@ -243,11 +249,12 @@ fn slow_follower(
 ///
 /// The leader is certainly the cause only if these followers do copy from other leaders. Otherwise,
 /// the network between all brokers may have failed. A failover would then help no client, and would
-/// lose the records that only this leader has. Without that proof, the `deadline` applies.
+/// lose the records that only this leader has.
 fn followers_cut_off(
     broker: BrokerId,
     waiting: &[WaitingPartition<'_>],
     blamed_leaders: &BTreeSet<BrokerId>,
+    now: Timestamp,
     readings: &Readings,
 ) -> Option<GrayEvidence> {
     let led: Vec<_> = waiting
@@ -267,25 +274,26 @@ fn followers_cut_off(
         .keys()
         .any(|follower| sources_of(*follower, stopped_at, readings).contains(&broker));
 
-    let copy_elsewhere = followers
+    let is_certain = followers
         .iter()
         .all(|follower| !sources_of(*follower, stopped_at, readings).is_empty());
 
     // A follower that fails with other leaders too is the more likely cause, unless it does copy,
     // and these are cut off themselves.
     for (leader, follower) in readings.broken_pairs() {
-        let is_excused = leader == broker || blamed_leaders.contains(&leader);
+        let is_excused = leader == broker || (is_certain && blamed_leaders.contains(&leader));
         if !is_excused && followers.contains(&follower) {
             return None;
         }
     }
 
+    let is_due = is_certain || now.since(since) >= PROOF_AWAITED_FOR;
     let added_records = records_in_growing_logs(led.iter().copied(), COPIED_WITHIN);
     let evidence = GrayEvidence {
         kind: FindingKind::FollowersCutOff,
         since,
         partitions: led.len(),
-        is_certain: true,
+        is_certain,
         is_overdue: false,
         acks_one_records: if added_records > WAITING_RECORDS_MAX {
             added_records
@@ -293,7 +301,7 @@ fn followers_cut_off(
             0
         },
     };
-    (followers.len() >= 2 && !is_copied && copy_elsewhere).then_some(evidence)
+    (followers.len() >= 2 && !is_copied && is_due).then_some(evidence)
 }
 
 /// Returns how many uncopied records one leader has added to those of its logs that have grown
