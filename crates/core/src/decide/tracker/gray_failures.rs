@@ -64,8 +64,9 @@ impl GrayFailures {
         match &observation.fact {
             Fact::Topology(_) => self.note_leaders(observation.at, readings),
             Fact::Offsets(reading) => {
-                self.without_writes.remove(&reading.broker);
-                let stopped = rules::stopped_writes(reading.broker, observation.at, readings);
+                let is_known = self.without_writes.remove(&reading.broker).is_some();
+                let stopped =
+                    rules::stopped_writes(reading.broker, is_known, observation.at, readings);
                 if let Some(evidence) = stopped {
                     self.without_writes.insert(reading.broker, evidence);
                 }

@@ -330,8 +330,11 @@ fn sources_of(follower: BrokerId, after: Timestamp, readings: &Readings) -> BTre
 /// busy partitions of one leader stop together, while other leaders still get records of the same
 /// topics, the clients probably cannot reach it. The producers may also just have stopped, so this
 /// is never certain.
+///
+/// If the last reading has shown this already (`is_known`), a later disturbance cannot explain it.
 pub(super) fn stopped_writes(
     broker: BrokerId,
+    is_known: bool,
     now: Timestamp,
     readings: &Readings,
 ) -> Option<GrayEvidence> {
@@ -358,7 +361,7 @@ pub(super) fn stopped_writes(
         let partition = topology.partitions.get(id);
         partition.is_some_and(Partition::is_fully_in_sync) && !throttled.contains(&id.topic)
     });
-    if !are_undisturbed
+    if !(is_known || are_undisturbed)
         || readings
             .uncopied_records()
             .any(|uncopied| uncopied.leader == broker)
