@@ -9,9 +9,10 @@ use crate::decide::partition_health::{Blame, FreshFailures, UnhealthyPartition};
 use crate::decide::readings::Readings;
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::lost_records::brokers_with_lost_records;
+use tanist_model::observation::LOG_END_INTERVAL;
 use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact, PartitionsAtRisk};
 use tanist_model::operator::view::{BrokerView, StatusView};
-use tanist_model::time::Timestamp;
+use tanist_model::time::{Timestamp, millis};
 use tanist_model::topology::Topology;
 
 /// A broker that is merely slow fails and recovers several times a minute. So a failure counts as
@@ -196,14 +197,17 @@ impl Monitor {
             *impact.topics.entry(name).or_default() += 1;
         }
 
-        // This node's own estimate counts only until the outage is recorded.
+        // The recorded beginning counts, unless these partitions have stopped clearly later.
         for ((_, blame), impact) in &mut impacts {
             let mut blamed = &blame.down | &blame.followers;
             blamed.extend(blame.leader);
-            impact.since_wall_ms = self
-                .write_outages
-                .began_wall_ms(&blamed)
-                .or(impact.since_wall_ms);
+            if let Some(began_ms) = self.write_outages.began_wall_ms(&blamed)
+                && impact
+                    .since_wall_ms
+                    .is_none_or(|own_ms| own_ms < began_ms + millis(LOG_END_INTERVAL))
+            {
+                impact.since_wall_ms = Some(began_ms);
+            }
         }
 
         impacts.into_values().collect()

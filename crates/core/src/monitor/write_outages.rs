@@ -46,14 +46,14 @@ impl WriteOutages {
         }
     }
 
-    /// Returns when the newest outage began that still waits for one of these brokers. `None` if
+    /// Returns when the oldest outage began that still waits for one of these brokers. `None` if
     /// no record shows that.
     pub(super) fn began_wall_ms(&self, brokers: &BTreeSet<BrokerId>) -> Option<u64> {
         let (began_ms, outage) = self
             .ongoing
             .values()
             .filter(|(_, outage)| !outage.brokers.is_disjoint(brokers))
-            .max_by_key(|(began_ms, _)| *began_ms)?;
+            .min_by_key(|(began_ms, _)| *began_ms)?;
 
         (!outage.unseen.contains(&Unseen::Beginning)).then_some(*began_ms)
     }
