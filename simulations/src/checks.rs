@@ -186,7 +186,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "S17",
-        "no definite outage is clearly shorter than the true one, and no gain is clearly larger",
+        "no outage is reported as clearly shorter or longer, and no gain as clearly larger",
     ),
     (
         "S18",

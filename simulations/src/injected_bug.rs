@@ -122,7 +122,7 @@ pub enum InjectedBug {
     LateOutcomes,
     /// Outcomes do not say how the steps were verified.
     UnverifiedOutcomes,
-    /// Findings do not say how long a gray failure had lasted before Tanist found it.
+    /// Each outage is recorded with a length of zero.
     ShortensOutages,
     /// The probe counts the first refused connection twice.
     OneRefusalCountsTwice,

@@ -181,10 +181,8 @@ fn close_before_failback(record: &mut Record) {
 }
 
 fn shorten_outage(record: &mut Record) {
-    if let Body::IncidentOpened(finding) = &mut record.body
-        && finding.kind.is_gray()
-    {
-        finding.unreachable_for = Duration::ZERO;
+    if let Body::WriteOutage(outage) = &mut record.body {
+        outage.lasted = Duration::ZERO;
     }
 }
 
