@@ -365,7 +365,18 @@ pub(crate) async fn only_a_long_hang_is_isolated(testbed: &Testbed) {
         })
         .await;
     assert_eq!(isolated(testbed), "earlier\n1\n");
-    testbed.says(&["isolate", "b1"]).await;
+    // Kafka fences b1 at about this time, and the other brokers show that one after the other.
+    until("two brokers with the same metadata", async || {
+        let output = testbed
+            .trio
+            .run_command(1, &["isolate", "b1"])
+            .await
+            .unwrap();
+        let is_early = format!("{output:?}").contains("has supplied the cluster metadata");
+        assert!(output.exit_code == 0 || is_early, "{output:?}");
+        (!is_early).then_some(())
+    })
+    .await;
     until("the second attempt", async || {
         (isolated(testbed) == "earlier\n1\n1\n").then_some(())
     })
