@@ -220,7 +220,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("tanist", help="the program")
     parser.add_argument("--only", default="", help="play the cells whose name matches this regular expression")
-    parser.add_argument("--seeds", type=int, nargs="+", default=[1])
+    parser.add_argument("--seeds", type=int, nargs="+", default=[1, 2])
     parser.add_argument("--show", action="store_true", help="print the scenario of the first such cell instead")
     parser.add_argument("--publish", action="store_true", help="write the table and the picture of BENCHMARKS.md")
     options = parser.parse_args()
