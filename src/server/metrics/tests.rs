@@ -332,6 +332,7 @@ fn page_shows_brokers_partitions_and_tanist() {
         tanist_plans{state="waiting"} 0
         tanist_plans{state="held"} 0
         tanist_plans{state="running"} 0
+        tanist_write_outage_seconds_total 0.0
         tanist_failover_seconds_sum{phase="agree"} 0.0314
         tanist_failover_seconds_count{phase="agree"} 1
         tanist_failover_seconds_sum{phase="commit"} 0.0035
