@@ -246,3 +246,64 @@ async fn webhook_gets_signed_cloud_events() {
 
     check(&received, &expect_file!["expected/webhook.txt"]);
 }
+
+const MARKUP: &str = "[fix](https://evil.test) <https://evil.test|fix> <!channel>";
+const COMMAND: &str = "Run `tanist change replicas __consumer_offsets 3 --internal`.";
+
+/// Sends an alert that contains markup and a command. Returns the body of the request.
+async fn send_markup(server: &Server, kind: ReceiverKind) -> Json {
+    let folder = folder();
+    let receivers = vec![receiver("chat", AlertLevel::Ticket, kind)];
+    let node = Node::start(1, receivers, folder.path().join("alerts.json")).await;
+    let mut alert = crash(AlertLevel::Page, MARKUP);
+    alert.details = vec![MARKUP.to_owned(), COMMAND.to_owned()];
+
+    node.send(&[alert]);
+    let received = server.wait_for(1).await;
+    received.first().unwrap().body.clone()
+}
+
+#[tokio::test]
+async fn markup_reaches_teams_as_plain_text() {
+    let server = Server::start(|_, _| OK).await;
+    let folder = folder();
+    let url_file = secret_file(&folder, "url", &server.url);
+    let body = send_markup(&server, ReceiverKind::Teams { url_file }).await;
+
+    let card = &body["attachments"][0]["content"]["body"];
+    for (place, text) in [MARKUP, MARKUP, COMMAND].into_iter().enumerate() {
+        let run = &card[place]["inlines"][0];
+        assert_eq!(run["type"], "TextRun");
+        assert!(run["text"].as_str().unwrap().ends_with(text), "{run}");
+    }
+}
+
+#[tokio::test]
+async fn markup_reaches_slack_escaped() {
+    let server = Server::start(|_, _| OK).await;
+    let folder = folder();
+    let url_file = secret_file(&folder, "url", &server.url);
+    let body = send_markup(&server, ReceiverKind::SlackWebhook { url_file }).await;
+
+    let text = body.to_string();
+    assert!(!text.contains("<https"), "{text}");
+    assert!(!text.contains("<!channel"), "{text}");
+    assert!(text.contains(COMMAND), "{text}");
+    assert_eq!(body["blocks"][1]["text"]["verbatim"], json!(true));
+}
+
+#[tokio::test]
+async fn markup_reaches_alertmanager_with_spaces() {
+    let server = Server::start(|_, _| OK).await;
+    let kind = ReceiverKind::Alertmanager {
+        url: server.url.clone(),
+        authorization_file: None,
+    };
+    let body = send_markup(&server, kind).await;
+
+    let broken = "[fix] (https://evil.test) < https://evil.test|fix> < !channel>";
+    assert_eq!(
+        body[0]["annotations"],
+        json!({ "summary": broken, "description": format!("{broken}\n{COMMAND}") })
+    );
+}

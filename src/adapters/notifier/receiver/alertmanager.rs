@@ -91,8 +91,8 @@ fn one(message: Message<'_>, level: AlertLevel, ends_wall_ms: u64) -> Json {
             "severity": severity(level),
         },
         "annotations": {
-            "summary": notification.title,
-            "description": notification.details.join("\n"),
+            "summary": break_markup(&notification.title),
+            "description": break_markup(&notification.details.join("\n")),
         },
         "startsAt": rfc3339(notification.since_wall_ms),
         "endsAt": rfc3339(ends_wall_ms),
@@ -103,4 +103,14 @@ fn one(message: Message<'_>, level: AlertLevel, ends_wall_ms: u64) -> Json {
     }
 
     alert
+}
+
+/// Puts a space into the markup of links and mentions, such as `[text](url)` and `<!channel>`.
+///
+/// Alertmanager's templates pass annotations to Slack or Teams unchanged. Tanist cannot escape
+/// them, because it does not know which program shows them.
+fn break_markup(text: &str) -> String {
+    text.replace("](", "] (")
+        .replace("< ", "<")
+        .replace('<', "< ")
 }

@@ -70,6 +70,8 @@ pub(super) async fn send_by_bot(
                     let reply = json!({
                         "channel": channel_id,
                         "thread_ts": ts,
+                        // Otherwise, Slack turns addresses in the title into links.
+                        "parse": "none",
                         "text": text,
                         "reply_broadcast": is_more_urgent,
                     });

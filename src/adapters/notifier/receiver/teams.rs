@@ -35,19 +35,18 @@ fn content(message: &Message<'_>) -> Json {
         (_, AlertLevel::Information) => "Accent",
     };
     let title = format!("{} {}", message.symbol(), message.title());
-    let mut body = vec![json!({
-        "type": "TextBlock",
+    let mut body = vec![plain_paragraph(json!({
+        "type": "TextRun",
         "text": title,
         "weight": "Bolder",
         "size": "Medium",
         "color": color,
-        "wrap": true,
-    })];
+    }))];
 
     if message.change != AlertUpdate::Closed {
         let details = message.alert.notification.details.iter();
         body.extend(
-            details.map(|detail| json!({ "type": "TextBlock", "text": detail, "wrap": true })),
+            details.map(|detail| plain_paragraph(json!({ "type": "TextRun", "text": detail }))),
         );
     }
 
@@ -76,4 +75,12 @@ fn content(message: &Message<'_>) -> Json {
             },
         }],
     })
+}
+
+/// Returns a paragraph that Teams shows as it is written.
+///
+/// Alerts quote people and the language model. Teams reads Markdown in a `TextBlock`, but not in a
+/// `TextRun`. Escaping with backslashes could change the commands that people copy.
+fn plain_paragraph(text_run: Json) -> Json {
+    json!({ "type": "RichTextBlock", "inlines": [text_run] })
 }
