@@ -1,6 +1,7 @@
 //! Tests the reviewer against a mock that misbehaves.
 
 mod mock;
+mod private_ca;
 mod servers;
 mod turns;
 

@@ -98,7 +98,12 @@ impl From<OpenAIError> for CallError {
                 Err(_) => NoReview::InvalidResponse.into(),
             },
             OpenAIError::Reqwest(error) => {
-                Self::new(NoReview::Unreachable, root_cause(&error.without_url()))
+                let mut cause = root_cause(&error.without_url());
+                // This is rustls's name for a certificate from an authority that is not trusted.
+                if cause.contains("UnknownIssuer") {
+                    cause.push_str(" (set llm.tls.ca to the CA that signed this certificate)");
+                }
+                Self::new(NoReview::Unreachable, cause)
             }
             OpenAIError::StreamError(_) => NoReview::Interrupted.into(),
             _ => NoReview::InvalidResponse.into(),
