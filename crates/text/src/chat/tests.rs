@@ -172,6 +172,46 @@ fn names_numbers_and_times_reach_the_command() {
 }
 
 #[test]
+fn sentences_about_tanist_are_understood() {
+    for (sentence, expected) in [
+        ("is Tanist paused?", "tanist status"),
+        ("is Tanist in auto mode?", "tanist status"),
+        (
+            "ask me before you act",
+            "? tanist change setting act.mode=approve",
+        ),
+        (
+            "can we switch to approve mode?",
+            "? tanist change setting act.mode=approve --dry-run",
+        ),
+        (
+            "why was b2 chosen for orders-7?",
+            "tanist why b2 partition orders-7",
+        ),
+        (
+            "did we lose any data?",
+            "? tanist status | tanist report --since 1d",
+        ),
+        (
+            "orders-7 is offline, what do I do?",
+            "tanist why partition orders-7",
+        ),
+        (
+            "who switched Tanist to auto?",
+            "tanist audit list --last 20",
+        ),
+        ("who drained broker 4?", "tanist audit list --broker b4"),
+    ] {
+        assert_eq!(shown(sentence), expected, "{sentence}");
+    }
+
+    assert!(matches!(
+        meaning(&["pause Tanist for an hour"]),
+        Meaning::Unclear(open) if open.text.contains("tanist pause")
+    ));
+}
+
+#[test]
 fn it_means_what_the_last_sentence_was_about() {
     let command = |sentences: &[&str]| {
         if let Meaning::Command(command) = meaning(sentences) {
