@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::log_dirs::full_disk;
-use super::partitions::affected_partitions;
+use super::partitions::{affected_partitions, stopped_in_other_alerts};
 use super::problem::{
     AlertProblem, KAFKA_CONTROLLERS, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation,
 };
@@ -30,7 +30,6 @@ use tanist_model::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
 use tanist_model::lost_records::brokers_with_lost_records;
 use tanist_model::notification::AlertLevel;
 use tanist_model::observation::{ProbeError, Reachability};
-use tanist_model::operator::impact::Availability;
 use tanist_model::plan::Origin;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::ruling::Objection;
@@ -157,33 +156,6 @@ pub(super) fn outage_problem(
         since_wall_ms,
         levels,
     }
-}
-
-/// Returns the stopped brokers that have another alert, and without which these partitions refuse
-/// writes. `status` tells people to start them, so this alert does too.
-pub(super) fn stopped_in_other_alerts(
-    alert: Option<IncidentId>,
-    unhealthy: &[&UnhealthyPartition],
-    situation: Situation<'_>,
-) -> BTreeSet<BrokerId> {
-    let mut needed: BTreeSet<BrokerId> = unhealthy
-        .iter()
-        .filter(|partition| partition.availability == Availability::RefusesWrites)
-        .flat_map(|partition| partition.blame.down.iter().copied())
-        .collect();
-
-    needed.retain(|broker| {
-        let Some((_, incident)) = situation.state.incident_of(*broker) else {
-            return false;
-        };
-        Some(incident.alert) != alert
-            && matches!(
-                incident.finding.kind,
-                FindingKind::BrokerCrashed | FindingKind::BrokerShutDown
-            )
-            && !answers(*broker, situation.snapshot, situation.policy)
-    });
-    needed
 }
 
 /// Returns the drains that help in an outage: those of its own brokers, and those of brokers that

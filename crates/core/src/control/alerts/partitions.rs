@@ -4,16 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::brokers::stopped_in_other_alerts;
 use super::problem::{
     AlertProblem, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation, has_login_failures,
 };
 use crate::control::broker_views::fenced_but_running;
 use crate::control::changes::lost_replicas::replica_requests;
-use crate::decide::detect::detect_broker;
+use crate::decide::detect::{answers, detect_broker};
 use crate::decide::forecast::topic_counts;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
 use crate::decide::timing::{FENCED_WITHIN, PERSISTENT_AFTER};
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::observation::{ProbeError, ProbeKind};
@@ -138,6 +138,33 @@ pub(super) fn affected_partitions(unhealthy: &[&UnhealthyPartition]) -> Affected
         leader_unreachable: ids_with(unhealthy, Availability::LeaderUnreachable).count(),
         ..AffectedPartitions::default()
     }
+}
+
+/// Returns the stopped brokers that have another alert, and without which these partitions refuse
+/// writes. `status` tells people to start them, so this alert does too.
+pub(super) fn stopped_in_other_alerts(
+    alert: Option<IncidentId>,
+    unhealthy: &[&UnhealthyPartition],
+    situation: Situation<'_>,
+) -> BTreeSet<BrokerId> {
+    let mut needed: BTreeSet<BrokerId> = unhealthy
+        .iter()
+        .filter(|partition| partition.availability == Availability::RefusesWrites)
+        .flat_map(|partition| partition.blame.down.iter().copied())
+        .collect();
+
+    needed.retain(|broker| {
+        let Some((_, incident)) = situation.state.incident_of(*broker) else {
+            return false;
+        };
+        Some(incident.alert) != alert
+            && matches!(
+                incident.finding.kind,
+                FindingKind::BrokerCrashed | FindingKind::BrokerShutDown
+            )
+            && !answers(*broker, situation.snapshot, situation.policy)
+    });
+    needed
 }
 
 fn ids_with(
