@@ -56,9 +56,9 @@ fn failed_broker_appears_in_risks_and_events() {
         .await;
 
         nodes.run_expecting(follower, &["risks"], 1).await;
-        let down = format!("{broker} is down");
+        let fenced = format!("Kafka has fenced {broker}");
         let moved = format!("(before: {broker})");
-        await_output(&nodes, follower, &["events"], &[&down, &moved, &lagging]).await;
+        await_output(&nodes, follower, &["events"], &[&fenced, &moved, &lagging]).await;
         let answer = nodes
             .run_expecting(
                 follower,
@@ -94,6 +94,12 @@ fn failed_broker_appears_in_risks_and_events() {
         // A node that starts again compares the cluster with what it knew.
         nodes.trio.kill_node(follower).unwrap();
         nodes.trio.start_node(follower).unwrap();
-        await_output(&nodes, follower, &["events"], &["this node started", &down]).await;
+        await_output(
+            &nodes,
+            follower,
+            &["events"],
+            &["this node started", &fenced],
+        )
+        .await;
     });
 }
