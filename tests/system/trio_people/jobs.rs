@@ -161,6 +161,11 @@ async fn ask_while_followers_are_cut_off(
     name: &str,
 ) {
     let ask = |question: &str| question.replace("TOPIC", name);
+    // Otherwise, Tanist ends the outage after 15 s, perhaps before the last question.
+    nodes
+        .run_expecting(follower, &["pause", "--reason", "questions"], 0)
+        .await;
+
     let at = testbed.cluster.inject(&followers_cut_off()).unwrap();
     // The last record of the load may have reached one follower, which would then not be behind.
     let probe = Probe::new(testbed.cluster.bootstrap(Listener::Clients), name, 3);
@@ -218,6 +223,7 @@ async fn ask_while_followers_are_cut_off(
             .then_some(())
     })
     .await;
+    nodes.run_expecting(follower, &["resume"], 0).await;
 }
 
 /// After b1 was killed.
