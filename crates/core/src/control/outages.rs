@@ -190,7 +190,8 @@ impl OutageAccounts {
             // Writes often wait for some seconds before there is an incident.
             let is_taken_over =
                 incident.is_none() && self.open.values().any(|other| other.since <= account.since);
-            // After a failover, old metadata credits the new leaders' traffic to the old one.
+            // If clients still write, only Tanist had lost the broker. That sign needs care:
+            // after a failover, old metadata credits the new leaders' traffic to the old one.
             let was_mistaken = self.verified_at < account.since
                 && account.outage.brokers.len() == 1
                 && account

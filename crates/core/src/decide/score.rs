@@ -563,7 +563,7 @@ fn broker_candidate(
         && ineligible_if_reachable(broker, failed, snapshot, policy).is_none();
 
     // A leader need not fetch, and a partition that is stuck has little to lose to a suspected one.
-    // But if a suspected broker leads already, followers that copy would have cleared it.
+    // But one that leads and is still suspected probably still fails: no follower has copied.
     let only_fails_to_fetch = votes::gray_failure(broker, snapshot, policy)
         .is_some_and(|(kind, _)| kind == FindingKind::SlowFollower);
     let ineligible_as_cure = match ineligible {
@@ -651,7 +651,7 @@ fn ineligible_if_reachable(
 }
 
 /// Returns whether Kafka misses a broker too, and will elect other leaders by itself, or whether
-/// clients have missed it for as long as Kafka would wait. The guard then asks for an approval.
+/// clients have missed it for as long as Kafka would wait. Only the second case needs an approval.
 fn is_not_worth_waiting_for(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = votes::count_votes(broker, snapshot, policy);
     votes.is_unreachable_for_majority()
