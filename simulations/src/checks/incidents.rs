@@ -326,17 +326,28 @@ impl Checks {
         // after it was written.
         let late = self
             .metadata_delay_of_open_intents
-            .max(scene.kafka.truth().metadata_delay_max())
-            .max(scene.kafka.truth().round_trip_delay_max());
+            .max(scene.kafka.truth().metadata_delay_max());
         self.metadata_delay_of_open_intents = late;
         let open_max = |digest: &PlanDigest| match self.plans.get(digest) {
             Some((
                 _,
-                Plan {
+                plan @ Plan {
                     origin: Origin::Change { .. },
                     ..
                 },
-            )) => CHANGE_INTENT_OPEN_MAX.saturating_add(3 * late),
+            )) => {
+                // Elections are read back from brokers, also over a slow connection.
+                let elects = plan
+                    .steps
+                    .iter()
+                    .any(|step| !step.action.moves().is_empty());
+                let late = if elects {
+                    late.max(scene.kafka.truth().round_trip_delay_max())
+                } else {
+                    late
+                };
+                CHANGE_INTENT_OPEN_MAX.saturating_add(3 * late)
+            }
             _ => INTENT_OPEN_MAX,
         };
 
