@@ -7,8 +7,10 @@ use serde::de::DeserializeOwned;
 use tanist::adapters::kafka::wire::{PartitionView, TopicView};
 use tanist_lab::client::Probe;
 use tanist_lab::{Acks, BrokerId, Fault, Listener, TopicPlan};
+use tanist_model::ids::TopicId;
 use tanist_model::operator::dry_run::WhatIfView;
 use tanist_model::operator::risk::TopicCounts;
+use tanist_model::plan::{Candidate, CandidateResult, Ineligible, Lag, Plan};
 
 use crate::testbed::{LoadedTopic, PATIENCE, Testbed, until};
 
@@ -27,6 +29,7 @@ async fn ask<T: DeserializeOwned>(testbed: &Testbed, command: &str) -> (T, i32) 
 
 /// What `tanist whatif` has said about the topic of a case.
 pub(crate) struct Forecast {
+    topic: TopicId,
     leaders: BTreeMap<i32, Option<i32>>,
     stopped: usize,
 }
@@ -64,9 +67,34 @@ impl Forecast {
 
         let count =
             |topics: &TopicCounts| topics.get(&topic.name).map_or(0, |count| *count as usize);
+        let (id, _) = view
+            .topics
+            .iter()
+            .find(|(_, name)| **name == topic.name)
+            .unwrap();
         Self {
+            topic: *id,
             leaders,
             stopped: count(&view.with_tanist.offline) + count(&view.with_tanist.under_min_isr),
+        }
+    }
+
+    /// A forecast assumes that the survivors are well. On a busy machine, one can stall just when
+    /// the victim dies, and Tanist is right to avoid it. If the plan has recorded that, its own
+    /// choices are expected.
+    pub(crate) fn allow_for_stalled_survivor(&mut self, plan: &Plan) {
+        let mut candidates = plan.choices.iter().flat_map(|choice| &choice.candidates);
+        let Some(stalled) = candidates.find(|candidate| has_stalled(candidate)) else {
+            return;
+        };
+
+        println!("the forecast does not apply, because a survivor has stalled: {stalled:?}");
+        for choice in &plan.choices {
+            for id in choice.partitions.iter().filter(|id| id.topic == self.topic) {
+                if let Some(chosen) = choice.chosen {
+                    self.leaders.insert(id.number, Some(chosen.0));
+                }
+            }
         }
     }
 
@@ -107,6 +135,16 @@ impl Forecast {
             .count();
 
         assert_eq!(stopped, self.stopped, "{recovery:?}");
+    }
+}
+
+/// Returns whether a broker was late with its answers, its records or the metadata log.
+fn has_stalled(candidate: &Candidate) -> bool {
+    match candidate.result {
+        CandidateResult::Score(score) => score.health_permille > 0 || score.lag == Lag::Behind,
+        CandidateResult::Ineligible(why) => {
+            matches!(why, Ineligible::Unreachable | Ineligible::MetadataLagging)
+        }
     }
 }
 

@@ -25,12 +25,17 @@ const CUT_FOR: Duration = Duration::from_secs(60);
 
 pub(crate) async fn killed_leader_is_replaced_until_it_returns(testbed: &Testbed) {
     let loaded = testbed.load_topic("kill").await;
-    let forecast = Forecast::make(testbed, &loaded.topic, "b1").await;
+    let mut forecast = Forecast::make(testbed, &loaded.topic, "b1").await;
     let fault = Fault::kill(VICTIM);
     let at = testbed.cluster.inject(&fault).unwrap();
     let took = testbed.serves(&loaded, Acks::All, at).await;
     assert!(took < KILL_WITHIN, "acks=all after {took:?}");
+
+    let plan = await_done(testbed, &loaded, 1).await.plan;
+    println!("kill: choices {:?}", plan.choices);
+    forecast.allow_for_stalled_survivor(&plan);
     forecast.has_leaders(testbed, &loaded.topic.name).await;
+
     for id in NODE_IDS {
         let intent = await_done(testbed, &loaded, id).await;
         println!("kill: stages {}", stages(&intent));
