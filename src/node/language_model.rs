@@ -26,6 +26,7 @@ pub(crate) fn language_model(settings: &LlmSection) -> anyhow::Result<Option<Arc
         base_url,
         model,
         key_file: settings.key_file.clone(),
+        key: None,
         key_header: settings.key_header.clone(),
         tls_ca: settings.tls_ca.clone(),
         request_extra: settings

@@ -46,6 +46,8 @@ pub struct ModelOptions {
     pub model: String,
     /// It is read for each request, so that a new key needs no restart.
     pub key_file: Option<PathBuf>,
+    /// The key if there is no `key_file`.
+    pub key: Option<SecretString>,
     /// The header for the key. With `None`, it follows from the address.
     pub key_header: Option<String>,
     /// Authorities to trust in addition to those of this machine (PEM).
@@ -118,14 +120,16 @@ impl Connection {
         request: Value,
         progress: Option<&watch::Sender<ModelTurn>>,
     ) -> Result<Answer, CallError> {
-        let Some(path) = &self.options.key_file else {
-            return exchange(self.client(HeaderMap::new()), request, progress).await;
+        let key = match (&self.options.key_file, &self.options.key) {
+            (Some(path), _) => tokio::fs::read_to_string(path)
+                .await
+                .and_then(parse_key)
+                .map_err(|error| CallError::new(NoReview::KeyUnusable, error.to_string()))?,
+            (None, Some(key)) => key.clone(),
+            (None, None) => {
+                return exchange(self.client(HeaderMap::new()), request, progress).await;
+            }
         };
-
-        let key = tokio::fs::read_to_string(path)
-            .await
-            .and_then(parse_key)
-            .map_err(|error| CallError::new(NoReview::KeyUnusable, error.to_string()))?;
         let client = self.client(self.headers(&key)?);
 
         // Some servers repeat a key that they refuse.
