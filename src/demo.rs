@@ -4,6 +4,7 @@
 
 mod groups;
 mod interactive;
+mod model;
 mod nodes;
 mod page;
 mod tour;
@@ -19,9 +20,9 @@ use crate::adapters::clock;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputFormat;
 use crate::command_language::simulate::DemoArguments;
-use crate::config::sections::LlmSection;
 use crate::node::stop_signal;
 use crate::server::http::HttpServer;
+use model::DemoModel;
 use nodes::SimulatedNodes;
 use tanist_sim::demo::Demo;
 use tanist_sim::reviewer::SimulatedReviewer;
@@ -37,15 +38,9 @@ pub(super) async fn run_demo(
 ) -> anyhow::Result<ExitStatus> {
     let start_wall_ms =
         clock::wall_ms().saturating_sub(u64::try_from(WARM_UP.as_millis()).unwrap_or_default());
-    let llm = LlmSection {
-        url: show.llm_url.clone(),
-        model: show.llm_model.clone(),
-        key_file: show.llm_key_file.clone(),
-        chat: true,
-        ..LlmSection::default()
-    };
+    let model = DemoModel::from_arguments(&show)?;
 
-    let reviewer = if llm.url.is_some() {
+    let reviewer = if model.is_some() {
         SimulatedReviewer::Real
     } else {
         SimulatedReviewer::Off
@@ -70,14 +65,17 @@ pub(super) async fn run_demo(
     ))?;
 
     demo.advance(WARM_UP);
-    let mut nodes = SimulatedNodes::start(&demo, &llm, show.port).await?;
+    let mut nodes = SimulatedNodes::start(&demo, model.as_ref(), show.port).await?;
     if is_interactive {
+        if let Some(model) = &model {
+            out.write_lines(&model.introduction)?;
+        }
         interactive::run(&show, &mut demo, &mut nodes, &mut out).await?;
     } else {
         // Ctrl+C must not leave the folder of the nodes behind.
         let stopped = stop_signal()?;
         tokio::select! {
-            played = tour::play(&show, &mut demo, &mut nodes, &mut out) => played?,
+            played = tour::play(&show, model.as_ref(), &mut demo, &mut nodes, &mut out) => played?,
             () = stopped => return Ok(ExitStatus::No),
         }
     }

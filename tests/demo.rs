@@ -5,7 +5,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{Child, ChildStdin, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
@@ -110,29 +110,48 @@ impl Drop for RunningDemo {
 
 /// Runs the README's first command without a terminal, and returns what it has printed.
 async fn first_command(more: &[&str]) -> String {
+    first_command_with(&[], more).await
+}
+
+async fn first_command_with(variables: &[(&str, &str)], more: &[&str]) -> String {
+    let output = first_command_output(variables, more).await;
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+async fn first_command_output(variables: &[(&str, &str)], more: &[&str]) -> Output {
     let folder = tempfile::tempdir().expect("can create a folder");
     let running = tokio::process::Command::new(env!("CARGO_BIN_EXE_tanist"))
         .current_dir(&folder)
         .arg("demo")
         .args(more)
+        .env_remove("OPENAI_API_KEY")
+        .env_remove("OPENAI_BASE_URL")
+        .envs(variables.iter().copied())
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = tokio::time::timeout(LINE_TIMEOUT, running)
+    tokio::time::timeout(LINE_TIMEOUT, running)
         .await
         .expect("it ends by itself")
-        .expect("the binary starts");
+        .expect("the binary starts")
+}
 
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).expect("text")
+fn assert_in_order(printed: &str, parts: &[&str]) {
+    let mut rest = printed;
+    for part in parts {
+        let Some((_, after)) = rest.split_once(*part) else {
+            panic!("{part:?} is missing or too early in\n{printed}")
+        };
+        rest = after;
+    }
 }
 
 #[tokio::test]
 async fn first_command_plays_a_failover_and_ends() {
     let printed = first_command(&[]).await;
 
-    let mut rest = printed.as_str();
-    for part in [
+    let parts = [
         "b2 falls 2 s behind",
         "b1 is killed",
         "cannot connect to b1",
@@ -142,20 +161,17 @@ async fn first_command_plays_a_failover_and_ends() {
         "b2      b     up to 10",
         "orders-0, orders-4: b3 won, because b2 lacked records. Kafka alone would choose b2.",
         "The guard allows the plan",
-        "--llm-url",
         "The new leaders showed",
+        "LLM review No model is set up",
+        "--llm-model NAME",
         "is intact",
         "--export tanist-demo.ndjson",
         "with Tanist  Kafka alone",
         "lost acks=1 records",
         "make demo",
         "demo --browser",
-    ] {
-        let Some((_, after)) = rest.split_once(part) else {
-            panic!("{part:?} is missing or too early in\n{printed}")
-        };
-        rest = after;
-    }
+    ];
+    assert_in_order(&printed, &parts);
     assert!(printed.lines().count() <= 32, "{printed}");
     assert!(!printed.contains('\u{1b}'), "a pipe gets no colours");
 }
@@ -177,13 +193,93 @@ async fn details_have_the_record_with_the_same_time() {
     }
 }
 
+async fn vetoing_model() -> mock::Mock {
+    let veto = r#"{"assessment":"Flaky.","because":[],"breaks":["R1"],"verdict":"veto"}"#;
+    mock::Mock::start(move |_: &serde_json::Value| mock::said(veto)).await
+}
+
+fn openai_variables(server: &mock::Mock) -> [(&str, &str); 2] {
+    [
+        ("OPENAI_API_KEY", "sk-env"),
+        ("OPENAI_BASE_URL", server.base_url.as_str()),
+    ]
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn first_command_shows_the_review_of_a_model() {
-    let veto = r#"{"assessment":"Flaky.","because":[],"breaks":["R1"],"verdict":"veto"}"#;
-    let model = mock::Mock::start(move |_: &serde_json::Value| mock::said(veto)).await;
+    let model = vetoing_model().await;
+    let printed = first_command_with(&openai_variables(&model), &["--llm-model", "scripted"]).await;
 
-    let printed = first_command(&["--llm-url", &model.base_url, "--llm-model", "scripted"]).await;
+    let parts = [
+        "The new leaders showed",
+        "LLM review The model scripted at 127.0.0.1",
+        "1. Broker b4 has a flaky network card",
+        "2. The topic orders",
+        "Flaky.",
+        "is intact",
+    ];
+    assert_in_order(&printed, &parts);
+
+    let (head, body) = model.requests().remove(0);
+    assert!(head.to_lowercase().contains("bearer sk-env"), "{head}");
+    assert_eq!(body["model"], "scripted");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn variables_without_the_option_send_nothing() {
+    let model = vetoing_model().await;
+    let printed = first_command_with(&openai_variables(&model), &[]).await;
+
+    assert!(printed.contains("No model is set up"), "{printed}");
+    assert_eq!(model.hits(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_server_does_not_get_the_key_of_the_environment() {
+    let usual = vetoing_model().await;
+    let other = vetoing_model().await;
+    let options = [
+        "--llm-url",
+        other.base_url.as_str(),
+        "--llm-model",
+        "scripted",
+    ];
+    let printed = first_command_with(&openai_variables(&usual), &options).await;
+
     assert!(printed.contains("Flaky."), "{printed}");
+    assert_eq!(usual.hits(), 0);
+    for (head, _) in other.requests() {
+        assert!(!head.contains("sk-env"), "{head}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_key_is_reported_but_not_printed() {
+    let refusal = r#"{"error":{"message":"sk-env is wrong"}}"#;
+    let model = mock::Mock::start(move |_: &serde_json::Value| {
+        mock::Manner::Says("401 Unauthorized", String::new(), refusal.to_owned())
+    })
+    .await;
+    let printed = first_command_with(&openai_variables(&model), &["--llm-model", "scripted"]).await;
+
+    assert_in_order(&printed, &["401", "[key]", "OPENAI_API_KEY", "is intact"]);
+    assert!(!printed.contains("sk-env"), "{printed}");
+}
+
+#[tokio::test]
+async fn model_without_a_server_is_explained() {
+    for (variable, advice) in [
+        (("OPENAI_API_KEY", ""), "OPENAI_API_KEY"),
+        (("OPENAI_BASE_URL", "localhost:11434"), "https://"),
+    ] {
+        let output = first_command_output(&[variable], &["--llm-model", "scripted"]).await;
+
+        assert!(!output.status.success(), "{output:?}");
+        assert_in_order(
+            &String::from_utf8_lossy(&output.stderr),
+            &[advice, "--llm-url"],
+        );
+    }
 }
 
 #[test]
@@ -514,6 +610,7 @@ async fn demo_asks_the_model_of_its_visitor() {
     };
     let model = mock::Mock::start(objects).await;
     let mut demo = RunningDemo::start(&["--llm-url", &model.base_url, "--llm-model", "scripted"]);
+    demo.wait_for("1. Broker b4 has a flaky network card");
     demo.wait_for("Type `kill b1`");
     demo.type_in("kill b2");
     demo.wait_for("the failover of b2 has broken a house rule");

@@ -37,14 +37,15 @@ pub struct DemoArguments {
     /// Simulate this many partitions
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(4..=2000))]
     pub partitions: u32,
-    /// Use your language model for reviews and the chat, for example `http://localhost:11434/v1`
-    /// (Ollama)
+    /// Use this language model for reviews and the chat; needs `OPENAI_API_KEY` or an address
+    #[arg(long, value_name = "NAME")]
+    pub llm_model: Option<String>,
+    /// Ask the model at this address, for example `http://localhost:11434/v1` (Ollama) [default:
+    /// `OPENAI_BASE_URL`, or OpenAI]
     #[arg(long, value_name = "URL", requires = "llm_model")]
     pub llm_url: Option<String>,
-    /// Name of that model
-    #[arg(long, value_name = "NAME", requires = "llm_url")]
-    pub llm_model: Option<String>,
-    /// Read its API key from this file
+    /// Read the API key for --llm-url from this file; only the default address gets
+    /// `OPENAI_API_KEY`
     #[arg(long, value_name = "FILE", requires = "llm_url")]
     pub llm_key_file: Option<PathBuf>,
 }

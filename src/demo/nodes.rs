@@ -13,12 +13,12 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use super::groups::simulate_groups;
 use super::listen;
+use super::model::DemoModel;
 use crate::adapters::language_model::LanguageModel;
 use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
 use crate::adapters::store::events::EventFiles;
 use crate::command_language::respondent::request_id;
 use crate::command_language::terminal::program;
-use crate::config::sections::LlmSection;
 use crate::config::{self, Settings};
 use crate::driver::{self, PendingRequest};
 use crate::node::answers::history_reader::HistoryReader;
@@ -27,7 +27,6 @@ use crate::node::answers::request_handler::RequestHandler;
 use crate::node::answers::servers::start_servers;
 use crate::node::data_dir::TemporaryFolder;
 use crate::node::kafka_access::KafkaAccess;
-use crate::node::language_model::language_model;
 use crate::node::node_clock::NodeClock;
 use crate::node::services::event_recorder::record_events;
 use crate::node::services::history::new_record;
@@ -100,12 +99,12 @@ impl SimulatedNodes {
     /// Starts the nodes. Their pages get the ports after `demo_port`, or free ones.
     pub(super) async fn start(
         demo: &Demo,
-        llm: &LlmSection,
+        llm: Option<&DemoModel>,
         demo_port: Option<u16>,
     ) -> anyhow::Result<Self> {
-        let model = language_model(llm)?;
+        let model = llm.map(|llm| Arc::clone(&llm.client));
         let mut settings = Settings {
-            llm: llm.clone(),
+            llm: llm.map(|llm| llm.settings.clone()).unwrap_or_default(),
             ..Settings::example()
         };
         demo.adapt(&mut settings.policy);

@@ -229,8 +229,12 @@ impl DemoPage {
                 }
             } @else {
                 p.soft {
-                    "Its review would stand here. To see it, start the demo with your own model, \
-                     for example from Ollama:" }
+                    "No model is set up. It would be asked whether each plan is right, and keeps \
+                     these example rules:" }
+                ol.rules { @for rule in EXAMPLE_RULES { li { (rule) } } }
+                p.soft {
+                    "To see its review, set " code { "OPENAI_API_KEY" } " and add "
+                    code { "--llm-model NAME" } ". Or use your own server, such as Ollama:" }
                 p {
                     code {
                         "tanist demo --browser --llm-url http://localhost:11434/v1 \

@@ -8,6 +8,7 @@ use anyhow::{Context, bail, ensure};
 use clap::builder::styling::{AnsiColor, Style as TextStyle};
 
 use super::DemoOutput;
+use super::model::DemoModel;
 use super::nodes::SimulatedNodes;
 use crate::command_language::arguments::read_request;
 use crate::command_language::exit::ExitStatus;
@@ -19,6 +20,7 @@ use tanist_model::ids::RecordIndex;
 use tanist_model::observation::Reachability;
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_model::record::Body;
+use tanist_model::review::Review;
 use tanist_sim::demo::{Demo, WritePause};
 use tanist_text::render::formatting::{join_and, wrap};
 use tanist_text::render::{self, Colour, IncidentStory, Style, count_text};
@@ -36,8 +38,17 @@ const RESULT: TextStyle = AnsiColor::Green.on_default().bold();
 /// How far the simulation runs before the nodes get its new records.
 const STEP: Duration = Duration::from_millis(100);
 
-/// Simulated time in which a failover is recorded and its review has begun.
+/// Simulated time in which a failover is recorded.
 const RECORDED_WITHIN: Duration = Duration::from_secs(2);
+
+/// Tanist asks the model a few seconds after a failover. After this simulated time without an open
+/// question or a recorded review, something is wrong.
+const REVIEW_IDLE_MAX: Duration = Duration::from_secs(30);
+
+/// Stands in place of the review.
+const WITHOUT_MODEL: &str = "\
+No model is set up. It would be asked whether this failover was right and kept your house rules.
+To ask one, set OPENAI_API_KEY and add --llm-model NAME. For your own server, add --llm-url URL.";
 
 /// Kafka alone needs about 9 s. After this simulated time, something is wrong.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
@@ -60,6 +71,7 @@ pub(super) fn shows_lag(show: &DemoArguments) -> bool {
 /// Plays the failover. Fails if Tanist does not handle it, or if the audit log is not valid.
 pub(super) async fn play(
     show: &DemoArguments,
+    model: Option<&DemoModel>,
     demo: &mut Demo,
     nodes: &mut SimulatedNodes,
     out: &mut DemoOutput<'_>,
@@ -75,25 +87,27 @@ pub(super) async fn play(
     let scores = story.choices.table() + &story.choices.sentences.join("\n");
     out.write_part("Scores", RESPONSE, &scores)?;
 
-    if let Some(model) = &show.llm_model {
-        out.write_part(
-            "",
-            RESPONSE,
-            &format!("Waiting for the review of {model} ..."),
-        )?;
-        await_review(demo, nodes).await?;
-    }
     let no_failover = "Tanist has not moved the leaders: please report this bug";
-    out.write_part(
-        "Review",
-        RESPONSE,
-        &review(&story, demo).context(no_failover)?,
-    )?;
+    let plan = story.plan.as_ref().context(no_failover)?;
+    out.write_part("Check", RESPONSE, &format!("The guard {}.", plan.guard))?;
     out.write_part(
         "Election",
         RESPONSE,
         &election(&story).context(no_failover)?,
     )?;
+
+    match model {
+        Some(model) => {
+            let question = format!(
+                "{}\nBy default, a failover does not wait for the model. Asking it now ...",
+                model.introduction.join("\n")
+            );
+            out.write_part("LLM review", RESPONSE, &question)?;
+            let review = await_review(demo, nodes).await?;
+            out.write_part("", RESPONSE, &review_text(&review))?;
+        }
+        None => out.write_part("LLM review", RESPONSE, WITHOUT_MODEL)?,
+    }
 
     let why = format!("why {} --details", story.report.id);
     let export = export(demo, nodes).await?;
@@ -140,23 +154,18 @@ fn vote(story: &IncidentStory) -> String {
     )
 }
 
-fn review(story: &IncidentStory, demo: &Demo) -> Option<String> {
-    let mut lines = vec![format!("The guard {}.", story.plan.as_ref()?.guard)];
-    let review = demo
-        .records_after(RecordIndex(0))
-        .find_map(|record| match &record.body {
-            Body::Review(review) => Some(review),
-            _ => None,
-        });
+fn review_text(review: &Review) -> String {
+    let mut lines = render::review_lines(review);
 
-    match review {
-        Some(review) => {
-            lines.extend(render::review_lines(review));
-            lines.push("By default, a failover does not wait for the LLM.".to_owned());
-        }
-        None => lines.push("For an LLM's opinion, add --llm-url URL --llm-model NAME.".to_owned()),
+    // The reasons for a failure name the settings of a node.
+    if review.failure().is_some() {
+        lines.push(
+            "The demo has no settings file. Check its --llm-* options, OPENAI_API_KEY and \
+             OPENAI_BASE_URL.\nAnother server at --llm-url gets a key only from --llm-key-file."
+                .to_owned(),
+        );
     }
-    Some(lines.join("\n"))
+    lines.join("\n")
 }
 
 fn election(story: &IncidentStory) -> Option<String> {
@@ -256,18 +265,29 @@ impl DemoOutput<'_> {
     }
 }
 
-/// Runs the simulation in real time while the model thinks, so that the audit log shows how long
-/// that took.
-async fn await_review(demo: &mut Demo, nodes: &mut SimulatedNodes) -> anyhow::Result<()> {
+/// Runs the simulation until the audit log has the model's answer, or the reason why there is none.
+async fn await_review(demo: &mut Demo, nodes: &mut SimulatedNodes) -> anyhow::Result<Review> {
     let mut ticks = tokio::time::interval(STEP);
-    while nodes.awaits_review() {
-        ticks.tick().await;
+    let mut idle_for = Duration::ZERO;
+    while idle_for < REVIEW_IDLE_MAX {
+        for record in demo.records_after(RecordIndex(0)) {
+            if let Body::Review(review) = &record.body {
+                return Ok(Review::clone(review));
+            }
+        }
+
+        if nodes.awaits_review() {
+            // Keep to real time, so that the audit log shows how long the model took.
+            ticks.tick().await;
+        } else {
+            ticks.reset();
+            idle_for += STEP;
+        }
         demo.advance(STEP);
         nodes.exchange(demo).await?;
     }
 
-    demo.advance(RECORDED_WITHIN);
-    nodes.exchange(demo).await
+    bail!("Tanist has not recorded a review: please report this bug")
 }
 
 /// Prints a command and a node's answer to it.
