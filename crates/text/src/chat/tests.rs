@@ -324,6 +324,23 @@ fn guesses_cannot_lose_records() {
 }
 
 #[test]
+fn unreadable_period_gets_a_question_back() {
+    for sentence in [
+        "keep orders for 3M",
+        "keep orders for 1.5 days",
+        "set the retention of orders to 3M",
+    ] {
+        let found = meaning(&[sentence]);
+        assert!(
+            matches!(&found, Meaning::Unclear(open) if open.text.starts_with("For how long?")),
+            "{sentence}: {found:?}"
+        );
+    }
+
+    assert!(!shown("keep orders for 3M").contains("=default"));
+}
+
+#[test]
 fn setting_leads_only_to_itself_and_the_written_value() {
     for (sentence, expected) in [
         (
