@@ -200,6 +200,8 @@ fn sentences_about_tanist_are_understood() {
             "who switched Tanist to auto?",
             "tanist audit list --last 20",
         ),
+        ("why was b2 chosen?", "tanist why b2 --details"),
+        ("did we lose data in inc-17?", "tanist why inc-17"),
         ("who drained broker 4?", "tanist audit list --broker b4"),
     ] {
         assert_eq!(shown(sentence), expected, "{sentence}");
