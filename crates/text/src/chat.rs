@@ -168,7 +168,12 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     let mut guesses = best_first(guesses);
     // Similar sentences would lead to another setting, or to another value.
     if let Some(name) = readings.iter().find_map(|items| setting::named(items)) {
-        if guesses.first().is_none_or(|best| best.is_change) {
+        let wants_change = guesses.first().is_none_or(|best| {
+            best.is_change
+                || (mood != Mood::Question
+                    && matches!(best.meaning, GuessedMeaning::Explanation(_)))
+        });
+        if wants_change {
             return Interpretation::of(setting::ask_back(name), focus(whole, context.focus));
         }
         guesses.retain(|guess| !guess.is_change);
