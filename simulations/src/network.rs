@@ -262,14 +262,23 @@ impl Network for SimulatedNetwork {
                     })
                 }
                 Answer::Configs {
-                    topic_throttles: effective,
+                    topic_throttles: mut effective,
+                    other_topic_settings: own,
                     min_isr,
                     ..
-                } if wants_topics => Reply::TopicSettings(TopicSettings {
-                    effective,
-                    own: BTreeMap::new(),
-                    min_isr,
-                }),
+                } if wants_topics => {
+                    for (topic, settings) in &own {
+                        effective
+                            .entry(*topic)
+                            .or_default()
+                            .extend(settings.clone());
+                    }
+                    Reply::TopicSettings(TopicSettings {
+                        effective,
+                        own,
+                        min_isr,
+                    })
+                }
                 Answer::Configs {
                     broker_throttles: own,
                     ..

@@ -160,6 +160,8 @@ pub enum Answer {
     Configs {
         broker_throttles: BTreeMap<String, String>,
         topic_throttles: BTreeMap<TopicId, BTreeMap<String, String>>,
+        /// Settings such as `retention.ms`, which the model only stores.
+        other_topic_settings: BTreeMap<TopicId, BTreeMap<String, String>>,
         min_isr: BTreeMap<TopicId, u16>,
     },
     TopicCreated(TopicId),

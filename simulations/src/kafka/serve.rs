@@ -136,6 +136,7 @@ impl Kafka {
                     Answer::Configs {
                         broker_throttles,
                         topic_throttles,
+                        other_topic_settings: self.other_topic_settings(),
                         min_isr,
                     },
                     timing::LOCAL_WORK,

@@ -170,6 +170,25 @@ impl Kafka {
         )
     }
 
+    /// Returns the settings that the model only stores, for the topics that have any.
+    pub(super) fn other_topic_settings(&self) -> BTreeMap<TopicId, SettingValues> {
+        let mut topics: BTreeMap<TopicId, SettingValues> = BTreeMap::new();
+        for (owner, settings) in &self.stored_settings {
+            let SettingOwner::Topic(id) = owner else {
+                continue;
+            };
+            for (name, value) in settings {
+                if name != MIN_ISR && !THROTTLED_REPLICAS.contains(&name.as_str()) {
+                    topics
+                        .entry(*id)
+                        .or_default()
+                        .insert(name.clone(), value.clone());
+                }
+            }
+        }
+        topics
+    }
+
     fn store_settings(&mut self, owner: SettingOwner, values: &NewValues) {
         let stored = self.stored_settings.entry(owner).or_default();
         for (name, value) in values {
