@@ -1,5 +1,7 @@
 //! Tests of the whole simulation: failover, leader changes, and equal runs for equal seeds.
 
+mod exam;
+
 use std::time::Duration;
 
 use super::kafka::fault::{Fault, Listener};

@@ -26,6 +26,7 @@ use self::connection::Connection;
 use self::request::{Workaround, chat_request, review_request, with_workarounds};
 use super::clock;
 use crate::ports::Reviewer;
+pub use exam::exam_questions;
 use tanist_core::decide::review::skipped_review;
 use tanist_model::operator::chat::{ChatMessage, ModelTurn};
 use tanist_model::review::{ModelFailure, NoReview, Review, ReviewAnswer, ReviewBrief};

@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use mock::{Manner, Mock, body, completion, said, status, streamed};
 use serde_json::json;
 use tanist::adapters::clock;
-use tanist::adapters::language_model::{LanguageModel, ModelOptions};
+use tanist::adapters::language_model::{LanguageModel, ModelOptions, exam_questions};
 use tanist::command_language::assistant::chat_tools;
 use tanist::ports::Reviewer as _;
-use tanist_core::decide::review::exam::{RightAnswer, questions};
+use tanist_core::decide::review::exam::RightAnswer;
 use tanist_core::decide::review::{ProceedReason, ReviewOutcome, system_message, user_message};
 use tanist_model::operator::chat::{ChatMessage, ModelTurn, ToolCall};
 use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, RuleId};
@@ -362,7 +362,7 @@ fn missing_certificates_are_reported() {
 async fn examinee(always: Option<RightAnswer>) -> Mock {
     Mock::start(move |request| {
         let asked = &request["messages"][1]["content"];
-        let Some(question) = questions()
+        let Some(question) = exam_questions()
             .into_iter()
             .find(|question| *asked == user_message(&question.brief))
         else {

@@ -9,10 +9,9 @@ mod turns;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tanist::adapters::language_model::{LanguageModel, ModelOptions};
+use tanist::adapters::language_model::{LanguageModel, ModelOptions, exam_questions};
 use tanist::command_language::assistant::chat_tools;
 use tanist::ports::Reviewer as _;
-use tanist_core::decide::review::exam::questions;
 use tanist_core::decide::review::user_message;
 use tanist_lab::ModelServer;
 use tanist_model::operator::chat::ChatMessage;
@@ -41,11 +40,11 @@ async fn real_model_reviews_plans_and_streams_its_answers() {
 
     let reviewer = tiny_reviewer(&model.url);
     // The model needs several seconds for each question.
-    let questions: Vec<_> = questions()
+    let questions: Vec<_> = exam_questions()
         .into_iter()
         .map(|question| question.brief)
         .filter(|brief| brief.rule_check.is_none())
-        .step_by(if cfg!(feature = "soak") { 1 } else { 3 })
+        .step_by(if cfg!(feature = "soak") { 1 } else { 5 })
         .collect();
     let mut usable = 0;
     for question in &questions {

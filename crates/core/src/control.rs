@@ -18,6 +18,7 @@
 //! | `broker_views` | each broker as the nodes see it |
 //! | `observations` | what this node knows without the log |
 //! | `node_records` | what a node asks the leader to record about it |
+//! | `unreviewed` | recorded plans that still lack a review |
 //! | `state` | the replicated state |
 //! | `event` | events and effects |
 //! | `planning`, `timing` | plans that another thread makes; the tick |
@@ -42,6 +43,7 @@ pub mod state;
 #[cfg(test)]
 mod tests;
 pub mod timing;
+mod unreviewed;
 
 pub use context::{ControllerOptions, LlmReview, Now};
 pub use controller::Controller;

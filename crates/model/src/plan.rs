@@ -60,6 +60,17 @@ impl Plan {
         )
     }
 
+    /// Returns the moves of all steps. A partition can be in several.
+    pub fn moves(&self) -> impl Iterator<Item = &Move> {
+        self.steps.iter().flat_map(|step| step.action.moves())
+    }
+
+    /// Returns the moves that give partitions another leader.
+    pub fn elections(&self) -> impl Iterator<Item = &Move> {
+        self.moves()
+            .filter(|moved| moved.leader != Some(moved.new_leader))
+    }
+
     /// Returns the broker that the plan isolates. Such a plan has no other step.
     pub fn isolated_broker(&self) -> Option<BrokerId> {
         match self.steps.first()?.action {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use strum::{Display, VariantArray};
 
 use crate::ids::Digest;
-pub use brief::{ReviewBrief, StatementId, StatementIdError};
+pub use brief::{PlanStage, ReviewBrief, StatementId, StatementIdError};
 pub use rules::{CheckedPlan, HOUSE_RULES, HouseRule, RuleCheck, RuleId};
 
 /// What the language model said about a plan, or why it said nothing usable.

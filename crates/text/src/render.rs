@@ -55,7 +55,7 @@ pub use capacity::{capacity_headline, full_in, kept_for};
 pub use change_effect::effect_table;
 pub use change_status::{change_line, change_record, change_status, requester};
 pub use changes::{RefusalParts, change_facts, refusal_parts};
-pub use cost::{kafka_alone_text, outage_text, write_outage_text};
+pub use cost::{kafka_alone_text, outage_text, write_outage_text, writes_text};
 pub use demotions::demotion_text;
 pub use doctor::{checkup, checkup_verdict};
 pub use events::{event_rows, past_partition};

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::LanguageModel;
 use crate::adapters::clock;
 use crate::ports::Reviewer as _;
-use tanist_core::decide::review::exam::{CHAT_QUESTION, questions};
+use tanist_core::decide::review::exam::{CHAT_QUESTION, ExamQuestion};
 use tanist_model::operator::chat::ChatMessage;
 use tanist_model::review::exam::ExamResult;
 use tanist_model::review::{ModelFailure, NoReview, ReviewAnswer};
@@ -18,6 +18,13 @@ const ANSWER_TIMEOUT: Duration = Duration::from_mins(2);
 /// What each tool answers in the exam.
 const TOOL_RESULT: &str = "All brokers are healthy, and all partitions are in sync.";
 
+/// Returns the questions of the exam. Each bad plan has a similar good one, so that a model cannot
+/// pass by always giving the same answer.
+pub fn exam_questions() -> Vec<ExamQuestion> {
+    // `make bless` writes the file. The tests of the exam fail if it cannot be read.
+    serde_json::from_str(include_str!("exam.json")).unwrap_or_default()
+}
+
 impl LanguageModel {
     /// Asks one question after the other. `tools` are those of the chat. `progress` learns how many
     /// questions are done, and how many there are.
@@ -27,7 +34,7 @@ impl LanguageModel {
         mut progress: impl FnMut(usize, usize) + Send,
     ) -> ExamResult {
         let began = clock::now();
-        let questions = questions();
+        let questions = exam_questions();
         let mut result = ExamResult::default();
         for (done, question) in questions.iter().enumerate() {
             progress(done, questions.len() + 1);

@@ -216,6 +216,8 @@ impl Controller {
 
         // The skipped records may have ended a request and opened an equal one.
         self.observations.node_records.drop_all_answers();
+        // They may also contain reviews.
+        self.observations.unreviewed.plans.clear();
 
         self.state = state;
         self.use_changed_settings();
@@ -478,6 +480,7 @@ impl Controller {
         let record = committed.record.clone();
 
         self.last_record_seen_at = now.at;
+        self.observations.unreviewed.note(&record);
         self.observations
             .node_records
             .drop_recorded_answers(&self.state);

@@ -19,7 +19,7 @@ use super::failover::failback::fail_back;
 use super::failover::incident::IncidentMemories;
 use super::failover::open_requests::{OpenRequests, add_answers};
 use super::failover::probe_requests::ProbeRequests;
-use super::failover::review::{PlanContext, request_review_once};
+use super::failover::review::request_due_reviews;
 use super::failover::trial::{judge_brokers, take_back_awaits_metadata};
 use super::leadership_transfer::LeadershipTransfer;
 use super::node_records::missing_records;
@@ -40,7 +40,7 @@ use tanist_model::ids::{BrokerId, IncidentId, Term};
 use tanist_model::notification::Notification;
 use tanist_model::observation::ProbeRequest;
 use tanist_model::operator::{OperatorRequest, OperatorResponse};
-use tanist_model::plan::{Origin, PlanDigest};
+use tanist_model::plan::PlanDigest;
 use tanist_model::record::{
     Body, DecidedAction, Decision, JointFailover, Outcome, OutcomeStatus, Record, Withdrawal,
 };
@@ -264,7 +264,7 @@ impl Leader {
         Changed::Decision
     }
 
-    /// Starts the plan of a committed intent, and requests a review if one is missing.
+    /// Starts the plan of a committed intent.
     fn decision_committed(
         &mut self,
         context: &mut StepContext<'_>,
@@ -277,17 +277,6 @@ impl Leader {
             return;
         };
 
-        let finding = decision.finding.as_ref();
-        let snapshot = &decision.snapshot;
-        let subject = PlanContext {
-            incident: Some(incident),
-            finding,
-            plan,
-            digest,
-            snapshot,
-            change: None,
-        };
-
         match decision.verdict {
             // A part of a dropped batch can still be committed, and so can the one that has
             // replaced it. Only the first intent may run (invariant 9). Another plan is closed like
@@ -298,7 +287,6 @@ impl Leader {
                 {
                     self.reconcile(context, digest);
                 }
-                return;
             }
             DecidedAction::Act { valid_for, .. } => {
                 let commit_time = context.log_time.since(record.at);
@@ -313,13 +301,9 @@ impl Leader {
                     commit_time,
                 ));
             }
-            DecidedAction::AwaitApproval { .. } | DecidedAction::WouldAct => {}
-            DecidedAction::DoNothing(_) => return,
-        }
-
-        // People have seen the whole change.
-        if !matches!(subject.plan.origin, Origin::Change { .. }) {
-            request_review_once(context, &mut self.incidents, subject);
+            DecidedAction::AwaitApproval { .. }
+            | DecidedAction::WouldAct
+            | DecidedAction::DoNothing(_) => {}
         }
     }
 
@@ -677,6 +661,7 @@ impl Leader {
             });
         }
 
+        request_due_reviews(context, &mut self.incidents, snapshot);
         self.forget_ended(context, &found);
         if !has_waiting_failover {
             self.outages.write(context, &mut self.records);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::event::{AuditReport, Changed, GroupSummary, PauseFile, PeerReport};
 use super::node_records::NodeRecords;
 use super::state::State;
+use super::unreviewed::UnreviewedPlans;
 use crate::decide::fresh_log_ends::FreshLogEnds;
 use crate::decide::timing::ROUND_INTERVAL;
 use crate::decide::tracker::BrokerTracker;
@@ -70,6 +71,7 @@ pub(super) struct Observations {
     pub(super) login_problems: LoginProblems,
     pub(super) groups: GroupSummary,
     pub(super) node_records: NodeRecords,
+    pub(super) unreviewed: UnreviewedPlans,
     /// When Kafka last refused a change because of a missing right.
     denied_at: Option<Timestamp>,
     report_due_at: Timestamp,
@@ -99,6 +101,7 @@ impl Observations {
             login_problems: LoginProblems::default(),
             groups: GroupSummary::default(),
             node_records: NodeRecords::default(),
+            unreviewed: UnreviewedPlans::default(),
             denied_at: None,
             report_due_at: Timestamp(0),
             missing_metadata_logged: false,

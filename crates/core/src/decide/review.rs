@@ -6,11 +6,14 @@
 mod brief;
 mod candidates;
 mod change;
+mod effects;
+mod evidence;
 pub mod exam;
+mod lists;
 mod reply;
 mod rules;
 
-pub use brief::{build_brief, new_leaders};
+pub use brief::{build_brief, hindsight, new_leaders};
 pub use change::build_change_brief;
 pub use reply::{REPLY_BYTES_MAX, evaluate_reply, reply_schema};
 pub use rules::{change_checked_as, plan_checked_as};

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use self::lag::ReplicaEnds;
+pub(super) use self::lag::noise_records;
 use super::detect::keeps_pausing;
 use super::policy::{Policy, PromotionRule, ScorePolicy};
 use super::timing::FENCED_WITHIN;

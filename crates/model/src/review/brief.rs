@@ -11,25 +11,56 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Doubts, RuleCheck};
+use crate::time::LogTime;
 
 /// What the language model is asked about a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ReviewBrief {
     /// What the plan does. Completes "The plan will".
     pub plan: String,
-    /// One line each. The first one is S1.
+    pub stage: PlanStage,
+    /// When the plan was made. `None` for a change, whose preview must get the same question.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub planned_at: Option<LogTime>,
+    /// What was known when the plan was made, one line each. The first one is S1.
     pub statements: Vec<String>,
+    /// What has become known since. Empty if the model is asked at once.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hindsight: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rule_check: Option<Box<RuleCheck>>,
-    /// `llm.doubts` at the time of the question. The model does not see it.
+    /// `llm.doubts` at the time of the question.
     pub doubts: Doubts,
 }
 
+/// How far a plan is when the model is asked. This decides what a doubt can still cause.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PlanStage {
+    /// A change, a failback or an isolation that has not begun.
+    #[default]
+    CanWait,
+    /// A failover that waits for the answer (`llm.failover_waits`).
+    FailoverWaits,
+    /// It needs a person's approval, whatever the model says.
+    AwaitsApproval,
+    HasRun,
+    /// It does not run, because the mode is `observe`.
+    DryRun,
+    /// The failure itself is only assumed (`tanist whatif`).
+    WhatIf,
+}
+
 impl ReviewBrief {
-    /// Returns the statements with their names.
+    /// Returns the statements with their names, and then the hindsight.
     pub fn numbered_statements(&self) -> impl Iterator<Item = (StatementId, &str)> {
         let ids = (1..=u8::MAX).map(StatementId);
-        ids.zip(self.statements.iter().map(String::as_str))
+        ids.zip(
+            self.statements
+                .iter()
+                .chain(&self.hindsight)
+                .map(String::as_str),
+        )
     }
 }
 

@@ -31,7 +31,7 @@ pub struct RuleCheck {
     /// The first one is R1.
     pub rules: Vec<HouseRule>,
     pub subject: CheckedPlan,
-    /// The plan in sentences, with real names and values.
+    /// The names and values that [`ReviewBrief::plan`](super::ReviewBrief::plan) leaves out.
     pub plan: Vec<String>,
     /// When the model is asked, in milliseconds since 1970 UTC. Only whole minutes.
     pub wall_ms: u64,

@@ -394,7 +394,7 @@ fn setting_text(name: &str, value: &str) -> String {
     }
 }
 
-fn costs(plan: &ChangePlan) -> Vec<String> {
+pub(super) fn costs(plan: &ChangePlan) -> Vec<String> {
     let copies = plan.steps.iter().any(|step| match step {
         ChangeStep::Reassign { partitions } => partitions.iter().any(|change| change.copies_data()),
         _ => false,
@@ -506,7 +506,7 @@ fn freed_space_text(freed_bytes_max: u64, bytes_now: u64) -> String {
 }
 
 /// Returns the replicas, racks and min ISR of the partitions that move.
-fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
+pub(super) fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
     let changes = || {
         plan.steps.iter().flat_map(|step| match step {
             ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {

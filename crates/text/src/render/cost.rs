@@ -52,7 +52,7 @@ pub(super) fn kafka_alone_with_source(cost: Option<Cost>) -> String {
 }
 
 /// Says in a clause how long writes stopped.
-pub(super) fn writes_text(writes: WriteStop) -> String {
+pub fn writes_text(writes: WriteStop) -> String {
     match writes {
         WriteStop::Lasted(time) => format!("writes stopped for {}", duration_text(time)),
         WriteStop::About(time) => format!("writes stopped for about {}", rough_text(time)),

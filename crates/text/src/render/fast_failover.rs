@@ -55,7 +55,7 @@ pub(super) fn reason(why: NoFastFailover) -> &'static str {
 }
 
 /// Says how many partitions get no fast failover, and why.
-pub(super) fn left_in_isr(left: &[LeftInIsr]) -> String {
+pub fn left_in_isr(left: &[LeftInIsr]) -> String {
     let count: usize = left.iter().map(|left| left.partitions.len()).sum();
     format!(
         "acks=all writes to {} wait until Kafka removes the broker from the ISR, because {}",

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 
 use tanist_model::change::{ChangePlan, ChangeStep};
 use tanist_model::ids::{BrokerId, TopicId};
-use tanist_model::plan::{Origin, Plan};
+use tanist_model::plan::Plan;
 use tanist_model::topology::Topology;
 
-use super::changes::plan_lines;
-use super::formatting::{count_text, escape, full_sentence, join_commas, utc_minute_text};
+use super::changes::{costs, plan_lines, safety};
+use super::formatting::{count_text, escape, join_commas, utc_minute_text};
 use super::requests::request_text;
 
 /// The model sees the names of this many topics, and is told how many more there are.
@@ -56,7 +56,10 @@ pub fn change_description(plan: &ChangePlan, topology: &Topology) -> Vec<String>
         replicas.extend(new_partitions.iter().flatten());
     }
 
-    let facts = plan_lines(plan, None, topology).into_iter();
+    // `change_figures` has the rest.
+    let facts = plan_lines(plan, None, topology)
+        .into_iter()
+        .filter(|(label, _)| plan.request.is_recovery() || !matches!(*label, "costs" | "safety"));
     let mut lines = vec![request_text(&plan.request)];
     lines.extend(facts.map(|(label, line)| format!("{label}: {}", line.plain())));
     lines.extend(brokers_line("get leadership", &leaders, topology));
@@ -65,22 +68,27 @@ pub fn change_description(plan: &ChangePlan, topology: &Topology) -> Vec<String>
     lines
 }
 
-/// Describes a failover or a failback.
+/// Returns the names of the racks and topics that a failover or a failback concerns.
 pub fn leader_moves_description(plan: &Plan, topology: &Topology) -> Vec<String> {
-    let what = match &plan.origin {
-        Origin::Failback { broker, .. } => {
-            format!("Failback: {broker} has recovered, and leads its partitions again")
-        }
-        _ => "Failover: a broker has failed, and others take over its partitions".to_owned(),
-    };
-    let moved = || plan.choices.iter().filter(|choice| choice.chosen.is_some());
-    let leaders = moved().filter_map(|choice| choice.chosen).collect();
-    let topics = moved()
-        .flat_map(|choice| choice.partitions.iter().map(|id| id.topic))
+    let leaders = plan.elections().map(|moved| moved.new_leader).collect();
+    let topics = plan
+        .moves()
+        .flat_map(|moved| moved.partitions.iter().map(|id| id.topic))
         .collect();
-    let mut lines = vec![full_sentence(&what), "costs: copies no data".to_owned()];
-    lines.extend(brokers_line("get leadership", &leaders, topology));
-    lines.extend(topics_line(&topics, topology));
+
+    brokers_line("get leadership", &leaders, topology)
+        .into_iter()
+        .chain(topics_line(&topics, topology))
+        .collect()
+}
+
+/// Returns what a change copies, and how safe partitions are afterwards. These sentences contain no
+/// names, so the model gets them with and without house rules.
+pub fn change_figures(plan: &ChangePlan, topology: Option<&Topology>) -> Vec<String> {
+    let mut lines = vec![format!("Costs: {}.", costs(plan).join("; "))];
+    if let Some(safety) = topology.and_then(|topology| safety(plan, topology)) {
+        lines.push(format!("Afterwards, the partitions have {safety}."));
+    }
     lines
 }
 

@@ -501,15 +501,17 @@ mod tests {
             Facts it cites: (S2) b3 is 48000 records behind.
             small took 2.30 s for this question:
             Plan: replace leader b1 with b3.
+            It has not run. After a doubt, it runs only if a person approves.
             Statements:
             S1 3 of 3 nodes see that b1 has crashed.
             S2 b3 is 48000 records behind.
             The instructions that this version of Tanist sends with it:
-            You are an experienced Kafka engineer, and check a plan of a failover controller. The statements say what it has measured. If the plan chooses leaders: a good one is in sync, has little lag, is outside the failed broker's rack and has been stable. Lag counts most. The score only measures load and late answers, and a lower one is better. Waiting has a cost too, so approve unless the question shows a reason against the plan.
+            You are an experienced Kafka engineer, and check a plan of Tanist, a failover controller. Its nodes n1, n2 and n3 watch the brokers b1, b2 and so on. The statements say what they have measured.
+            If the plan chooses leaders: a good one works, is in sync, has little lag, has been stable and is outside the failed broker's rack. An in-sync replica has all records that were acknowledged with acks=all, so its lag can only cost those with acks=1. The score only measures late answers and load, including what the plan adds; a lower one is better. A failover does not wait to learn why a broker is unreachable. Leaders move without copying data, and can move back in seconds.
             Answer with one JSON object that has these fields:
             assessment: two to four short sentences of your own: why to act or not, why this choice is good or bad, and which risk remains.
             because: a list of up to three statements that matter most, such as ["S1"].
-            verdict: "approve", "veto", or "escalate" (ask a person)."#]]
+            verdict: "veto" if the question shows that the plan is wrong, or that another choice is clearly better. "escalate" if it shows a real risk that only a person can weigh, or contradicts itself. Otherwise "approve", because a doubt has a cost too. The question says what a doubt causes; that is the same for "veto" and "escalate"."#]]
         .assert_eq(
             &lines
                 .iter()

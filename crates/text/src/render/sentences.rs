@@ -1110,7 +1110,8 @@ pub fn unfit_to_lead(why: UnfitToLead) -> &'static str {
     }
 }
 
-pub(super) fn outcome(status: OutcomeStatus) -> &'static str {
+/// Says how a plan has ended: "done and verified".
+pub fn outcome(status: OutcomeStatus) -> &'static str {
     match status {
         OutcomeStatus::Done => "done and verified",
         OutcomeStatus::Partial => "only partly done",

@@ -7,15 +7,19 @@ use super::incident::{FailoverChoice, IncidentMemories, ReviewRequest};
 use crate::control::context::{LlmReview, StepContext};
 use crate::control::event::Effect;
 use crate::control::state::Incident;
+use crate::control::unreviewed::UnreviewedPlan;
 use crate::decide::review::{
-    build_brief, build_change_brief, change_checked_as, new_leaders, plan_checked_as,
+    build_brief, build_change_brief, change_checked_as, hindsight, new_leaders, plan_checked_as,
 };
 use crate::decide::timing::ROUND_INTERVAL;
 use tanist_model::change::Change;
+use tanist_model::cost::WriteStop;
 use tanist_model::finding::Finding;
 use tanist_model::ids::IncidentId;
-use tanist_model::plan::{Plan, PlanDigest};
-use tanist_model::review::{NoReview, ProceedReason, Review, ReviewBrief, ReviewOutcome};
+use tanist_model::plan::{Action, Plan, PlanDigest};
+use tanist_model::review::{
+    NoReview, PlanStage, ProceedReason, Review, ReviewBrief, ReviewOutcome,
+};
 use tanist_model::snapshot::Snapshot;
 
 /// How many questions are remembered. In observe mode, the best leaders can change all the time.
@@ -23,6 +27,13 @@ const REVIEWS_MAX: usize = 64;
 
 /// A plan that waits is checked several times a second.
 const WAIT_GAP_MAX: Duration = Duration::from_secs(5);
+
+/// A plan that has not waited for its review gets it this much later. By then, the metadata log
+/// shows whether the broker has crashed.
+const HINDSIGHT_AFTER: Duration = Duration::from_secs(3);
+
+/// The same while the plan runs or writes stand still. Two readings of the log ends fit into it.
+const HINDSIGHT_AFTER_MAX: Duration = Duration::from_secs(10);
 
 /// A plan and the facts behind it.
 #[derive(Debug, Clone, Copy)]
@@ -47,42 +58,148 @@ pub(super) enum ReviewWait {
     Ended(ReviewOutcome),
 }
 
-/// Asks for a review of a plan, unless this leader has asked already.
+/// Asks for a review of a plan that has not begun, unless this leader has asked already.
 pub(crate) fn request_review_once(
     context: &mut StepContext<'_>,
     incidents: &mut IncidentMemories,
     subject: PlanContext<'_>,
 ) {
+    if !needs_request(context, incidents, subject) {
+        return;
+    }
+
+    let brief = match subject.change {
+        Some(change) => change_brief(context, change),
+        None if failover_choice(context, subject).is_some() => plan_brief(
+            context,
+            subject,
+            PlanStage::FailoverWaits,
+            context.now.wall_ms,
+        ),
+        None => plan_brief(context, subject, PlanStage::CanWait, context.now.wall_ms),
+    };
+    request_review(context, incidents, subject, brief);
+}
+
+/// Asks about the recorded plans that have not waited for a review, also those of earlier leaders.
+pub(crate) fn request_due_reviews(
+    context: &mut StepContext<'_>,
+    incidents: &mut IncidentMemories,
+
+    now: &Snapshot,
+) {
+    let mut plans = std::mem::take(&mut context.observations.unreviewed.plans);
+    for unreviewed in &mut plans {
+        if !unreviewed.is_asked && is_due(context, unreviewed) {
+            unreviewed.is_asked = true;
+            request_recorded(context, incidents, unreviewed, now);
+        }
+    }
+    context.observations.unreviewed.plans = plans;
+}
+
+fn is_due(context: &StepContext<'_>, unreviewed: &UnreviewedPlan) -> bool {
+    let decision = &unreviewed.decision;
+    if unreviewed.stage == PlanStage::AwaitsApproval {
+        let pending = &context.state.pending_approvals;
+        return decision
+            .plan_digest
+            .is_some_and(|digest| pending.contains_key(&digest));
+    }
+
+    let lacks_result = unreviewed.outcome.is_none()
+        || matches!(
+            write_stop(context, unreviewed.incident),
+            WriteStop::Ongoing(_)
+        );
+    let delay = if unreviewed.stage == PlanStage::HasRun && lacks_result {
+        HINDSIGHT_AFTER_MAX
+    } else {
+        HINDSIGHT_AFTER
+    };
+    context.log_time.since(decision.snapshot.taken_at) >= delay
+}
+
+fn write_stop(context: &StepContext<'_>, incident: IncidentId) -> WriteStop {
+    let open = context.state.incidents.get(&incident);
+    open.map_or(WriteStop::Unknown, |open| open.cost.writes())
+}
+
+fn request_recorded(
+    context: &mut StepContext<'_>,
+    incidents: &mut IncidentMemories,
+    unreviewed: &UnreviewedPlan,
+    now: &Snapshot,
+) {
+    let decision = &unreviewed.decision;
+    let (Some(plan), Some(digest)) = (&decision.plan, decision.plan_digest) else {
+        return;
+    };
+    let subject = PlanContext {
+        incident: Some(unreviewed.incident),
+        finding: decision.finding.as_ref(),
+        plan,
+        digest,
+        snapshot: &decision.snapshot,
+        change: None,
+    };
+    if !needs_request(context, incidents, subject) {
+        return;
+    }
+
+    let mut brief = plan_brief(context, subject, unreviewed.stage, unreviewed.wall_ms);
+    if now.taken_at.since(decision.snapshot.taken_at) >= HINDSIGHT_AFTER {
+        let writes = write_stop(context, unreviewed.incident);
+        let policy = &context.options.policy;
+        brief.hindsight = hindsight(decision, unreviewed.outcome, writes, now, policy);
+    }
+    request_review(context, incidents, subject, brief);
+}
+
+fn needs_request(
+    context: &StepContext<'_>,
+    incidents: &IncidentMemories,
+    subject: PlanContext<'_>,
+) -> bool {
+    // The cancel of a removal has nothing that a model could judge.
+    let only_cancels = subject.change.is_none()
+        && subject
+            .plan
+            .steps
+            .iter()
+            .all(|step| matches!(step.action, Action::Change(_)));
+
+    context.options.llm_review != LlmReview::Off
+        && !only_cancels
+        && request_for(context, incidents, subject).is_none()
+}
+
+fn plan_brief(
+    context: &StepContext<'_>,
+    subject: PlanContext<'_>,
+    stage: PlanStage,
+    wall_ms: u64,
+) -> ReviewBrief {
+    let policy = &context.options.policy;
+    build_brief(
+        subject.finding,
+        subject.plan,
+        stage,
+        subject.snapshot,
+        policy,
+        wall_ms,
+    )
+}
+
+fn request_review(
+    context: &mut StepContext<'_>,
+    incidents: &mut IncidentMemories,
+    subject: PlanContext<'_>,
+    brief: ReviewBrief,
+) {
     let Some(incident) = subject.incident else {
         return;
     };
-    if context.options.llm_review == LlmReview::Off
-        || request_for(context, incidents, subject).is_some()
-    {
-        return;
-    }
-
-    let PlanContext {
-        finding,
-        plan,
-        snapshot,
-        ..
-    } = subject;
-    let brief = match subject.change {
-        Some(change) => change_brief(context, change),
-        None => build_brief(
-            finding,
-            plan,
-            snapshot,
-            &context.options.policy,
-            context.now.wall_ms,
-        ),
-    };
-
-    // The cancel of a removal, for example, has nothing that a model could judge.
-    if brief.statements.is_empty() {
-        return;
-    }
 
     let reviews = &mut incidents.entry(incident).or_default().reviews;
     if reviews.len() >= REVIEWS_MAX
@@ -113,7 +230,13 @@ pub(crate) fn request_review_once(
 pub(crate) fn change_brief(context: &StepContext<'_>, change: &Change) -> ReviewBrief {
     let policy = &context.options.policy;
     let wall_ms = context.now.wall_ms;
-    build_change_brief(change, context.topology(), policy, wall_ms)
+    build_change_brief(
+        change,
+        context.topology(),
+        &context.state.brokers,
+        policy,
+        wall_ms,
+    )
 }
 
 /// Returns what follows if the model gives no answer about a plan.
@@ -221,10 +344,11 @@ pub(crate) fn awaited_outcome(
     };
     memory.awaits_review = Some((since, now));
 
-    let waits = memory
-        .reviews
-        .get(&subject.digest)
-        .is_some_and(|request| request.review.is_none());
+    // After a short fault, the review of the failover can still be missing too.
+    let waits = context.observations.unreviewed.has_unasked(incident)
+        || memory.reviews.iter().any(|(plan, request)| {
+            request.review.is_none() && (*plan == subject.digest || request.failover.is_some())
+        });
     if !waits {
         Some(review_outcome(context, incidents, subject))
     } else if now.since(since) >= timeout {

@@ -6,15 +6,17 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::time::Duration;
 
-use super::brief::broker_list;
-use crate::decide::score::ReplicaEnds;
+use super::lists::{broker_list, records_per_s};
+use crate::decide::score::{ReplicaEnds, noise_records};
 use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::observation::LOG_END_INTERVAL;
 use tanist_model::plan::{
     CandidateResult, FailedRack, Ineligible, LeaderChoice, LogEndsAge, Plan, Promotion,
 };
 use tanist_model::snapshot::Snapshot;
-use tanist_text::render::formatting::count_text;
+use tanist_text::render::formatting::{count_text, duration_text};
 use tanist_text::render::sentences;
 
 /// How many groups of partitions the model sees, and how many candidates in each.
@@ -22,29 +24,30 @@ const GROUPS_MAX: usize = 10;
 const CANDIDATES_MAX: usize = 4;
 
 /// Partitions with the same candidates and the same choice. Displays as one statement.
-pub(super) struct Group {
-    pub(super) partitions: usize,
-    pub(super) chosen: Option<BrokerId>,
-    pub(super) kafka_choice: Option<BrokerId>,
+struct Group {
+    partitions: usize,
+    chosen: Option<BrokerId>,
+    kafka_choice: Option<BrokerId>,
     /// The chosen one is the first.
-    pub(super) candidates: Vec<CandidateFacts>,
+    candidates: Vec<CandidateFacts>,
 }
 
 #[derive(Clone)]
-pub(super) struct CandidateFacts {
-    pub(super) broker: BrokerId,
-    pub(super) replica: ReplicaState,
-    pub(super) rack: RackRelation,
+struct CandidateFacts {
+    broker: BrokerId,
+    replica: ReplicaState,
+    rack: RackRelation,
     /// `None` if it is not known.
-    pub(super) partitions_led: Option<u32>,
-    pub(super) earlier_outages: usize,
+    partitions_led: Option<u32>,
+    /// How many outages it has had in 24 h, and how long ago the last one began. `None` without any.
+    earlier_outages: Option<(usize, Duration)>,
     /// Its score, or why it is not eligible. A failback has no such result.
-    pub(super) result: Option<String>,
+    result: Option<String>,
 }
 
 /// How complete a replica is, from the best to the worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ReplicaState {
+enum ReplicaState {
     /// In the ISR, and this many records behind the longest surviving log.
     Behind(u64),
     LagUnknown,
@@ -52,7 +55,7 @@ pub(super) enum ReplicaState {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum RackRelation {
+enum RackRelation {
     SameAs(BrokerId),
     Other,
     Unknown,
@@ -62,7 +65,23 @@ pub(super) enum RackRelation {
 /// Returns one statement for each of the groups whose new leader is the least complete, and one for
 /// all others. So a bad choice cannot hide behind many good ones.
 pub(super) fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> {
-    let mut choices: Vec<&LeaderChoice> = plan.choices.iter().collect();
+    let mut choices = plan.choices.clone();
+
+    // A failback also lists partitions that keep their leader.
+    let partitions = &snapshot.topology.partitions;
+    for choice in choices.iter_mut().filter(|choice| choice.chosen.is_some()) {
+        choice.partitions = choice
+            .partitions
+            .iter()
+            .filter(|id| {
+                partitions
+                    .get(id)
+                    .is_none_or(|known| known.leader != choice.chosen)
+            })
+            .collect();
+    }
+    choices.retain(|choice| !choice.partitions.is_empty());
+
     choices.sort_by_cached_key(|choice| {
         let replica = match choice.chosen {
             Some(chosen) => worst_replica(chosen, choice, snapshot),
@@ -88,18 +107,35 @@ pub(super) fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> 
         ));
     }
 
-    let with_old_lags: usize = choices
-        .iter()
-        .filter(|choice| choice.log_ends == Some(LogEndsAge::Old))
-        .map(|choice| choice.partitions.len())
-        .sum();
-    if with_old_lags > 0 {
-        statements.push(format!(
-            "For {}, the lags are some seconds old, so small ones are not certain.",
-            count_text(with_old_lags, "partition")
-        ));
+    for age in [LogEndsAge::Fresh, LogEndsAge::Old] {
+        statements.extend(about_noise(age, shown, snapshot));
     }
     statements
+}
+
+/// Gives the lags of this age something to compare with. `None` if there are none.
+fn about_noise(age: LogEndsAge, choices: &[LeaderChoice], snapshot: &Snapshot) -> Option<String> {
+    let rates: Vec<u64> = choices
+        .iter()
+        .filter(|choice| choice.log_ends.unwrap_or(LogEndsAge::Old) == age)
+        .flat_map(|choice| choice.partitions.iter())
+        .map(|id| records_per_s(id, snapshot))
+        .collect();
+    let busiest = *rates.iter().max()?;
+
+    let partitions = count_text(rates.len(), "partition");
+    Some(match age {
+        LogEndsAge::Fresh => format!(
+            "The logs of {partitions} were read together after the failure. Healthy followers differ \
+             by up to {} in such a reading.",
+            count_text(noise_records(age, busiest), "record")
+        ),
+        LogEndsAge::Old => format!(
+            "The logs of {partitions} were read up to {0} apart, so the traffic of {0} can look \
+             like lag.",
+            duration_text(LOG_END_INTERVAL)
+        ),
+    })
 }
 
 fn group(choice: &LeaderChoice, plan: &Plan, snapshot: &Snapshot) -> Group {
@@ -111,7 +147,24 @@ fn group(choice: &LeaderChoice, plan: &Plan, snapshot: &Snapshot) -> Group {
             candidate.result != CandidateResult::Ineligible(Ineligible::FailedBroker)
         })
         .map(|candidate| candidate.broker);
-    for broker in choice.kafka_choice.into_iter().chain(working) {
+
+    // A failback or an undo has no scores. Its rivals are in the ISR of all these partitions.
+    let mut in_sync = BTreeSet::new();
+    if plan.failed_brokers().next().is_none() {
+        let partitions = choice
+            .partitions
+            .iter()
+            .filter_map(|id| snapshot.topology.partitions.get(&id));
+        let isrs = partitions.map(|partition| partition.isr.clone());
+        in_sync = isrs.reduce(|one, other| &one & &other).unwrap_or_default();
+    }
+
+    for broker in choice
+        .kafka_choice
+        .into_iter()
+        .chain(working)
+        .chain(in_sync)
+    {
         if !brokers.contains(&broker) && brokers.len() < CANDIDATES_MAX {
             brokers.push(broker);
         }
@@ -120,18 +173,22 @@ fn group(choice: &LeaderChoice, plan: &Plan, snapshot: &Snapshot) -> Group {
     let mut candidates = Vec::new();
     for broker in brokers {
         let scored = choice.candidate(broker);
+        let outages = snapshot.earlier_outages(broker);
         candidates.push(CandidateFacts {
             broker,
             replica: worst_replica(broker, choice, snapshot),
             rack: rack_relation(broker, plan, snapshot),
             partitions_led: snapshot.loads.get(&broker).map(|load| load.partitions_led),
-            earlier_outages: snapshot.earlier_outages(broker).len(),
+            earlier_outages: outages
+                .last()
+                .map(|last| (outages.len(), snapshot.taken_at.since(*last))),
             result: scored.map(|candidate| result_text(&candidate.result)),
         });
     }
 
     Group {
         partitions: choice.partitions.len(),
+
         chosen: choice.chosen,
         kafka_choice: choice.kafka_choice,
         candidates,
@@ -244,6 +301,7 @@ impl fmt::Display for Group {
         for candidate in &self.candidates {
             write!(f, " {candidate}.")?;
         }
+
         Ok(())
     }
 }
@@ -269,12 +327,14 @@ impl fmt::Display for CandidateFacts {
         if let Some(led) = self.partitions_led {
             write!(f, ", leads {}", count_text(led, "partition"))?;
         }
-        if self.earlier_outages > 0 {
-            write!(
+        match self.earlier_outages {
+            Some((count, ago)) => write!(
                 f,
-                ", {} in 24 h",
-                count_text(self.earlier_outages, "earlier outage")
-            )?;
+                ", {} in 24 h (the last {} ago)",
+                count_text(count, "earlier outage"),
+                duration_text(ago)
+            )?,
+            None => write!(f, ", no earlier outage")?,
         }
         if let Some(result) = &self.result {
             write!(f, ", {result}")?;

@@ -3,15 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::brief::broker_list;
+use super::lists::{BROKERS_NAMED_MAX, broker_list};
 use super::rules::change_rule_check;
 use crate::decide::policy::Policy;
+use tanist_model::broker_record::BrokerRecord;
 use tanist_model::change::recovery::Loss;
 use tanist_model::change::{Change, ChangePlan, ChangeRequest, ChangeStep, ChangeWarning};
+use tanist_model::ids::{Actor, BrokerId};
 use tanist_model::people::PersonSetting;
-use tanist_model::review::ReviewBrief;
+use tanist_model::review::{PlanStage, ReviewBrief};
 use tanist_model::topology::{BrokerState, Topology};
-use tanist_text::render::formatting::{bytes_text, count_text};
+use tanist_text::render::formatting::count_text;
+use tanist_text::render::house_rules::change_figures;
+use tanist_text::render::sentences::past_problem;
 
 /// How many different values before and after the model sees.
 const DIFFERENCES_MAX: usize = 6;
@@ -24,6 +28,7 @@ const VALUE_CHARS_MAX: usize = 20;
 pub fn build_change_brief(
     change: &Change,
     topology: Option<&Topology>,
+    brokers: &BTreeMap<BrokerId, BrokerRecord>,
     policy: &Policy,
     wall_ms: u64,
 ) -> ReviewBrief {
@@ -33,6 +38,11 @@ pub fn build_change_brief(
         .take(DIFFERENCES_MAX)
         .collect();
 
+    statements.extend(
+        topology
+            .map(|topology| receivers(plan, topology))
+            .unwrap_or_default(),
+    );
     statements.extend(recovery_statements(plan));
 
     let concerns: BTreeSet<&str> = plan.warnings.iter().filter_map(concern).collect();
@@ -40,20 +50,98 @@ pub fn build_change_brief(
         statements.push(format!("After the change, {concern}."));
     }
 
-    let can = if plan.can_undo() { "can" } else { "cannot" };
-    statements.push(format!("The change {can} be undone."));
-    if let Some(bytes @ 1..) = plan.preview.bytes {
-        statements.push(format!("Kafka copies about {}.", bytes_text(bytes)));
-    }
+    statements.push(undo_text(plan).to_owned());
+    statements.extend(change_figures(plan, topology));
+    let requester = if change.by == Actor::Tanist {
+        "Tanist itself"
+    } else {
+        "A person"
+    };
+    statements.push(format!("{requester} has asked for this change."));
     statements.push(brokers_down(topology));
+    statements.extend(open_outages(brokers));
 
     ReviewBrief {
         plan: request_text(&plan.request),
+        stage: PlanStage::CanWait,
+        planned_at: None,
+        hindsight: Vec::new(),
         statements,
         rule_check: topology
             .and_then(|topology| change_rule_check(change, topology, policy, wall_ms)),
         doubts: policy.llm.doubts,
     }
+}
+
+/// Names the brokers that get leadership or replicas.
+fn receivers(plan: &ChangePlan, topology: &Topology) -> Vec<String> {
+    let mut leaders = BTreeSet::new();
+    let mut replicas = BTreeSet::new();
+    let mut lagging = BTreeSet::new();
+    for moved in plan.steps.iter().flat_map(ChangeStep::moved_partitions) {
+        let Some(partition) = topology.partitions.get(&moved.partition) else {
+            continue;
+        };
+        leaders.extend(
+            moved
+                .to
+                .first()
+                .filter(|first| Some(**first) != partition.leader),
+        );
+        replicas.extend(moved.added());
+        lagging.extend(
+            partition
+                .replicas
+                .iter()
+                .filter(|replica| !partition.isr.contains(replica)),
+        );
+    }
+
+    let mut statements = Vec::new();
+    if !leaders.is_empty() {
+        statements.push(format!("Leadership goes to {}.", broker_list(&leaders)));
+    }
+    if !replicas.is_empty() {
+        statements.push(format!("New replicas go to {}.", broker_list(&replicas)));
+    }
+    if !lagging.is_empty() {
+        statements.push(format!(
+            "Replicas of these partitions on {} are not in sync.",
+            broker_list(&lagging)
+        ));
+    } else if !statements.is_empty() {
+        statements.push("All present replicas of these partitions are in sync.".to_owned());
+    }
+    statements
+}
+
+fn undo_text(plan: &ChangePlan) -> &'static str {
+    let deletes = plan.warnings.iter().any(|warning| {
+        matches!(
+            warning,
+            ChangeWarning::DeletesRecords | ChangeWarning::DeletesRemoteRecords
+        )
+    });
+
+    if deletes {
+        "An undo can restore the setting, but deleted records do not return."
+    } else if plan.can_undo() {
+        "The change can be undone."
+    } else if plan.tanist_setting().is_some() {
+        "Another change can restore the setting."
+    } else {
+        "The change cannot be undone."
+    }
+}
+
+/// Kafka lists a broker with a gray failure as active.
+fn open_outages(brokers: &BTreeMap<BrokerId, BrokerRecord>) -> Vec<String> {
+    brokers
+        .iter()
+        .filter_map(|(broker, record)| Some(past_problem(record.outage.as_ref()?.cause, *broker)))
+        .take(BROKERS_NAMED_MAX)
+        .map(|problem| format!("An incident is still open: {problem}."))
+        .collect()
 }
 
 fn request_text(request: &ChangeRequest) -> String {
@@ -62,7 +150,7 @@ fn request_text(request: &ChangeRequest) -> String {
         ChangeRequest::Partitions { .. } => "add partitions to a topic".to_owned(),
         ChangeRequest::Setting { .. } => "change a setting of a topic".to_owned(),
         ChangeRequest::BrokerSetting { .. } => "change a setting of brokers".to_owned(),
-        ChangeRequest::TanistSetting { .. } => "change a setting of the controller".to_owned(),
+        ChangeRequest::TanistSetting { .. } => "change a setting of Tanist".to_owned(),
         ChangeRequest::Drain { broker } => format!("move all replicas away from {broker}"),
         ChangeRequest::Return { broker } => format!("move replicas back to {broker}"),
         ChangeRequest::Demote { brokers, .. } => {

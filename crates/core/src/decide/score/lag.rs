@@ -52,7 +52,7 @@ fn comparable_offset(end: Option<LogEnd>, partition: &Partition) -> Option<u64> 
 }
 
 /// Returns by how many records the log ends of two healthy followers can differ.
-pub(super) fn noise_records(age: LogEndsAge, records_per_s: u64) -> u64 {
+pub(in crate::decide) fn noise_records(age: LogEndsAge, records_per_s: u64) -> u64 {
     match age {
         LogEndsAge::Fresh => (records_per_s.saturating_mul(NOISE_MS) / 1000).max(NOISE_RECORDS_MIN),
         LogEndsAge::Old => records_per_s

@@ -23,7 +23,7 @@ use tanist_model::operator::dry_run::{
 };
 use tanist_model::plan::{Action, Plan};
 use tanist_model::record::{Inaction, NoPlan};
-use tanist_model::review::{NoReview, Review};
+use tanist_model::review::{NoReview, PlanStage, Review};
 use tanist_model::snapshot::{MissingData, Snapshot};
 use tanist_model::topology::{Partition, Topology};
 
@@ -209,7 +209,14 @@ impl Failovers {
         if has_plan_to_run(&decision) {
             if question.review && self.review.is_none() {
                 let wall_ms = dry_run.cluster.wall_ms;
-                let brief = build_brief(finding.as_ref(), &plan, snapshot, policy, wall_ms);
+                let brief = build_brief(
+                    finding.as_ref(),
+                    &plan,
+                    PlanStage::WhatIf,
+                    snapshot,
+                    policy,
+                    wall_ms,
+                );
                 self.review = Some(Box::new(skipped_review(&brief, NoReview::Off)));
             }
             self.carry_out(&plan, dry_run, snapshot);

@@ -12,12 +12,13 @@ use crate::decide::evaluate::evaluate;
 use crate::decide::fixture::{parse, partition};
 use crate::decide::policy::Policy;
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
-use tanist_model::ids::{BrokerId, ClusterId, IncidentId, LeaderEpoch, Listener, Rack};
+use tanist_model::ids::{BrokerId, ClusterId, LeaderEpoch, Listener, Rack};
 use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::plan::{
     Action, LeaderChoice, Move, Origin, Plan, RecordsAtRisk, Risk, Step, StepCondition,
 };
 
+use tanist_model::review::PlanStage;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::PartitionSet;
 
@@ -155,7 +156,14 @@ fn plan(choices: Vec<LeaderChoice>) -> Plan {
 }
 
 fn prompt(finding: Option<&Finding>, plan: &Plan, snapshot: &Snapshot) -> String {
-    user_message(&build_brief(finding, plan, snapshot, &Policy::default(), 0))
+    user_message(&build_brief(
+        finding,
+        plan,
+        PlanStage::CanWait,
+        snapshot,
+        &Policy::default(),
+        0,
+    ))
 }
 
 fn plain() -> Chosen {
@@ -184,19 +192,22 @@ fn prompt_for_a_crash_states_what_tanist_measured() {
         3,
         |_, _, _| (),
         expect![[r#"
-            Plan: replace leader b1 with b2 and b3, and unregister b1.
+            Plan: replace leader b1 with b2 and b3 in 2 partitions, and unregister b1.
+            It has not run. After a doubt, it runs only if a person approves.
             Statements:
             S1 3 of 3 nodes see that b1 has crashed.
-            S2 Their probes of b1: n1 could not connect for 90 ms (reported 40 ms ago); n2 could not connect for 90 ms (reported 40 ms ago); n3 could not connect for 90 ms (reported 40 ms ago).
-            S3 About b1: it no longer follows the metadata log.
-            S4 It is not known whether clients reach b1.
+            S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last answer 1.50 s ago).
+            S3 b1 no longer fetches Kafka's metadata log.
+            S4 It is not measured yet whether clients still write to b1.
             S5 No earlier outage of b1 is known in the last 24 h.
-            S6 Cost of waiting: b1 leads 2 partitions with no known traffic, and is in 0 ISRs. Kafka alone elects later, by default after 9 s.
-            S7 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: in sync, up to 10 records behind, in another rack, leads 0 partitions.
-            S8 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions.
-            S9 Afterwards, the weakest partition has 1 working replica in the ISR. That is below min.insync.replicas=2, so acks=all fails.
-            S10 b1 must restart before it can serve again.
-            S11 The new leaders still lack up to 17 records. Those written with acks=1 can be lost."#]],
+            S6 Cost of waiting: clients need b1 as the leader of 2 partitions (no known traffic). Kafka alone elects, by default after 9 s.
+            S7 The nodes get answers from the 2 other brokers, and see no failure there.
+            S8 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: in sync, up to 10 records behind, in another rack, leads 0 partitions, no earlier outage.
+            S9 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions, no earlier outage.
+            S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
+            S11 Afterwards, the weakest partition has 1 replica in the ISR, apart from any that the plan regards as failed. That is below min.insync.replicas=2, so acks=all fails.
+            S12 b1 must restart before it can serve again.
+            S13 In the last readings, which can be seconds apart, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
     );
 }
 
@@ -214,20 +225,22 @@ fn prompt_states_facts_against_the_plan() {
         3,
         change,
         expect![[r#"
-            Plan: replace leader b1 with b2 and b3, and unregister b1.
+            Plan: replace leader b1 with b2 and b3 in 2 partitions, and unregister b1.
+            It has not run. After a doubt, it runs only if a person approves.
             Statements:
             S1 2 of 3 nodes see that b1 has crashed.
-            S2 Their probes of b1: n1 reachable for 90 ms (reported 40 ms ago); n2 could not connect for 90 ms (reported 40 ms ago); n3 could not connect for 90 ms (reported 40 ms ago).
-            S3 About b1: it still follows the metadata log.
-            S4 Clients still write to b1.
-            S5 2 brokers are unreachable at the same time.
-            S6 No earlier outage of b1 is known in the last 24 h.
-            S7 Cost of waiting: b1 leads 2 partitions with no known traffic, and is in 0 ISRs. Kafka alone elects later, by default after 9 s.
-            S8 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: not in sync, in another rack, leads 0 partitions.
-            S9 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions.
-            S10 Afterwards, the weakest partition has 0 working replicas in the ISR. That is below min.insync.replicas=2, so acks=all fails.
-            S11 b1 must restart before it can serve again.
-            S12 The new leaders still lack up to 17 records. Those written with acks=1 can be lost."#]],
+            S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last answer 1.50 s ago).
+            S3 It is not measured yet whether b1 still stores Kafka's metadata log.
+            S4 Clients still write to b1: its followers get new records in 2 partitions.
+            S5 No earlier outage of b1 is known in the last 24 h.
+            S6 Cost of waiting: clients need b1 as the leader of 2 partitions (no known traffic). Kafka alone elects, by default after 9 s.
+            S7 The nodes get answers from the 2 other brokers, and see no failure there.
+            S8 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: not in sync, in another rack, leads 0 partitions, no earlier outage.
+            S9 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions, no earlier outage.
+            S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
+            S11 Afterwards, the weakest partition has 0 replicas in the ISR, apart from any that the plan regards as failed. That is below min.insync.replicas=2, so acks=all fails.
+            S12 b1 must restart before it can serve again.
+            S13 In the last readings, which can be seconds apart, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
     );
 }
 
@@ -241,55 +254,23 @@ fn prompt_says_which_facts_are_unknown() {
         3,
         change,
         expect![[r#"
-            Plan: replace leader b1 with b2 and b3, and unregister b1.
+            Plan: replace leader b1 with b2 and b3 in 2 partitions, and unregister b1.
+            It has not run. After a doubt, it runs only if a person approves.
             Statements:
             S1 3 of 3 nodes see that b1 has crashed.
-            S2 Their probes of b1: n1 could not connect for 90 ms (reported 40 ms ago); n2 could not connect for 90 ms (reported 40 ms ago); n3 could not connect for 90 ms (reported 40 ms ago).
-            S3 About b1: its position in the metadata log is unknown.
-            S4 It is not known whether clients reach b1.
+            S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last answer 1.50 s ago).
+            S3 It is not measured yet whether b1 still stores Kafka's metadata log.
+            S4 It is not measured yet whether clients still write to b1.
             S5 No earlier outage of b1 is known in the last 24 h.
-            S6 Cost of waiting: b1 leads 2 partitions with no known traffic, and is in 0 ISRs. Kafka alone elects later, by default after 9 s.
-            S7 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: in sync, lag not known, in another rack, leads 0 partitions.
-            S8 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, lag not known, in the same rack as b1, leads 0 partitions.
-            S9 Afterwards, the weakest partition has 1 working replica in the ISR. That is below min.insync.replicas=2, so acks=all fails.
-            S10 b1 must restart before it can serve again.
-            S11 The new leaders still lack up to 17 records. Those written with acks=1 can be lost."#]],
+            S6 Cost of waiting: clients need b1 as the leader of 2 partitions (no known traffic). Kafka alone elects, by default after 9 s.
+            S7 The nodes get answers from the 2 other brokers, and see no failure there.
+            S8 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: in sync, lag not known, in another rack, leads 0 partitions, no earlier outage.
+            S9 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, lag not known, in the same rack as b1, leads 0 partitions, no earlier outage.
+            S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
+            S11 Afterwards, the weakest partition has 1 replica in the ISR, apart from any that the plan regards as failed. That is below min.insync.replicas=2, so acks=all fails.
+            S12 b1 must restart before it can serve again.
+            S13 In the last readings, which can be seconds apart, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
     );
-}
-
-#[test]
-fn failback_is_described_without_a_finding() {
-    let (_, mut plan, mut snapshot) = world(&plain(), 3, 4);
-    plan.origin = Origin::Failback {
-        broker: BrokerId(1),
-        incident: IncidentId(4),
-    };
-    plan.steps.truncate(1);
-    plan.records_at_risk.clear();
-    plan.choices
-        .iter_mut()
-        .for_each(|choice| choice.chosen = Some(BrokerId(1)));
-
-    for received in snapshot.reports.values_mut() {
-        received
-            .report
-            .brokers
-            .values_mut()
-            .for_each(|seen| seen.reachability = Reachability::Reachable);
-    }
-
-    expect![[r#"
-        Plan: make b1 lead again.
-        Statements:
-        S1 The nodes' probes of b1: n1 reachable for 90 ms; n2 reachable for 90 ms; n3 reachable for 90 ms.
-        S2 No earlier outage of b1 is known in the last 24 h.
-        S3 Waiting costs little: other brokers lead its partitions.
-        S4 For 1 partition, the plan chooses b1, and Kafka would choose b2. b1: in sync, 0 records behind, leads 4 partitions. b2: in sync, up to 10 records behind, leads 0 partitions.
-        S5 For 1 partition, the plan chooses b1, and Kafka would choose b3. b1: in sync, 0 records behind, leads 4 partitions. b3: in sync, up to 10 records behind, leads 0 partitions.
-        S6 For 1 partition, the plan chooses b1, and Kafka would choose b2. b1: in sync, 0 records behind, leads 4 partitions. b2: in sync, up to 10 records behind, leads 0 partitions.
-        S7 For 1 partition, the plan chooses b1, and Kafka would choose b3. b1: in sync, 0 records behind, leads 4 partitions. b3: in sync, up to 10 records behind, leads 0 partitions.
-        S8 Afterwards, the weakest partition has 2 working replicas in the ISR. That is enough for min.insync.replicas=2."#]]
-    .assert_eq(&prompt(None, &plan, &snapshot));
 }
 
 #[test]
@@ -302,18 +283,20 @@ fn prompt_shows_the_candidates_of_a_real_plan() {
     let evaluated = evaluate(&snapshot, &policy).remove(0);
     let (plan, _) = evaluated.planned.plan().unwrap();
     expect![[r#"
-        Plan: replace leader b1 with b3.
+        Plan: replace leader b1 with b3 in 1 partition.
+        It has not run. After a doubt, it runs only if a person approves.
         Statements:
         S1 3 of 3 nodes see that clients cannot connect to b1.
-        S2 Their probes of b1: n1 could not connect for 90 ms (reported 0 ms ago); n2 could not connect for 70 ms (reported 0 ms ago); n3 could not connect for 80 ms (reported 0 ms ago).
-        S3 About b1: it still follows the metadata log.
-        S4 No records of clients reach b1.
+        S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last answer 1.50 s ago).
+        S3 b1 runs and reaches the controllers: it keeps storing new records of Kafka's metadata log on disk.
+        S4 The followers of b1 get no new records from it.
         S5 No earlier outage of b1 is known in the last 24 h.
-        S6 Cost of waiting: b1 leads 1 partition with no known traffic, and is in 1 ISR. Kafka alone elects only if its heartbeats stop.
-        S7 For 1 partition, the plan chooses b3, and Kafka would choose b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, score 0. b2: in sync, up to 5000 records behind, in the same rack as b1, leads 0 partitions, score 200. b4: not in sync, in another rack, leads 0 partitions, not eligible because it was not in the ISR.
-        S8 For 1 partition, the lags are some seconds old, so small ones are not certain.
-        S9 Afterwards, the weakest partition has 2 working replicas in the ISR. That is enough for min.insync.replicas=2.
-        S10 For some partitions, the possible loss of acks=1 records is not known."#]].assert_eq(&prompt(Some(&evaluated.finding), plan, &snapshot));
+        S6 Cost of waiting: clients need b1 as the leader of 1 partition (no known traffic). Kafka alone elects only if the broker's heartbeats stop, by default 9 s later.
+        S7 The nodes get answers from the 3 other brokers, and see no failure there.
+        S8 For 1 partition, the plan chooses b3, and Kafka would choose b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b2: in sync, up to 5000 records behind, in the same rack as b1, leads 0 partitions, no earlier outage, score 200. b4: not in sync, in another rack, leads 0 partitions, no earlier outage, not eligible because it was not in the ISR.
+        S9 The logs of 1 partition were read up to 5 s apart, so the traffic of 5 s can look like lag.
+        S10 Afterwards, the weakest partition has 3 replicas in the ISR, apart from any that the plan regards as failed. That is enough for min.insync.replicas=2.
+        S11 It is not known how many records only the old leaders have. Any election loses the acks=1 records that are not copied by then."#]].assert_eq(&prompt(Some(&evaluated.finding), plan, &snapshot));
 }
 
 #[test]
