@@ -223,6 +223,18 @@ async fn first_command_shows_the_review_of_a_model() {
     let (head, body) = model.requests().remove(0);
     assert!(head.to_lowercase().contains("bearer sk-env"), "{head}");
     assert_eq!(body["model"], "scripted");
+
+    // The README quotes parts of this question.
+    let (_, quotation) = include_str!("../README.md")
+        .split_once("```text\nPlan:")
+        .unwrap();
+    let (quotation, _) = quotation.split_once("```").unwrap();
+    let parts: Vec<&str> = quotation
+        .lines()
+        .flat_map(|line| line.split("..."))
+        .map(str::trim)
+        .collect();
+    assert_in_order(body["messages"][1]["content"].as_str().unwrap(), &parts);
 }
 
 #[tokio::test(flavor = "multi_thread")]
