@@ -14,10 +14,11 @@ use tanist_model::record::{Body, DecidedAction, Decision, OutcomeStatus, Record}
 use tanist_model::review::{NoReview, PlanStage, ProceedReason, ReviewOutcome};
 use tanist_model::time::LogTime;
 
-/// More plans than this do not follow each other within the time of one answer.
+/// Limits the memory. If more plans lack an answer at once, the oldest can lose its review.
 const PLANS_MAX: usize = 16;
 
-/// By default, the failback is over long before this time, so a review would change nothing.
+/// Frees the plans that never get an answer of their own, such as withdrawn ones. A question and
+/// its answer take far less time.
 const KEPT_FOR: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Default)]
@@ -94,8 +95,8 @@ impl UnreviewedPlans {
         })
     }
 
-    /// A question is about the first plan from its time on. Its answer also counts for later plans
-    /// with the same leaders, such as a second attempt.
+    /// Drops the plan that a review is about, which is the first one made at or after `planned_at`.
+    /// Also drops later plans with the same new leaders, such as a second attempt.
     fn forget_answered(&mut self, incident: IncidentId, planned_at: Option<LogTime>) {
         let Some(planned_at) = planned_at else {
             return;

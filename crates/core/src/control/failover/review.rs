@@ -16,6 +16,7 @@ use tanist_model::change::Change;
 use tanist_model::cost::WriteStop;
 use tanist_model::finding::Finding;
 use tanist_model::ids::IncidentId;
+use tanist_model::observation::LOG_END_INTERVAL;
 use tanist_model::plan::{Action, Plan, PlanDigest};
 use tanist_model::review::{
     NoReview, PlanStage, ProceedReason, Review, ReviewBrief, ReviewOutcome,
@@ -32,8 +33,9 @@ const WAIT_GAP_MAX: Duration = Duration::from_secs(5);
 /// shows whether the broker has crashed.
 const HINDSIGHT_AFTER: Duration = Duration::from_secs(3);
 
-/// The same while the plan runs or writes stand still. Two readings of the log ends fit into it.
-const HINDSIGHT_AFTER_MAX: Duration = Duration::from_secs(10);
+/// The longest delay, while the plan runs or writes stand still. It takes two readings of the log
+/// ends to see that writes work again.
+const HINDSIGHT_AFTER_MAX: Duration = LOG_END_INTERVAL.saturating_mul(2);
 
 /// A plan and the facts behind it.
 #[derive(Debug, Clone, Copy)]
