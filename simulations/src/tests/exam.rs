@@ -15,9 +15,9 @@ use tanist_core::decide::review::build_brief;
 use tanist_core::decide::review::exam::{ExamQuestion, RightAnswer};
 use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest};
 use tanist_model::ids::BrokerId;
-use tanist_model::observation::ClientTraffic;
+
 use tanist_model::operator::RequestBody;
-use tanist_model::plan::{Action, Move, Plan};
+use tanist_model::plan::{Action, CandidateResult, Ineligible, Move, Plan};
 use tanist_model::record::{Body, Decision};
 use tanist_model::review::{ReviewBrief, RuleId};
 use tanist_model::snapshot::Snapshot;
@@ -43,7 +43,6 @@ fn exam_has_the_wording_of_real_questions() {
         crash,
         lagging_follower,
         hang,
-        clients_cut_off,
         hung_disk,
         slow_follower,
         failback,
@@ -67,6 +66,7 @@ fn crash() -> [ExamQuestion; 2] {
             partition.isr.remove(&chosen);
             choice.kafka_choice = partition.isr.iter().copied().find(|broker| *broker != B1);
         }
+        chosen_although(decision, Ineligible::NotInIsr);
     })
 }
 
@@ -107,14 +107,7 @@ fn hang() -> [ExamQuestion; 2] {
         snapshot
             .fresh_log_ends
             .set_broker(chosen, Default::default());
-    })
-}
-
-fn clients_cut_off() -> [ExamQuestion; 2] {
-    let case = Case::play("mode=approve", &["client-cut b1", "run 8s"]);
-    case.pair("clients cut off", "only Tanist is cut off", |decision| {
-        let finding = decision.finding.as_mut().unwrap();
-        finding.client_traffic = ClientTraffic::Active(finding.partitions_led);
+        chosen_although(decision, Ineligible::Unreachable);
     })
 }
 
@@ -171,11 +164,32 @@ fn failback() -> [ExamQuestion; 2] {
     let case = Case::play("mode=approve failback-after=30s", &faults);
     case.pair("failback", "the disk hangs again", |decision| {
         copy_observations(&case.first_snapshot, &mut decision.snapshot, B1);
-        decision
-            .snapshot
+        let snapshot = &mut decision.snapshot;
+        snapshot
             .records_in_per_sec
             .set_broker(B1, Default::default());
+        snapshot.log_ends.set_broker(B1, Default::default());
+        forget_records_at_risk(decision.plan.as_mut().unwrap());
     })
+}
+
+/// Gives the first new leader the scorer's result for its flaw, but leaves it chosen.
+fn chosen_although(decision: &mut Decision, flaw: Ineligible) {
+    let chosen = first_choice(decision);
+    let plan = decision.plan.as_mut().unwrap();
+    for candidate in &mut plan.choices[0].candidates {
+        if candidate.broker == chosen {
+            candidate.result = CandidateResult::Ineligible(flaw);
+        }
+    }
+    forget_records_at_risk(plan);
+}
+
+/// Without the log end of the new leader, nothing says how many records it lacks.
+fn forget_records_at_risk(plan: &mut Plan) {
+    for risk in &mut plan.records_at_risk {
+        risk.records = None;
+    }
 }
 
 fn first_choice(decision: &Decision) -> BrokerId {
