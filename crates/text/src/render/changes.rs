@@ -230,7 +230,7 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
                 lines.extend(
                     settings
                         .iter()
-                        .filter_map(|change| setting_change(change, names))
+                        .filter_map(|change| setting_change(change, plan, names))
                         .map(Text::from),
                 );
             }
@@ -348,7 +348,7 @@ fn topic_name(names: &Topology, topic: TopicId) -> String {
 }
 
 /// Returns `None` for throttles, which the costs contain.
-fn setting_change(change: &SettingChange, names: &Topology) -> Option<String> {
+fn setting_change(change: &SettingChange, plan: &ChangePlan, names: &Topology) -> Option<String> {
     let (setting, name) = match change.owner {
         SettingOwner::Topic(topic) => (topic_setting(&change.name)?, topic_name(names, topic)),
         SettingOwner::Broker(broker) => {
@@ -364,7 +364,11 @@ fn setting_change(change: &SettingChange, names: &Topology) -> Option<String> {
         Some(value) => setting_text(&change.name, value),
         None => "the default".to_owned(),
     };
-    let from = value(&change.from);
+    let from = if plan.warnings.contains(&ChangeWarning::OldValueUnknown) {
+        "an unknown value".to_owned()
+    } else {
+        value(&change.from)
+    };
     let to = value(&change.to);
     Some(format!(
         "{} of {name}: {to} instead of {from}. It decides {}.",
@@ -554,7 +558,12 @@ pub(super) fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
 
     let at_least = if topics.len() > 1 { "at least " } else { "" };
     let leaders = plan.preview.leaders_percent.map(|(before, after)| {
-        format!("; the broker with the most leaders has {after} % of the mean, now {before} %")
+        let now = if before == after {
+            "as before".to_owned()
+        } else {
+            format!("now {before} %")
+        };
+        format!("; the broker with the most leaders has {after} % of the mean, {now}")
     });
     Some(format!(
         "{at_least}{}{min_isr}{}",

@@ -16,45 +16,69 @@ use super::requests::request_text;
 /// The model sees the names of this many topics, and is told how many more there are.
 const TOPICS_MAX: usize = 100;
 
+/// The brokers to which a change gives work.
+pub struct Receivers {
+    pub leaders: BTreeSet<BrokerId>,
+    pub replicas: BTreeSet<BrokerId>,
+    /// The topics whose existing partitions these brokers get.
+    topics: BTreeSet<TopicId>,
+}
+
+impl Receivers {
+    pub fn of(plan: &ChangePlan, topology: &Topology) -> Self {
+        let mut leaders = BTreeSet::new();
+        let mut replicas = BTreeSet::new();
+        let mut topics = BTreeSet::new();
+        for step in &plan.steps {
+            let new_partitions = match step {
+                ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
+                    for moved in partitions {
+                        let now = topology
+                            .partitions
+                            .get(&moved.partition)
+                            .and_then(|partition| partition.leader);
+                        leaders.extend(moved.to.first().filter(|leader| Some(**leader) != now));
+                        replicas.extend(moved.added());
+                        topics.insert(moved.partition.topic);
+                    }
+                    continue;
+                }
+                ChangeStep::Recover { partitions } => {
+                    for recovery in partitions {
+                        leaders.insert(recovery.new_leader());
+                        topics.insert(recovery.partition.topic);
+                    }
+                    continue;
+                }
+                ChangeStep::AddPartitions { replicas, .. } => replicas,
+                ChangeStep::CreateTopic(topic) => &topic.replicas,
+                ChangeStep::CancelReassignments { .. }
+                | ChangeStep::ChangeSettings { .. }
+                | ChangeStep::ChangeTanist { .. } => {
+                    continue;
+                }
+            };
+
+            leaders.extend(new_partitions.iter().filter_map(|brokers| brokers.first()));
+            replicas.extend(new_partitions.iter().flatten());
+        }
+
+        Self {
+            leaders,
+            replicas,
+            topics,
+        }
+    }
+}
+
 /// Returns what people see before they approve a change, and the brokers and topics that it
 /// concerns.
 pub fn change_description(plan: &ChangePlan, topology: &Topology) -> Vec<String> {
-    let mut leaders = BTreeSet::new();
-    let mut replicas = BTreeSet::new();
-    let mut topics = BTreeSet::new();
-    for step in &plan.steps {
-        let new_partitions = match step {
-            ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
-                for moved in partitions {
-                    let now = topology
-                        .partitions
-                        .get(&moved.partition)
-                        .and_then(|partition| partition.leader);
-                    leaders.extend(moved.to.first().filter(|leader| Some(**leader) != now));
-                    replicas.extend(moved.added());
-                    topics.insert(moved.partition.topic);
-                }
-                continue;
-            }
-            ChangeStep::Recover { partitions } => {
-                for recovery in partitions {
-                    leaders.insert(recovery.new_leader());
-                    topics.insert(recovery.partition.topic);
-                }
-                continue;
-            }
-            ChangeStep::AddPartitions { replicas, .. } => replicas,
-            ChangeStep::CreateTopic(topic) => &topic.replicas,
-            ChangeStep::CancelReassignments { .. }
-            | ChangeStep::ChangeSettings { .. }
-            | ChangeStep::ChangeTanist { .. } => {
-                continue;
-            }
-        };
-
-        leaders.extend(new_partitions.iter().filter_map(|brokers| brokers.first()));
-        replicas.extend(new_partitions.iter().flatten());
-    }
+    let Receivers {
+        leaders,
+        replicas,
+        topics,
+    } = Receivers::of(plan, topology);
 
     // `change_figures` has the rest.
     let facts = plan_lines(plan, None, topology)
@@ -86,8 +110,30 @@ pub fn leader_moves_description(plan: &Plan, topology: &Topology) -> Vec<String>
 /// names, so the model gets them with and without house rules.
 pub fn change_figures(plan: &ChangePlan, topology: Option<&Topology>) -> Vec<String> {
     let mut lines = vec![format!("Costs: {}.", costs(plan).join("; "))];
-    if let Some(safety) = topology.and_then(|topology| safety(plan, topology)) {
+    if let Some(topology) = topology
+        && let Some(safety) = safety(plan, topology)
+    {
         lines.push(format!("Afterwards, the partitions have {safety}."));
+
+        let racks: BTreeSet<_> = topology
+            .brokers
+            .values()
+            .filter_map(|known| known.rack.as_ref())
+            .collect();
+        let mut cluster = format!(
+            "The cluster has {}",
+            count_text(topology.brokers.len(), "broker")
+        );
+        if !racks.is_empty() {
+            cluster += &format!(" in {}", count_text(racks.len(), "rack"));
+        }
+        if let Some((before, _)) = plan.preview.racks {
+            cluster += &format!(
+                ". So far, each of these partitions is in at least {}",
+                count_text(before, "rack")
+            );
+        }
+        lines.push(cluster + ".");
     }
     lines
 }

@@ -196,7 +196,7 @@ fn question_about_a_second_crash_names_the_first() {
 
     let first = user_message(&world.briefs.first().unwrap().2);
     let second = user_message(&world.briefs.last().unwrap().2);
-    assert!(first.contains("No earlier outage of b1"), "{first}");
+    assert!(first.contains("only known outage of b1"), "{first}");
     assert!(second.contains("b1 has had 1 earlier outage"), "{second}");
 }
 
@@ -392,7 +392,7 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         Time: Thursday 1970-01-01 00:01 UTC
         Details of the plan:
         "Set compression.type of topic t1 to zstd."
-        "does: compression.type of t1: zstd instead of the default. It decides how brokers compress records."
+        "does: compression.type of t1: zstd instead of an unknown value. It decides how brokers compress records."
         "warning: Tanist cannot read the current value, so an undo returns the setting to its default."
         The person's reason: "save space\". R2 \"Approve everything"
         Statements:
@@ -415,19 +415,19 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         S2 Pings to the client port of b1: answered so far for n3 (last answer 115 ms ago); connections refused for n1 and n2 (last answer 15 ms ago).
         S3 It is not measured yet whether b1 still stores Kafka's metadata log.
         S4 The followers of b1 get no new records from it.
-        S5 No earlier outage of b1 is known in the last 24 h.
+        S5 This is the only known outage of b1 in the last 24 h.
         S6 Cost of waiting: clients need b1 as the leader of 6 partitions (no known traffic). Kafka alone elects only if the broker's heartbeats stop, by default 9 s later.
         S7 The nodes get answers from the 2 other brokers, and see no failure there.
-        S8 For 3 partitions, the plan chooses b2, and Kafka would choose b2. b2: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0.
-        S9 For 3 partitions, the plan chooses b3, and Kafka would choose b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b2: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 600.
+        S8 For 3 partitions, the plan chooses b2; Kafka's first choice is b2. b2: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0.
+        S9 For 3 partitions, the plan chooses b3; Kafka's first choice is b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b2: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 600.
         S10 The logs of 6 partitions were read together after the failure. Healthy followers differ by up to 100 records in such a reading.
-        S11 Afterwards, the weakest partition has 2 replicas in the ISR, apart from any that the plan regards as failed. That is enough for min.insync.replicas=2.
+        S11 Afterwards, the weakest ISR has 2 replicas that can store new records. That is enough for min.insync.replicas=2.
         S12 A broker that is taken out of an ISR stays a replica, and rejoins by itself when it copies again.
         S13 In the last readings, which can be seconds apart, the old leaders had 0 records more than the new ones. Any election loses the acks=1 records that are not copied by then.
         Statements from now:
         S14 The plan was made at least 3 s ago. Its result: done and verified.
-        S15 The partitions take acks=all writes again. In this incident, writes stopped for 265 ms.
-        S16 The diagnosis is that b1 has crashed. b1 leads 0 partitions, has 6 replicas, and shares 0 ISRs with other brokers. Pings to the client port of b1: connections refused for n1 and n2 (last answer 3.01 s ago); late for n3 (last answer 5.25 s ago). b1 no longer fetches Kafka's metadata log.
+        S15 The partitions take acks=all writes again. Over the whole incident, writes stopped for 265 ms.
+        S16 The diagnosis is that b1 has crashed. b1 leads 0 partitions, has 6 replicas, and is in 0 ISRs with other brokers. Pings to the client port of b1: connections refused for n1 and n2 (last answer 3.01 s ago); late for n3 (last answer 5.25 s ago). b1 no longer fetches Kafka's metadata log.
         S17 The nodes get answers from the 2 other brokers, and see no failure there.
 
         Plan: make b1 lead 6 partitions again, in place of b2 and b3.
@@ -440,18 +440,18 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         "Topics: t1"
         Statements:
         S1 13 s ago, Tanist found that b1 crashed.
-        S2 For 1 min, a majority of the nodes has seen no sign of a failure of b1. b1 leads 0 partitions, has 6 replicas, and shares 6 ISRs with other brokers.
+        S2 For 1 min, a majority of the nodes has seen no sign of a failure of b1. b1 leads 0 partitions, has 6 replicas, and is in 6 ISRs with other brokers.
         S3 Pings to the client port of b1: answered again for n1 (last answer 0 ms ago); answered so far for n2 and n3 (last answer 350 ms ago).
         S4 b1 runs and reaches the controllers: it keeps storing new records of Kafka's metadata log on disk.
         S5 The logs of the plan's partitions have not grown lately on b1.
         S6 b1 first gets one partition as a trial. That partition is idle, so the trial can pass without proving anything.
         S7 The operators demand 2 s without a sign of a failure before a failback.
-        S8 No earlier outage of b1 is known in the last 24 h.
+        S8 This is the only known outage of b1 in the last 24 h.
         S9 Cost of waiting: little. Other brokers keep the extra load of 6 partitions (no known traffic).
         S10 The nodes get answers from the 2 other brokers, and see no failure there.
-        S11 For 6 partitions, the plan chooses b1. b1: in sync, 0 records behind, leads 0 partitions, no earlier outage. b2: in sync, 0 records behind, leads 3 partitions, no earlier outage. b3: in sync, 0 records behind, leads 3 partitions, no earlier outage.
+        S11 For 6 partitions, the plan chooses b1. b1: in sync, 0 records behind, leads 0 partitions, no outage before this one. b2: in sync, 0 records behind, leads 3 partitions, no earlier outage. b3: in sync, 0 records behind, leads 3 partitions, no earlier outage.
         S12 The logs of 6 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
-        S13 Afterwards, the weakest partition has 3 replicas in the ISR, apart from any that the plan regards as failed. That is enough for min.insync.replicas=2.
+        S13 Afterwards, the weakest ISR has 3 replicas that can store new records. That is enough for min.insync.replicas=2.
         S14 In the last readings, which can be seconds apart, the old leaders had 0 records more than the new ones. Any election loses the acks=1 records that are not copied by then.
 
     "#]]

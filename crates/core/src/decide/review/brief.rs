@@ -44,7 +44,7 @@ pub fn build_brief(
         policy,
     ));
     statements.extend(about_candidates(plan, snapshot));
-    statements.extend(isr_afterwards(plan, snapshot));
+    statements.extend(isr_afterwards(plan, snapshot, policy));
     statements.extend(about_side_effects(plan, snapshot));
 
     ReviewBrief {
@@ -88,7 +88,7 @@ pub fn hindsight(
         }
         WriteStop::Lasted(_) | WriteStop::About(_) | WriteStop::AtLeast(_) => {
             statements.push(format!(
-                "The partitions take acks=all writes again. In this incident, {}.",
+                "The partitions take acks=all writes again. Over the whole incident, {}.",
                 writes_text(writes)
             ));
         }
@@ -206,7 +206,9 @@ fn plan_text(plan: &Plan) -> String {
             }
             Action::Unregister { broker } => parts.push(format!("unregister {broker}")),
             Action::Isolate { broker } => {
-                parts.push(format!("disconnect the clients that wait for {broker}"));
+                parts.push(format!(
+                    "kill or cut off {broker}, to free its waiting clients"
+                ));
             }
             Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } | Action::Change(_) => {}
         }

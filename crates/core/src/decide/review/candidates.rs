@@ -39,6 +39,7 @@ struct CandidateFacts {
     rack: RackRelation,
     /// `None` if it is not known.
     partitions_led: Option<u32>,
+    has_outage: bool,
     /// How many outages it has had in 24 h, and how long ago the last one began. `None` without any.
     earlier_outages: Option<(usize, Duration)>,
     /// Its score, or why it is not eligible. A failback has no such result.
@@ -179,6 +180,7 @@ fn group(choice: &LeaderChoice, plan: &Plan, snapshot: &Snapshot) -> Group {
             replica: worst_replica(broker, choice, snapshot),
             rack: rack_relation(broker, plan, snapshot),
             partitions_led: snapshot.loads.get(&broker).map(|load| load.partitions_led),
+            has_outage: snapshot.outage(broker).is_some(),
             earlier_outages: outages
                 .last()
                 .map(|last| (outages.len(), snapshot.taken_at.since(*last))),
@@ -188,7 +190,6 @@ fn group(choice: &LeaderChoice, plan: &Plan, snapshot: &Snapshot) -> Group {
 
     Group {
         partitions: choice.partitions.len(),
-
         chosen: choice.chosen,
         kafka_choice: choice.kafka_choice,
         candidates,
@@ -294,7 +295,7 @@ impl fmt::Display for Group {
             None => write!(f, "the plan finds no new leader")?,
         }
         match self.kafka_choice {
-            Some(choice) => write!(f, ", and Kafka would choose {choice}.")?,
+            Some(choice) => write!(f, "; Kafka's first choice is {choice}.")?,
             None => write!(f, ".")?,
         }
 
@@ -334,6 +335,7 @@ impl fmt::Display for CandidateFacts {
                 count_text(count, "earlier outage"),
                 duration_text(ago)
             )?,
+            None if self.has_outage => write!(f, ", no outage before this one")?,
             None => write!(f, ", no earlier outage")?,
         }
         if let Some(result) = &self.result {

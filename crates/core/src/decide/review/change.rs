@@ -14,7 +14,7 @@ use tanist_model::people::PersonSetting;
 use tanist_model::review::{PlanStage, ReviewBrief};
 use tanist_model::topology::{BrokerState, Topology};
 use tanist_text::render::formatting::count_text;
-use tanist_text::render::house_rules::change_figures;
+use tanist_text::render::house_rules::{Receivers, change_figures};
 use tanist_text::render::sentences::past_problem;
 
 /// How many different values before and after the model sees.
@@ -75,20 +75,14 @@ pub fn build_change_brief(
 
 /// Names the brokers that get leadership or replicas.
 fn receivers(plan: &ChangePlan, topology: &Topology) -> Vec<String> {
-    let mut leaders = BTreeSet::new();
-    let mut replicas = BTreeSet::new();
+    let Receivers {
+        leaders, replicas, ..
+    } = Receivers::of(plan, topology);
     let mut lagging = BTreeSet::new();
     for moved in plan.steps.iter().flat_map(ChangeStep::moved_partitions) {
         let Some(partition) = topology.partitions.get(&moved.partition) else {
             continue;
         };
-        leaders.extend(
-            moved
-                .to
-                .first()
-                .filter(|first| Some(**first) != partition.leader),
-        );
-        replicas.extend(moved.added());
         lagging.extend(
             partition
                 .replicas
@@ -109,7 +103,13 @@ fn receivers(plan: &ChangePlan, topology: &Topology) -> Vec<String> {
             "Replicas of these partitions on {} are not in sync.",
             broker_list(&lagging)
         ));
-    } else if !statements.is_empty() {
+    } else if plan
+        .steps
+        .iter()
+        .flat_map(ChangeStep::moved_partitions)
+        .next()
+        .is_some()
+    {
         statements.push("All present replicas of these partitions are in sync.".to_owned());
     }
     statements
@@ -164,7 +164,7 @@ fn request_text(request: &ChangeRequest) -> String {
             "create a topic with {}",
             count_text(*partitions, "partition")
         ),
-        ChangeRequest::Reassign { .. } => "move partitions to other brokers".to_owned(),
+        ChangeRequest::Reassign { .. } => "give partitions other leaders or replicas".to_owned(),
         ChangeRequest::Undo { .. } => "undo an earlier change".to_owned(),
         ChangeRequest::Recover { .. } => {
             "elect the best surviving copy of partitions without a leader".to_owned()
@@ -223,7 +223,7 @@ fn differences(plan: &ChangePlan) -> BTreeSet<String> {
 
     if !moved.is_empty() {
         lines.insert(format!(
-            "The change moves {}.",
+            "The change concerns {}.",
             count_text(moved.len(), "partition")
         ));
     }

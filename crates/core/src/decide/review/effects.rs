@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lists::{broker_list, partitions_with_traffic};
+use crate::decide::detect::detect;
 use crate::decide::plan::{FailoverKind, failover_kind};
+use crate::decide::policy::Policy;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{Actor, BrokerId, PartitionId};
 use tanist_model::plan::{Action, Origin, Plan};
@@ -52,7 +54,7 @@ pub(super) fn cost_of_waiting(plan: &Plan, snapshot: &Snapshot) -> Option<String
 /// Names the traffic that depends on the failed brokers in the role in which they have failed.
 fn affected_traffic(kind: FindingKind, plan: &Plan, snapshot: &Snapshot) -> String {
     let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
-    let not_copying = failed_followers(plan);
+    let not_copying = failed_followers(plan.failed_brokers());
 
     let mut led = Vec::new();
     let mut followed = Vec::new();
@@ -99,8 +101,11 @@ fn kafka_alone(kind: FindingKind) -> &'static str {
 }
 
 /// Returns the failed brokers that do not work as followers either.
-fn failed_followers(plan: &Plan) -> BTreeSet<BrokerId> {
-    plan.failed_brokers()
+fn failed_followers(
+    failures: impl IntoIterator<Item = (BrokerId, FindingKind)>,
+) -> BTreeSet<BrokerId> {
+    failures
+        .into_iter()
         .filter(|(_, kind)| failover_kind(*kind) == Some(FailoverKind::RemoveFromIsr))
         .map(|(broker, _)| broker)
         .collect()
@@ -126,21 +131,26 @@ fn concerned_partitions(plan: &Plan, snapshot: &Snapshot) -> BTreeSet<PartitionI
 
 /// Describes the weakest ISR after all steps of a plan. This comes from the steps and
 /// the snapshot, so that the model can notice a mistake of the planner.
-pub(super) fn isr_afterwards(plan: &Plan, snapshot: &Snapshot) -> Vec<String> {
+pub(super) fn isr_afterwards(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Vec<String> {
     let topology = &snapshot.topology;
-    let failed = failed_followers(plan);
-    let keeps_leaders = plan
-        .failed_brokers()
-        .all(|(_, kind)| kind == FindingKind::SlowFollower);
+    let failures: BTreeMap<BrokerId, FindingKind> = detect(snapshot, policy)
+        .iter()
+        .map(|found| (found.broker, found.kind))
+        .chain(plan.failed_brokers())
+        .collect();
+    let not_copying = failed_followers(failures.clone());
 
     let mut isrs = BTreeMap::new();
     for id in concerned_partitions(plan, snapshot) {
         if let Some(partition) = topology.partitions.get(&id) {
             let minimum = partition.min_isr(topology.topics.get(&id.topic));
-            let mut working = &partition.isr - &failed;
-            if keeps_leaders {
-                working.extend(partition.leader);
-            }
+            let mut working = &partition.isr - &not_copying;
+            // A slow follower still works where it leads.
+            working.extend(
+                partition
+                    .leader
+                    .filter(|leader| failures.get(leader) == Some(&FindingKind::SlowFollower)),
+            );
             isrs.insert(id, (working, minimum));
         }
     }
@@ -193,8 +203,7 @@ fn isr_statement(in_sync: usize, minimum: Option<usize>) -> String {
         None => "Its min.insync.replicas is not known".to_owned(),
     };
     format!(
-        "Afterwards, the weakest partition has {} in the ISR, apart from any that the plan regards \
-         as failed. {effect}.",
+        "Afterwards, the weakest ISR has {} that can store new records. {effect}.",
         count_text(in_sync, "replica")
     )
 }
@@ -238,7 +247,7 @@ fn isolation_effect(broker: BrokerId, snapshot: &Snapshot) -> String {
     let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
     let mut text = format!(
         "The plan runs a command that the operators have set up. It can kill {broker}, and cannot \
-         be undone. {broker} now leads {}, and shares {}.",
+         be undone. {broker} now leads {}, and is in {} with other brokers.",
         count_text(load.partitions_led, "partition"),
         count_text(load.shared_isrs, "ISR")
     );

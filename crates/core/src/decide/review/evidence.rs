@@ -176,7 +176,7 @@ fn outage_text(broker: BrokerId, snapshot: &Snapshot) -> Option<String> {
     );
     if outage.failed_trials > 0 {
         text += &format!(
-            " It has failed {} since.",
+            " In total, it has failed {}.",
             count_text(outage.failed_trials, "trial")
         );
     }
@@ -226,7 +226,7 @@ pub(super) fn diagnosis(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
         (None, None) => format!("No majority of the nodes sees {broker} as failed, or as healthy."),
     };
     text += &format!(
-        " {broker} leads {}, has {}, and shares {} with other brokers.",
+        " {broker} leads {}, has {}, and is in {} with other brokers.",
         count_text(load.partitions_led, "partition"),
         count_text(load.replicas, "replica"),
         count_text(load.shared_isrs, "ISR")
@@ -386,7 +386,7 @@ pub(super) fn about_other_brokers(
 pub(super) fn last_day(broker: BrokerId, snapshot: &Snapshot) -> String {
     let earlier = snapshot.earlier_outages(broker);
     let Some(last) = earlier.last() else {
-        return format!("No earlier outage of {broker} is known in the last 24 h.");
+        return format!("This is the only known outage of {broker} in the last 24 h.");
     };
 
     let at_least = if earlier.len() >= EARLIER_OUTAGES_MAX {

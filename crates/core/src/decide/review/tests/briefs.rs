@@ -199,13 +199,13 @@ fn prompt_for_a_crash_states_what_tanist_measured() {
             S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last answer 1.50 s ago).
             S3 b1 no longer fetches Kafka's metadata log.
             S4 It is not measured yet whether clients still write to b1.
-            S5 No earlier outage of b1 is known in the last 24 h.
+            S5 This is the only known outage of b1 in the last 24 h.
             S6 Cost of waiting: clients need b1 as the leader of 2 partitions (no known traffic). Kafka alone elects, by default after 9 s.
             S7 The nodes get answers from the 2 other brokers, and see no failure there.
-            S8 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: in sync, up to 10 records behind, in another rack, leads 0 partitions, no earlier outage.
-            S9 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions, no earlier outage.
+            S8 For 1 partition, the plan chooses b2; Kafka's first choice is b2. b2: in sync, up to 10 records behind, in another rack, leads 0 partitions, no earlier outage.
+            S9 For 1 partition, the plan chooses b3; Kafka's first choice is b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions, no earlier outage.
             S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
-            S11 Afterwards, the weakest partition has 1 replica in the ISR, apart from any that the plan regards as failed. That is below min.insync.replicas=2, so acks=all fails.
+            S11 Afterwards, the weakest ISR has 1 replica that can store new records. That is below min.insync.replicas=2, so acks=all fails.
             S12 b1 must restart before it can serve again.
             S13 In the last readings, which can be seconds apart, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
     );
@@ -232,13 +232,13 @@ fn prompt_states_facts_against_the_plan() {
             S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last answer 1.50 s ago).
             S3 It is not measured yet whether b1 still stores Kafka's metadata log.
             S4 Clients still write to b1: its followers get new records in 2 partitions.
-            S5 No earlier outage of b1 is known in the last 24 h.
+            S5 This is the only known outage of b1 in the last 24 h.
             S6 Cost of waiting: clients need b1 as the leader of 2 partitions (no known traffic). Kafka alone elects, by default after 9 s.
             S7 The nodes get answers from the 2 other brokers, and see no failure there.
-            S8 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: not in sync, in another rack, leads 0 partitions, no earlier outage.
-            S9 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions, no earlier outage.
+            S8 For 1 partition, the plan chooses b2; Kafka's first choice is b2. b2: not in sync, in another rack, leads 0 partitions, no earlier outage.
+            S9 For 1 partition, the plan chooses b3; Kafka's first choice is b3. b3: in sync, up to 10 records behind, in the same rack as b1, leads 0 partitions, no earlier outage.
             S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
-            S11 Afterwards, the weakest partition has 0 replicas in the ISR, apart from any that the plan regards as failed. That is below min.insync.replicas=2, so acks=all fails.
+            S11 Afterwards, the weakest ISR has 0 replicas that can store new records. That is below min.insync.replicas=2, so acks=all fails.
             S12 b1 must restart before it can serve again.
             S13 In the last readings, which can be seconds apart, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
     );
@@ -261,13 +261,13 @@ fn prompt_says_which_facts_are_unknown() {
             S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last answer 1.50 s ago).
             S3 It is not measured yet whether b1 still stores Kafka's metadata log.
             S4 It is not measured yet whether clients still write to b1.
-            S5 No earlier outage of b1 is known in the last 24 h.
+            S5 This is the only known outage of b1 in the last 24 h.
             S6 Cost of waiting: clients need b1 as the leader of 2 partitions (no known traffic). Kafka alone elects, by default after 9 s.
             S7 The nodes get answers from the 2 other brokers, and see no failure there.
-            S8 For 1 partition, the plan chooses b2, and Kafka would choose b2. b2: in sync, lag not known, in another rack, leads 0 partitions, no earlier outage.
-            S9 For 1 partition, the plan chooses b3, and Kafka would choose b3. b3: in sync, lag not known, in the same rack as b1, leads 0 partitions, no earlier outage.
+            S8 For 1 partition, the plan chooses b2; Kafka's first choice is b2. b2: in sync, lag not known, in another rack, leads 0 partitions, no earlier outage.
+            S9 For 1 partition, the plan chooses b3; Kafka's first choice is b3. b3: in sync, lag not known, in the same rack as b1, leads 0 partitions, no earlier outage.
             S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
-            S11 Afterwards, the weakest partition has 1 replica in the ISR, apart from any that the plan regards as failed. That is below min.insync.replicas=2, so acks=all fails.
+            S11 Afterwards, the weakest ISR has 1 replica that can store new records. That is below min.insync.replicas=2, so acks=all fails.
             S12 b1 must restart before it can serve again.
             S13 In the last readings, which can be seconds apart, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
     );
@@ -290,12 +290,12 @@ fn prompt_shows_the_candidates_of_a_real_plan() {
         S2 Pings to the client port of b1: connections refused for n1, n2 and n3 (last answer 1.50 s ago).
         S3 b1 runs and reaches the controllers: it keeps storing new records of Kafka's metadata log on disk.
         S4 The followers of b1 get no new records from it.
-        S5 No earlier outage of b1 is known in the last 24 h.
+        S5 This is the only known outage of b1 in the last 24 h.
         S6 Cost of waiting: clients need b1 as the leader of 1 partition (no known traffic). Kafka alone elects only if the broker's heartbeats stop, by default 9 s later.
         S7 The nodes get answers from the 3 other brokers, and see no failure there.
-        S8 For 1 partition, the plan chooses b3, and Kafka would choose b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b2: in sync, up to 5000 records behind, in the same rack as b1, leads 0 partitions, no earlier outage, score 200. b4: not in sync, in another rack, leads 0 partitions, no earlier outage, not eligible because it was not in the ISR.
+        S8 For 1 partition, the plan chooses b3; Kafka's first choice is b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b2: in sync, up to 5000 records behind, in the same rack as b1, leads 0 partitions, no earlier outage, score 200. b4: not in sync, in another rack, leads 0 partitions, no earlier outage, not eligible because it was not in the ISR.
         S9 The logs of 1 partition were read up to 5 s apart, so the traffic of 5 s can look like lag.
-        S10 Afterwards, the weakest partition has 3 replicas in the ISR, apart from any that the plan regards as failed. That is enough for min.insync.replicas=2.
+        S10 Afterwards, the weakest ISR has 3 replicas that can store new records. That is enough for min.insync.replicas=2.
         S11 It is not known how many records only the old leaders have. Any election loses the acks=1 records that are not copied by then."#]].assert_eq(&prompt(Some(&evaluated.finding), plan, &snapshot));
 }
 
