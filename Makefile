@@ -41,7 +41,7 @@ demo: ## starts a real Kafka cluster and Tanist, and kills a leader (KEEP=1 keep
 
 bless: simulator ## writes the expected output of tests and scenarios; read the diff before you commit it
 	UPDATE_EXPECT=1 cargo test --locked --workspace --lib
-	find simulations -name '*.scn' -print0 | xargs -0 -P "$$(getconf _NPROCESSORS_ONLN)" -n 1 $(SIMULATOR) simulate --rewrite
+	find simulations/scenarios -name '*.scn' -print0 | xargs -0 -P "$$(getconf _NPROCESSORS_ONLN)" -n 1 $(SIMULATOR) simulate --rewrite
 	@git diff --stat
 
 # Clippy has checked this code in the debug build.
@@ -50,7 +50,7 @@ simulator:
 
 scenarios: simulator ## plays all scenarios and compares the output with the files
 	@mkdir -p $(TARGET)/tmp
-	find simulations -name '*.scn' -print0 | \
+	find simulations/scenarios -name '*.scn' -print0 | \
 		xargs -0 -P "$$(getconf _NPROCESSORS_ONLN)" -n 1 $(SIMULATOR) simulate --no-summary -o json >$(TARGET)/tmp/scenarios.ndjson
 
 checked:
@@ -62,7 +62,7 @@ simulate: scenarios checked ## plays all scenarios, random worlds (SEEDS=1000 MI
 	tests/setup/fault_matrix.py $(TARGET)/checked/release/tanist --publish
 
 injected-bugs: release ## finds out which check reports which injected bug, and writes docs/internals/injected-bugs.md
-	$(TARGET)/release/tanist simulate --injected-bugs simulations --seeds $(or $(SEEDS),40) --report docs/internals/injected-bugs.md
+	$(TARGET)/release/tanist simulate --injected-bugs simulations/scenarios --seeds $(or $(SEEDS),40) --report docs/internals/injected-bugs.md
 
 differential: setup ## records how real Kafka 3.9 to 4.4 behave, for the simulated one; can be continued
 	cargo build --locked --workspace

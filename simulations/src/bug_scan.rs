@@ -19,7 +19,7 @@ use super::scenario::{Command, Player, WorldSettings, commands_of};
 const BROKERS: u16 = 5;
 const PARTITIONS: u32 = 24;
 
-/// Scenario texts by their path below `simulations/`.
+/// Scenario texts by their path below `simulations/scenarios/`.
 pub type Scenarios = BTreeMap<String, String>;
 
 /// The scenario or the random world in which an injected bug shows.
@@ -335,7 +335,7 @@ mod tests {
             uniqueness,
             first_random_seed: random,
         };
-        let scenario = Reproducer::Scenario("crash/leader-killed.scn".to_owned());
+        let scenario = Reproducer::Scenario("crashes/leader-killed.scn".to_owned());
         let written = [
             row(
                 InjectedBug::ActsTwice,

@@ -24,7 +24,7 @@ fn read_page() -> Vec<DetectedBug> {
 
 fn scan(rows: &[DetectedBug]) -> BugScan {
     let text = |name: &String| {
-        std::fs::read_to_string(root().join("simulations").join(name))
+        std::fs::read_to_string(root().join("simulations/scenarios").join(name))
             .expect("cannot read the scenario")
     };
     let named = rows.iter().filter_map(|row| match &row.reproducer {

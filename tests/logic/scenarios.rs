@@ -7,7 +7,8 @@ use expect_test::expect_file;
 use tanist_sim::scenario::replay;
 
 fn play(name: &str) {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("simulations/{name}.scn"));
+    let file =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("simulations/scenarios/{name}.scn"));
     let played = replay(&std::fs::read_to_string(&file).unwrap()).unwrap();
 
     assert!(played.failures.is_empty(), "{}", played.text);
@@ -32,7 +33,7 @@ scenarios! {
     failed_rack_is_replaced: "examples/rack-failure",
     next_tanist_leader_does_the_failover: "examples/tanist-leader-dies",
     too_many_failures_are_left_to_kafka: "examples/too-many-failures",
-    single_reset_moves_nothing: "network/connections-reset-once",
-    pause_file_stops_the_failover: "operators/pause-file",
-    untested_release_gets_no_fast_failover: "policy/untested-kafka-release",
+    single_reset_moves_nothing: "client-network/connections-reset-once",
+    pause_file_stops_the_failover: "pause-and-resume/pause-file",
+    untested_release_gets_no_fast_failover: "fast-failover/untested-kafka-release",
 }

@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn tanist_shortens_the_outage_after_a_crash() {
-        let summary = recorded(include_str!("../../crash/leader-killed.scn"))
+        let summary = recorded(include_str!("../../scenarios/crashes/leader-killed.scn"))
             .compare()
             .expect("a world");
         let with = summary.with_tanist;

@@ -10,7 +10,11 @@ macro_rules! example {
     ($name:literal) => {
         (
             $name,
-            include_str!(concat!("../../../simulations/examples/", $name, ".scn")),
+            include_str!(concat!(
+                "../../../simulations/scenarios/examples/",
+                $name,
+                ".scn"
+            )),
         )
     };
 }

@@ -13,7 +13,7 @@ const MOVED: &str = "moved";
 const STAYS: &str = "stays";
 
 /// The override shows that the guard is right, and that Kafka does what
-/// `simulations/operators/person-overrides-a-throttle.scn` shows.
+/// `simulations/scenarios/throttles/person-overrides-a-throttle.scn` shows.
 pub(crate) async fn demotion_waits_for_a_throttle_below_the_traffic(testbed: &Testbed) {
     let loaded = testbed.load_topic(MOVED).await;
     let stays = TopicPlan {
