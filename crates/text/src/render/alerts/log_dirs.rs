@@ -7,7 +7,8 @@ use tanist_model::ids::BrokerId;
 use tanist_model::observation::LogDirState;
 use tanist_model::topology::{PartitionSet, Topology};
 
-use super::{AffectedPartitions, AlertText, FailedBroker, effect, names_of};
+use super::affected::{effect, names_of};
+use super::{AffectedPartitions, AlertText, FailedBroker};
 use crate::render::formatting::{count_text, escape, join_and};
 use crate::render::risks::free_disk_space;
 use crate::{Text, actions, text};

@@ -1,0 +1,133 @@
+//! The partitions that a problem affects, as the alerts of all families name them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tanist_model::ids::BrokerId;
+use tanist_model::topology::{PartitionSet, Topology};
+
+use crate::render::formatting::{TopicNames, count_text, join_and};
+use crate::render::sentences;
+use crate::{Text, text};
+
+/// A title names at most this many partitions, and counts the rest.
+pub(super) const NAMED_PARTITIONS_MAX: usize = 3;
+
+/// The partitions that suffer, by what they lack.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct AffectedPartitions {
+    pub offline: PartitionSet,
+    /// The brokers with a complete copy of the partitions without a leader.
+    pub last_copies: BTreeSet<BrokerId>,
+    /// The brokers that answer, although Kafka has fenced them.
+    pub fenced_but_running: BTreeSet<BrokerId>,
+    pub under_min_isr: PartitionSet,
+    /// The stopped brokers of other alerts, without which these partitions refuse writes.
+    pub also_needed: BTreeSet<BrokerId>,
+    /// The failed brokers that may still have records which an unclean election has lost.
+    pub with_lost_records: BTreeSet<BrokerId>,
+    pub at_min_isr: PartitionSet,
+    /// Kafka moves them, but cannot end that while a broker is down.
+    pub reassigning: PartitionSet,
+    /// How many partitions have an unreachable leader.
+    pub leader_unreachable: usize,
+}
+
+/// Says what clients notice, if they notice anything.
+pub(super) fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Option<String> {
+    let verb =
+        |set: &PartitionSet, one: &'static str, several| if set.len() == 1 { one } else { several };
+    if !partitions.offline.is_empty() {
+        let set = &partitions.offline;
+        return Some(format!(
+            "{} {} no leader",
+            few_or_count(set, topology),
+            verb(set, "has", "have")
+        ));
+    }
+
+    let led = partitions.leader_unreachable;
+    let set = &partitions.under_min_isr;
+    let unreachable = (led > 0).then(|| {
+        format!(
+            "clients cannot reach the leader of {}",
+            count_text(led, "partition")
+        )
+    });
+    let refusing = (!set.is_empty()).then(|| {
+        format!(
+            "{} {} acks=all writes",
+            few_or_count(set, topology),
+            verb(set, "refuses", "refuse")
+        )
+    });
+
+    unreachable
+        .into_iter()
+        .chain(refusing)
+        .reduce(|unreachable, refusing| format!("{unreachable}, and {refusing}"))
+}
+
+/// Names the partitions if there are only a few.
+pub(super) fn few_or_count(partitions: &PartitionSet, topology: &Topology) -> String {
+    if partitions.len() > NAMED_PARTITIONS_MAX {
+        return count_text(partitions.len(), "partition");
+    }
+    let names = names_of(partitions, topology);
+    join_and(
+        partitions
+            .iter()
+            .map(|partition| names.partition(&partition)),
+    )
+}
+
+pub(super) fn names_of(partitions: &PartitionSet, topology: &Topology) -> TopicNames {
+    let topics: BTreeSet<_> = partitions.iter().map(|partition| partition.topic).collect();
+    let named = topics
+        .iter()
+        .filter_map(|id| Some((*id, topology.topics.get(id)?.name.clone())));
+    TopicNames::from_map(&named.collect::<BTreeMap<_, _>>())
+}
+
+pub(super) fn partition_details(
+    partitions: &AffectedPartitions,
+    hung: &BTreeSet<BrokerId>,
+) -> Vec<Text> {
+    let mut details = Vec::from_iter(sentences::save_logs_first(&partitions.with_lost_records));
+    if !partitions.offline.is_empty() {
+        let copies = join_and(&partitions.last_copies);
+        details.push(match partitions.last_copies.len() {
+            0 => "Kafka knows no broker with a complete copy.".into(),
+            1 => text!(
+                "Kafka waits for {copies}, because it knows no other complete copy. If {copies} \
+                 starts with empty disks, all copies can be erased."
+            ),
+            _ => text!(
+                "Kafka waits for {copies}, because it knows no other complete copies. If they \
+                 start with empty disks, all copies can be erased."
+            ),
+        });
+        details.push(sentences::bring_back_or_recover(
+            &partitions.last_copies,
+            hung,
+            &partitions.fenced_but_running,
+        ));
+    }
+
+    if !partitions.under_min_isr.is_empty() {
+        details.push(
+            "More replicas must copy their records before writes with acks=all work again.".into(),
+        );
+    }
+
+    details
+}
+
+pub(super) fn start_also_needed(partitions: &AffectedPartitions) -> Option<Text> {
+    let brokers = &partitions.also_needed;
+    (!brokers.is_empty()).then(|| {
+        text!(
+            "Start {}, which these partitions also need.",
+            join_and(brokers)
+        )
+    })
+}

@@ -1,0 +1,119 @@
+//! The texts of the alerts about brokers that pause, answer slowly, refuse new connections or have
+//! recovered, and about Kafka's controllers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tanist_model::change::ChangeRequest;
+use tanist_model::demotion::DemotionEnd;
+use tanist_model::ids::{BrokerId, ControllerId};
+use tanist_model::login::LoginFailure;
+use tanist_model::observation::ProbeError;
+
+use super::{AlertText, ENDS_SOON};
+use crate::render::formatting::{duration_text, join_and};
+use crate::{Text, actions, text};
+
+pub(super) const PAUSE_CAUSES: &str = "Frequent causes are garbage collection with too small a heap, and a \
+    disk that hangs. Check the broker's GC log, then the disks and the CPU of its host.";
+
+/// Describes brokers that work at the moment, but keep pausing.
+pub fn pauses(brokers: impl IntoIterator<Item = BrokerId>) -> AlertText {
+    let names: Vec<BrokerId> = brokers.into_iter().collect();
+    let keep = if names.len() == 1 { "keeps" } else { "keep" };
+    AlertText::new(
+        format!("{} {keep} pausing for seconds", join_and(names)),
+        vec![PAUSE_CAUSES.into()],
+    )
+}
+
+/// Describes brokers that answer, but slowly. The slowest takes this long. Faster brokers could
+/// lead for `to_demote`.
+pub fn slow_brokers<'a>(
+    brokers: impl IntoIterator<Item = &'a BrokerId>,
+    response_time: Duration,
+    to_demote: BTreeSet<BrokerId>,
+) -> AlertText {
+    let title = format!(
+        "requests to {} take about {}",
+        join_and(brokers),
+        duration_text(response_time)
+    );
+    let mut response = text!("Tanist does not replace them as leaders, because they still work.");
+    if !to_demote.is_empty() {
+        let demote = actions::change(&ChangeRequest::Demote {
+            brokers: to_demote,
+            end: DemotionEnd::default(),
+        });
+        response += &text!(" To let faster brokers lead: {}", demote);
+    }
+
+    let details = vec![
+        response,
+        "Check the CPUs and disks of their hosts, and the network between them and their clients."
+            .into(),
+    ];
+    AlertText::new(title, details)
+}
+
+/// Describes brokers whose incidents have ended.
+pub fn recovered(brokers: &[BrokerId]) -> AlertText {
+    AlertText::new(in_sync_title(brokers), vec![ENDS_SOON.into()])
+}
+
+pub(super) fn in_sync_title(brokers: &[BrokerId]) -> String {
+    let is = if brokers.len() == 1 { "is" } else { "are" };
+    format!("{} {is} back and in sync", join_and(brokers))
+}
+
+/// Describes controllers that are down. `has_spare` says whether another one may fail.
+pub fn controllers_down(down: &[ControllerId], has_spare: bool) -> AlertText {
+    let names = join_and(down);
+    let title = match down {
+        [_] => format!("the Kafka controller {names} is down"),
+        _ => format!("the Kafka controllers {names} are down"),
+    };
+    let risk = "If one more controller fails, no partition can get a new leader.".to_owned();
+    let next = format!("Start or restart {names}, or check the network between the controllers.");
+    AlertText::new(
+        title,
+        (!has_spare)
+            .then_some(risk)
+            .into_iter()
+            .chain([next])
+            .map(Text::from)
+            .collect(),
+    )
+}
+
+/// Describes brokers to which new connections fail, with the reasons. `concerns_all` says whether
+/// no other broker works. `login_failures` are the texts about this from [`super::login_failed`].
+pub fn new_connections_fail(
+    brokers: &BTreeMap<BrokerId, ProbeError>,
+    concerns_all: bool,
+    login_failures: BTreeSet<String>,
+) -> AlertText {
+    let title = match concerns_all {
+        true => "new connections to all brokers fail".to_owned(),
+        false => format!("new connections to {} fail", join_and(brokers.keys())),
+    };
+    let has_expired =
+        |error: &ProbeError| *error == ProbeError::LoginFailed(LoginFailure::CertificateExpired);
+    let next_step = if brokers.values().any(has_expired) {
+        "The certificates of the brokers have expired. Renew them now."
+    } else {
+        "The log of the broker says why. Check whether its certificate has expired, whether it \
+         has too many open files, and its settings max.connections and max.connections.per.ip. \
+         If a proxy is in front of it, check that proxy's target."
+    };
+
+    let consequence = "Open connections still work, so clients fail only when they connect \
+        again. Until this is fixed, restart neither brokers nor clients.";
+    let details = [consequence, next_step]
+        .map(str::to_owned)
+        .into_iter()
+        .chain(login_failures)
+        .map(Text::from)
+        .collect();
+    AlertText::new(title, details)
+}

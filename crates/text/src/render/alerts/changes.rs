@@ -1,0 +1,167 @@
+//! The texts of the alerts about changes and restarts that have stopped or have made things worse,
+//! and about broken house rules.
+
+use tanist_model::change::effect::ChangeEffect;
+use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStatus};
+use tanist_model::copying::BlockingFollowers;
+use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::restart::RestartStop;
+use tanist_model::review::Review;
+use tanist_model::throttle::{THROTTLE_RATES, ThrottledCopies};
+use tanist_model::topology::Topology;
+
+use super::AlertText;
+use super::affected::few_or_count;
+use crate::render::change_effect::worse_text;
+use crate::render::change_status::why_stopped;
+use crate::render::formatting::{bytes_text, capitalized, join_and};
+use crate::render::recovery::after_other_replica;
+use crate::render::restart::stop_text;
+use crate::render::sentences;
+use crate::{Text, actions, text};
+
+/// Describes a change after which something is worse. `undo` is the change with which Tanist undoes
+/// it.
+pub fn harmful_change(
+    change: ChangeId,
+    plan: &ChangePlan,
+    effect: &ChangeEffect,
+    undo: Option<ChangeId>,
+) -> AlertText {
+    let next: Text = match undo {
+        Some(undo) => text!("Tanist undoes it with {undo}, because that copies no data."),
+        None if plan.can_undo() => {
+            text!(
+                "To restore what it has replaced: {}",
+                actions::change(&ChangeRequest::Undo { change })
+            )
+        }
+        None => text!(
+            "It cannot be undone. To see which partitions are in trouble: {}",
+            actions::partitions(None)
+        ),
+    };
+
+    let details = vec![next, text!("Details: {}", actions::show_change(change))];
+    AlertText::new(
+        format!("{change} has made things worse: {}", worse_text(effect)),
+        details,
+    )
+}
+
+/// Describes a change that may move no leader, because followers cannot copy.
+pub fn held_change(change: ChangeId, followers: &BlockingFollowers) -> AlertText {
+    let details = vec![
+        text!(
+            "{}. The change continues by itself when the cause is gone.",
+            capitalized(&sentences::blocking_followers(followers))
+        ),
+        text!(
+            "To end it, or to move the leaders anyway: {}",
+            actions::show_change(change)
+        ),
+    ];
+    AlertText::new(
+        text!("{change} waits, because new leaders could stop writes"),
+        details,
+    )
+}
+
+/// Describes an approved change that has ended too early.
+pub fn stopped_change(
+    change: ChangeId,
+    status: &ChangeStatus,
+    request: &ChangeRequest,
+) -> AlertText {
+    let is_refused = matches!(
+        status,
+        ChangeStatus::Failed {
+            refusal: Some(_),
+            ..
+        }
+    );
+    let next = if is_refused {
+        "Correct this, then request it again"
+    } else {
+        "Request it again"
+    };
+
+    let mut details = match status {
+        ChangeStatus::OutOfDate {
+            why: ChangeRefusal::OtherReplicaElected { .. },
+        } => after_other_replica(request),
+        _ => vec![text!("{next}: {}", actions::change(request))],
+    };
+    details.push(text!("Details: {}", actions::show_change(change)));
+
+    AlertText::new(
+        text!("{change} has stopped: {}", why_stopped(status)),
+        details,
+    )
+}
+
+/// Describes a failover that has broken a house rule. `broker` is the one that has failed.
+pub fn broken_rule(incident: IncidentId, broker: BrokerId, review: &Review) -> AlertText {
+    let mut details: Vec<Text> = crate::render::review_lines(review)
+        .into_iter()
+        .map(Text::from)
+        .collect();
+    details.push(text!(
+        "The leadership returns when {broker} is healthy. To \
+         keep a broker from ever taking over, use the setting score.promotion."
+    ));
+    details.push(text!("Details: {}", actions::why(incident)));
+    AlertText::new(
+        format!("the failover of {broker} has broken a house rule"),
+        details,
+    )
+}
+
+/// Says why a rolling restart has stopped, and where to see how to go on.
+pub fn stopped_restart(why: &RestartStop) -> AlertText {
+    let next = text!(
+        "To see which brokers are left, and how to go on or give up: {}",
+        actions::command("tanist restart status")
+    );
+    AlertText::new(
+        "the rolling restart has stopped".to_owned(),
+        vec![stop_text(why).map_start(capitalized), next],
+    )
+}
+
+/// Describes copies that a throttle delays too much.
+pub fn slow_copies(copies: &ThrottledCopies, topology: &Topology) -> AlertText {
+    const DAY: u64 = 86_400;
+    let partitions = few_or_count(&copies.partitions, topology);
+    let takes = match copies.takes.map(|takes| takes.as_secs() / DAY) {
+        None => "will never end".to_owned(),
+        Some(days) if days < 2 * 365 => format!("will take {days} days"),
+        Some(days) => format!("will take {} years", days / 365),
+    };
+    let limit = match copies.bytes_per_s {
+        bytes @ 0..1_000_000 => format!("{bytes} bytes/s"),
+        bytes => format!("{}/s", bytes_text(bytes)),
+    };
+
+    let rates = THROTTLE_RATES
+        .map(|name| format!("{name}=50000000"))
+        .join(",");
+    let set_rates = format!(
+        "kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type brokers \
+         --entity-name BROKER --add-config {rates}"
+    );
+    AlertText::new(
+        format!("copying {partitions} {takes}, because replication is limited to {limit}"),
+        vec![
+            text!(
+                "Somebody has set this limit on {}.",
+                join_and(&copies.brokers)
+            ),
+            text!(
+                "Set a higher one in bytes per second, such as 50 MB/s, on each of them: {}",
+                actions::command(set_rates)
+            ),
+        ],
+    )
+    .about_partitions()
+}

@@ -1,0 +1,92 @@
+//! Shows alerts that were sent, in the terminal and in the log.
+
+use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::operator::view::StatusView;
+
+use super::AlertText;
+use crate::render::Style;
+use crate::render::formatting::{utc_text, wrap};
+use crate::{Part, Text, actions, text};
+
+/// Returns the line about an alert for the log of a node.
+pub fn alert_log_line(alert: &Notification) -> String {
+    format!(
+        "alert {} ({}): {}",
+        alert.key,
+        level_name(alert.level),
+        alert_text(alert).plain()
+    )
+}
+
+/// Returns an alert as text for a list.
+pub(in crate::render) fn alert_line(alert: &Notification) -> Text {
+    text!(
+        "{} since {} UTC: {}",
+        level_name(alert.level),
+        utc_text(alert.since_wall_ms),
+        alert_text(alert)
+    )
+}
+
+/// Returns the open alerts, the most urgent first.
+pub fn open_alerts(view: &StatusView, style: Style) -> Text {
+    if view.alerts.is_empty() && view.leader.is_some() {
+        return "There are no open alerts.\n".into();
+    }
+
+    let mut alerts: Vec<&Notification> = view.alerts.iter().collect();
+    alerts.sort_by_key(|alert| std::cmp::Reverse(alert.level));
+    let mut lines: Vec<Text> = alerts.into_iter().map(alert_line).collect();
+    if view.leader.is_none() {
+        lines.push(text!(
+            "This node knows no leader of Tanist, so alerts may be missing. To see why: {}",
+            actions::command("tanist status")
+        ));
+    }
+
+    lines.iter().map(|line| wrap(line, style)).collect()
+}
+
+/// Returns the title and the details as one text.
+pub(in crate::render) fn alert_text(alert: &Notification) -> Text {
+    let AlertText {
+        title: mut text,
+        details,
+        ..
+    } = AlertText::of(alert);
+    for detail in &details {
+        text = quote_final_command(text);
+        text += if text.plain().ends_with('.') {
+            " "
+        } else {
+            ". "
+        };
+        text += detail;
+    }
+
+    text
+}
+
+/// Puts a command at the end of a text into backticks, so that a full stop is not copied with it.
+fn quote_final_command(text: Text) -> Text {
+    let [before @ .., command @ Part::Action(_)] = text.parts() else {
+        return text;
+    };
+
+    let mut quoted = Text::default();
+    for part in before {
+        quoted.push_part(part.clone());
+    }
+    quoted.push("`");
+    quoted.push_part(command.clone());
+    quoted.push("`");
+    quoted
+}
+
+pub(in crate::render) fn level_name(level: AlertLevel) -> &'static str {
+    match level {
+        AlertLevel::Information => "information",
+        AlertLevel::Ticket => "ticket",
+        AlertLevel::Page => "page",
+    }
+}

@@ -1,0 +1,771 @@
+//! The text of the alert about failed brokers: what has happened, what Tanist does, and what the
+//! reader should do next.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tanist_model::broker_record::Isolation;
+use tanist_model::change::ChangeRequest;
+use tanist_model::copying::BlockingFollowers;
+use tanist_model::cost::WriteStop;
+use tanist_model::finding::FindingKind;
+use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::observation::ProbeError;
+use tanist_model::plan::{PlanDigest, RecordsAtRisk};
+use tanist_model::record::{Inaction, NoPlan};
+use tanist_model::review::HoldReason;
+use tanist_model::ruling::Objection;
+use tanist_model::topology::Topology;
+
+use super::affected::{
+    AffectedPartitions, effect, few_or_count, names_of, partition_details, start_also_needed,
+};
+use super::brokers::{PAUSE_CAUSES, in_sync_title, pauses};
+use super::partitions::{NOT_COPYING_CAUSES, error_text};
+use super::{AlertText, log_dirs};
+use crate::render::cost::{approval_text, writes_text};
+use crate::render::formatting::{
+    TopicNames, as_sentence, bytes_text, capitalized, count_text, duration_text, join_and,
+};
+use crate::render::sentences;
+use crate::{Text, actions, text};
+
+/// An alert refers to at most this many incidents.
+const NAMED_INCIDENTS_MAX: usize = 3;
+
+/// Failures that began together, and what follows from them.
+#[derive(Debug)]
+pub struct Outage<'a> {
+    pub brokers: Vec<FailedBroker<'a>>,
+    pub partitions: AffectedPartitions,
+    pub drains: Vec<DrainOffer>,
+
+    /// Why nodes cannot judge a broker.
+    pub errors: BTreeSet<ProbeError>,
+    pub topology: &'a Topology,
+}
+
+/// What the drain of a broker that stays dead would copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DrainOffer {
+    pub broker: BrokerId,
+    pub replicas: usize,
+    /// Replicas of unknown size do not count.
+    pub bytes_min: u64,
+    /// Whether a partition has a replica on every working broker already.
+    pub needs_new_broker: bool,
+}
+
+/// What an alert needs to know about one failed broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FailedBroker<'a> {
+    pub broker: BrokerId,
+    pub incident: IncidentId,
+    pub response: Response<'a>,
+    pub kind: FindingKind,
+    /// How often it has failed in this way since its alert began.
+    pub failures: u16,
+    pub recovery: Recovery,
+    pub isolation: Option<Isolation>,
+    /// If Kafka has shrunk ISRs to this broker: how many records only it has, at least.
+    pub unreplicated_records: Option<u64>,
+    /// What the end of its failed trial has deleted.
+    pub trial_loss: Option<&'a RecordsAtRisk>,
+    pub data: BrokerData,
+    /// The disk that may have stopped it.
+    pub full_disk: Option<log_dirs::FullDisk<'a>>,
+    /// Whether only a proof or a person can end its failure, which shows no signs now.
+    pub awaits_proof: bool,
+    /// Whether Tanist will repeat its failed trial.
+    pub gets_another_trial: bool,
+    /// When `replica.lag.time.max.ms` has passed, in milliseconds since 1970 UTC. `None` unless a
+    /// failover waits for a person, and the followers leave the ISR after this kind of failure.
+    pub deadline_wall_ms: Option<u64>,
+}
+
+/// Whether records would be lost with the disks of a failed broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BrokerData {
+    /// Each of its partitions has a complete copy on a broker that works.
+    Copied,
+    /// A partition has no such copy, so this broker may have the best one.
+    MayBeNeeded,
+    /// The broker was the last replica in sync of a partition.
+    LastCopy,
+}
+
+/// How far a failed broker has recovered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Recovery {
+    Down,
+    /// The broker works at the moment, but keeps pausing for seconds.
+    Pausing,
+    /// The broker works again, but some of its replicas are not in sync.
+    CatchingUp,
+    /// The broker leads one partition as a trial, which has no result yet.
+    OnTrial,
+    InSync,
+}
+
+/// What Tanist did or does about an outage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Response<'a> {
+    /// Nothing yet, or nothing was needed.
+    None,
+    /// Other brokers lead the partitions.
+    FailedOver {
+        writes: WriteStop,
+        /// How long writes have waited for a person.
+        approval: Duration,
+    },
+    /// With the number of acks=1 records that the plan is known to delete.
+    AwaitsApproval(PlanDigest, u64),
+    /// The plan waits for an approval, because these followers would block writes.
+    WouldBlockWrites(PlanDigest, &'a BlockingFollowers),
+    /// The failback waits for an approval, because producers write with acks=1.
+    TrialMayDeleteRecords(PlanDigest),
+    /// The failover waits for an approval because of the language model.
+    Doubted {
+        plan: PlanDigest,
+        doubt: HoldReason,
+    },
+    DoesNotAct(&'a Inaction),
+    PlanFailed,
+    /// The other brokers did not copy from the recovered broker, so others lead its partitions.
+    FailbackFailed,
+    /// Tanist returns the leadership when the broker has been healthy for this long.
+    WillFailBack {
+        stable_time: Duration,
+    },
+}
+
+/// Describes failed brokers: first what clients notice, then the cause.
+pub fn outage(outage: &Outage<'_>) -> AlertText {
+    let down: Vec<&FailedBroker> = outage
+        .brokers
+        .iter()
+        .filter(|broker| broker.recovery == Recovery::Down)
+        .collect();
+    let has_failed_over = down.iter().all(|failed| match failed.response {
+        Response::FailedOver { writes, .. } => !matches!(writes, WriteStop::Ongoing(_)),
+        _ => false,
+    });
+    let effect = effect(&outage.partitions, outage.topology);
+    let hung = down
+        .iter()
+        .filter(|failed| failed.kind == FindingKind::BrokerUnresponsive);
+    let hung: BTreeSet<BrokerId> = hung.map(|failed| failed.broker).collect();
+    let mut details = partition_details(&outage.partitions, &hung);
+    details.extend(responses(outage, effect.is_some()));
+    details.extend(deadline_text(&outage.brokers));
+    for failed in &outage.brokers {
+        if failed.gets_another_trial {
+            details.push(text!(
+                "Tanist will repeat the trial of {} after a longer pause.",
+                failed.broker
+            ));
+        }
+        if let Some(loss) = failed.trial_loss {
+            let names = names_of(&loss.partitions, outage.topology);
+            details.push(text!(
+                "{}.",
+                capitalized(&sentences::election_loss(failed.broker, loss, &names))
+            ));
+        }
+    }
+
+    let cause = cause_or_recovery(outage, &down, effect.is_some());
+    let stuck = &outage.partitions.reassigning;
+    let is_about_partitions = effect.is_some() || !stuck.is_empty();
+    let title = match effect {
+        Some(effect) => match broker_with_clients(&down, &outage.partitions) {
+            Some(broker) => format!("Tanist cannot reach {broker}, but clients still write to it"),
+            None => format!("{effect}: {cause}"),
+        },
+        None if !stuck.is_empty() => {
+            let them = if down.len() == 1 { "it" } else { "them" };
+            format!(
+                "{cause}, and the reassignment of {} waits for {them}",
+                few_or_count(stuck, outage.topology)
+            )
+        }
+        None if has_failed_over && !down.is_empty() => {
+            let result = match down.as_slice() {
+                [
+                    FailedBroker {
+                        kind: FindingKind::SlowFollower,
+                        ..
+                    },
+                ] => "writes no longer wait for it",
+                [
+                    FailedBroker {
+                        kind: FindingKind::FollowersCutOff,
+                        ..
+                    },
+                ] => "they have taken over",
+
+                _ => "other brokers have taken over",
+            };
+
+            format!("{cause}, and {result}")
+        }
+        None => cause,
+    };
+
+    details.extend(outage.errors.iter().map(|error| error_text(*error).into()));
+    details.extend(down.iter().copied().filter_map(log_dirs::full_disk_cause));
+    details.extend(next_step(&down, &hung, outage));
+    details.extend(outage.drains.iter().map(drain_text));
+    let subjects = if down.is_empty() {
+        outage.brokers.iter().collect()
+    } else {
+        down
+    };
+    let links = subjects
+        .iter()
+        .take(NAMED_INCIDENTS_MAX)
+        .map(|failed| text!("{}", actions::why(failed.incident)));
+
+    details.push(text!("Details: {}", Text::join(links, "; ")));
+    AlertText {
+        is_about_partitions,
+        ..AlertText::new(title, details)
+    }
+}
+
+/// Returns the only broker of an outage if clients still write to it, and nothing worse is known.
+fn broker_with_clients(
+    down: &[&FailedBroker],
+    partitions: &AffectedPartitions,
+) -> Option<BrokerId> {
+    let [failed] = down else {
+        return None;
+    };
+    let Response::DoesNotAct(Inaction::Held(objections)) = failed.response else {
+        return None;
+    };
+
+    let has_clients = failed.kind == FindingKind::ClientListenerUnreachable
+        && objections
+            .iter()
+            .any(|objection| matches!(objection, Objection::ClientTraffic { .. }));
+    let accepts_writes = partitions.offline.is_empty() && partitions.under_min_isr.is_empty();
+    (has_clients && accepts_writes).then_some(failed.broker)
+}
+
+/// Says which brokers are down and why. If none is down, says how far they have recovered.
+fn cause_or_recovery(outage: &Outage<'_>, down: &[&FailedBroker], affects_clients: bool) -> String {
+    let failed_trial = outage
+        .brokers
+        .iter()
+        .find(|failed| failed.response == Response::FailbackFailed);
+
+    let awaits_approval = outage.brokers.iter().any(|failed| {
+        matches!(
+            failed.response,
+            Response::AwaitsApproval(..)
+                | Response::WouldBlockWrites(..)
+                | Response::TrialMayDeleteRecords(_)
+        )
+    });
+    let pausing: Vec<&FailedBroker> = outage
+        .brokers
+        .iter()
+        .filter(|broker| broker.recovery == Recovery::Pausing)
+        .collect();
+
+    match (down, pausing.as_slice()) {
+        ([], []) => match failed_trial {
+            Some(FailedBroker { broker, .. }) => {
+                format!(
+                    "{broker} cannot lead its partitions again, because other brokers do not \
+                     copy from it"
+                )
+            }
+            _ if awaits_approval && !affects_clients => {
+                format!(
+                    "{}, and a plan waits for approval",
+                    recovery_title(&outage.brokers)
+                )
+            }
+            _ if affects_clients
+                && outage
+                    .brokers
+                    .iter()
+                    .all(|broker| broker.recovery == Recovery::InSync) =>
+            {
+                format!(
+                    "{} had failed until a moment ago",
+                    join_and(outage.brokers.iter().map(|failed| failed.broker))
+                )
+            }
+            _ => recovery_title(&outage.brokers),
+        },
+        ([], pausing) => pauses(pausing.iter().map(|broker| broker.broker))
+            .title
+            .plain(),
+        (down, _) => cause(down, outage.topology.brokers.len()),
+    }
+}
+
+/// Says what happened to the brokers. The worst problem counts, but it never hides a gray failure,
+/// which no other tool shows.
+fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
+    if let [broker] = failed {
+        return match (broker.kind, broker.failures) {
+            (FindingKind::BrokerCrashed, 2..) => {
+                format!("{} has crashed {} times", broker.broker, broker.failures)
+            }
+            (FindingKind::BrokerUnresponsive | FindingKind::LeaderUnreachable, 2..) => {
+                format!(
+                    "{} has stopped responding {} times",
+                    broker.broker, broker.failures
+                )
+            }
+            (FindingKind::WritesStuck, _) if broker.awaits_proof => {
+                format!("writes to {} were stuck", broker.broker)
+            }
+            _ => sentences::problem(broker.kind, broker.broker),
+        };
+    }
+
+    let names = |matches: &dyn Fn(FindingKind) -> bool| {
+        join_and(
+            failed
+                .iter()
+                .filter(|broker| matches(broker.kind))
+                .map(|broker| broker.broker),
+        )
+    };
+    let down = failed.iter().filter(|broker| is_down(broker.kind)).count();
+    let (gray, others): (Vec<&FailedBroker>, Vec<&FailedBroker>) = failed
+        .iter()
+        .copied()
+        .partition(|broker| broker.kind.is_gray());
+
+    match failed.first() {
+        _ if down == brokers_total => format!("all {brokers_total} brokers are down"),
+        // The sentences of these kinds end with the broker, so they can name several.
+        Some(first)
+            if matches!(
+                first.kind,
+                FindingKind::ClientWritesStopped | FindingKind::FollowersCutOff
+            ) && failed.iter().all(|broker| broker.kind == first.kind) =>
+        {
+            first.kind.problem(&names(&|_| true))
+        }
+        // "Down" would be wrong for a broker that runs, and "problems" says too little.
+        _ if failed.len() == 2 && !gray.is_empty() => {
+            let problems: Vec<String> = failed
+                .iter()
+                .map(|broker| sentences::problem(broker.kind, broker.broker))
+                .collect();
+            problems.join(", and ")
+        }
+        _ if !gray.is_empty() && !others.is_empty() => format!(
+            "{}, and {}",
+            cause(&others, brokers_total),
+            cause(&gray, brokers_total)
+        ),
+        _ if down > 1 => format!("{} are down", names(&is_down)),
+        _ if down > 0 => format!("{} is down", names(&is_down)),
+        Some(first) if first.kind == FindingKind::Unknown => {
+            format!(
+                "the Tanist nodes cannot judge {}",
+                names(&|kind| kind == FindingKind::Unknown)
+            )
+        }
+        Some(_)
+            if failed
+                .iter()
+                .all(|broker| broker.kind == FindingKind::MetadataLagging) =>
+        {
+            format!("{} lag in the metadata log", names(&|_| true))
+        }
+        Some(_) | None => format!("{} have problems", names(&|_| true)),
+    }
+}
+
+fn is_down(kind: FindingKind) -> bool {
+    kind.is_failure()
+        || matches!(
+            kind,
+            FindingKind::BrokerShutDown | FindingKind::BrokerRecovering
+        )
+}
+
+fn recovery_title(brokers: &[FailedBroker]) -> String {
+    if let Some(tried) = brokers
+        .iter()
+        .find(|failed| failed.recovery == Recovery::OnTrial)
+    {
+        return format!(
+            "Tanist tests with one partition whether {} can lead again",
+            tried.broker
+        );
+    }
+
+    let names: Vec<BrokerId> = brokers.iter().map(|broker| broker.broker).collect();
+    if brokers
+        .iter()
+        .any(|broker| broker.recovery == Recovery::CatchingUp)
+    {
+        let (is, its) = if brokers.len() == 1 {
+            ("is", "its")
+        } else {
+            ("are", "their")
+        };
+        format!(
+            "{} {is} back, but not all of {its} replicas are in sync yet",
+            join_and(names)
+        )
+    } else {
+        in_sync_title(&names)
+    }
+}
+
+/// Says for each broker what Tanist does about it. If there are several, each sentence begins with
+/// those that it is about.
+fn responses(outage: &Outage<'_>, clients_suffer: bool) -> Vec<Text> {
+    let mut sentences: Vec<(Text, Vec<BrokerId>)> = Vec::new();
+    for failed in &outage.brokers {
+        let is_old_news = matches!(failed.response, Response::FailedOver { .. })
+            && (clients_suffer || failed.recovery != Recovery::Down);
+        if is_old_news {
+            continue;
+        }
+        let Some(sentence) = response(failed, outage.topology) else {
+            continue;
+        };
+
+        match sentences.iter_mut().find(|(known, _)| *known == sentence) {
+            Some((_, brokers)) => brokers.push(failed.broker),
+            None => sentences.push((sentence, vec![failed.broker])),
+        }
+    }
+
+    sentences
+        .into_iter()
+        .map(|(sentence, brokers)| {
+            if outage.brokers.len() == 1 {
+                sentence
+            } else {
+                text!("{}: {}", join_and(brokers), sentence)
+            }
+        })
+        .collect()
+}
+
+/// Says until when a person can still approve a failover.
+fn deadline_text(brokers: &[FailedBroker]) -> Option<Text> {
+    let deadline_wall_ms = brokers
+        .iter()
+        .filter_map(|failed| failed.deadline_wall_ms)
+        .min()?;
+    let may_run = brokers
+        .iter()
+        .any(|failed| matches!(failed.response, Response::AwaitsApproval(_, 0)));
+    let unless_rejected = if may_run {
+        " In mode auto, Tanist may act after half of that time, unless you reject the plan."
+    } else {
+        ""
+    };
+
+    Some(text!(
+        "The deadline is {} UTC (replica.lag.time.max.ms): followers that cannot copy then leave \
+         the ISR, and can no longer take over.{unless_rejected}",
+        crate::render::formatting::utc_seconds(deadline_wall_ms)
+    ))
+}
+
+fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
+    Some(match &failed.response {
+        Response::None => return None,
+        Response::FailedOver { writes, approval } => {
+            let writes = capitalized(&writes_text(*writes));
+            match approval_text(*approval) {
+                Some(approval) => text!("{writes}; {approval}."),
+                None => text!("{writes}."),
+            }
+        }
+        Response::AwaitsApproval(plan, records @ 1..) => text!(
+            "Producers with acks=1 still write to {}. Another leader would delete at least {}, \
+             and more every second. A plan waits for your approval: {}",
+            failed.broker,
+            count_text(*records, "acknowledged record"),
+            actions::show_plan(plan)
+        ),
+        Response::Doubted { plan, doubt } => text!(
+            "The failover waits for your approval, because {}. Read its reasons: {}",
+            crate::render::review::hold_reason(*doubt),
+            actions::show_plan(plan)
+        ),
+        Response::WouldBlockWrites(plan, followers) => text!(
+            "{}. A plan waits for your approval: {}",
+            capitalized(&sentences::blocking_followers(followers)),
+            actions::show_plan(plan)
+        ),
+        Response::TrialMayDeleteRecords(plan) => text!(
+            "Producers seem to write with acks=1. If followers still cannot copy from {}, its \
+             trial deletes some seconds of their records. A plan waits for your approval: {}",
+            failed.broker,
+            actions::show_plan(plan)
+        ),
+        Response::AwaitsApproval(plan, _) => {
+            text!(
+                "A plan waits for your approval: {}",
+                actions::show_plan(plan)
+            )
+        }
+        Response::DoesNotAct(why) => {
+            let names = match why {
+                Inaction::NoPlan(
+                    NoPlan::NoEligibleReplica(set)
+                    | NoPlan::ElectionPostponed(_, set)
+                    | NoPlan::NotReadyToRestore(set)
+                    | NoPlan::ReplicaUnregistered(_, set),
+                ) => names_of(set, topology),
+                _ => TopicNames::default(),
+            };
+            let why_text = sentences::inaction(why, &names);
+            match why {
+                Inaction::NothingToDo(_) | Inaction::WarningOnly(_) => as_sentence(&why_text),
+                _ if why.blocking_followers().is_some() => text!(
+                    "Tanist does not act: {}. To return the leadership anyway: {}",
+                    why_text,
+                    actions::undo(failed.incident)
+                ),
+                _ => text!("Tanist does not act: {}.", why_text),
+            }
+        }
+        // The undo would return the leadership to brokers that are down.
+        Response::PlanFailed if failed.recovery == Recovery::Down => {
+            text!(
+                "Tanist's last plan failed in part, or its result is unknown: {}",
+                actions::why(failed.incident)
+            )
+        }
+        Response::PlanFailed => text!(
+            "Tanist's last plan failed, or its result is unknown. To restore the replica order: {}",
+            actions::undo(failed.incident)
+        ),
+        Response::FailbackFailed if failed.recovery == Recovery::Down => {
+            "It has failed its trial with one partition.".into()
+        }
+        Response::FailbackFailed => text!(
+            "It has failed its trial with one partition. {NOT_COPYING_CAUSES} Then run: {}",
+            actions::undo(failed.incident)
+        ),
+        Response::WillFailBack { stable_time } => text!(
+            "It leads its partitions again when it has been healthy for {}. To do this now: {}",
+            duration_text(*stable_time),
+            actions::undo(failed.incident)
+        ),
+    })
+}
+
+/// Says that a failover does not free the clients of these silent brokers.
+pub(in crate::render) fn own_timeouts(brokers: &[BrokerId]) -> String {
+    format!(
+        "Clients with open connections to {} may wait for their own timeouts, even after a \
+         failover: by default 30 s in Java and 60 s in librdkafka, and longer in consumer groups. \
+         To shorten that, see docs/guides/lost-host.md.",
+        join_and(brokers)
+    )
+}
+
+fn waiting_clients(down: &[&FailedBroker]) -> Option<Text> {
+    let silent: Vec<BrokerId> = down
+        .iter()
+        .filter(|failed| {
+            failed.kind.hangs() || failed.kind == FindingKind::ClientListenerUnreachable
+        })
+        .map(|failed| failed.broker)
+        .collect();
+    (!silent.is_empty()).then(|| own_timeouts(&silent).into())
+}
+
+fn isolation_text(
+    FailedBroker {
+        broker, isolation, ..
+    }: &FailedBroker,
+) -> Option<Text> {
+    Some(match (*isolation)? {
+        Isolation::Started => {
+            text!("Tanist has started isolate.command for {broker}, and does not know its result.")
+        }
+        Isolation::Done => {
+            text!(
+                "Tanist has run isolate.command for {broker}, to free the clients that waited \
+                 for it."
+            )
+        }
+        Isolation::Failed => text!(
+            "isolate.command has failed for {broker}. To try again: {}",
+            actions::isolate(*broker)
+        ),
+    })
+}
+
+/// Says what the end of a leader without followers would cost. The number is rounded down to a
+/// power of ten, because each new text of an alert is a record and a notification.
+fn unreplicated_text(
+    FailedBroker {
+        broker,
+        unreplicated_records,
+        ..
+    }: &FailedBroker,
+) -> Option<Text> {
+    let records = match (*unreplicated_records)?.checked_ilog10() {
+        Some(digits @ 1..) => format!(
+            "At least {} exist",
+            count_text(10_u64.pow(digits), "record")
+        ),
+        Some(0) | None => "The newest records may exist".to_owned(),
+    };
+    Some(text!(
+        "{records} only on {broker}. If you stop it, another replica can lead only without them."
+    ))
+}
+
+/// Warns of an empty replacement. If Kafka elects it, the other replicas delete their records to
+/// match it.
+fn keep_disks_text(FailedBroker { broker, data, .. }: &FailedBroker) -> Option<Text> {
+    match data {
+        BrokerData::Copied => None,
+        BrokerData::MayBeNeeded => Some(text!(
+            "Keep the disks of {broker}: some of its partitions may have no complete copy on a \
+             broker that works."
+        )),
+        BrokerData::LastCopy => Some(text!(
+            "Keep the disks of {broker}: it was the last replica in sync. If it starts with \
+             empty disks, all copies can be erased. If its disks are lost, recover first (`{}`), \
+             and replace them only afterwards.",
+            actions::recover_broker(*broker)
+        )),
+    }
+}
+
+/// Offers a drain. Its size is rounded down to a power of ten, because each new text of an alert is
+/// a record and a notification.
+fn drain_text(offer: &DrainOffer) -> Text {
+    let broker = offer.broker;
+    let size = match offer.bytes_min.checked_ilog10() {
+        Some(digits @ 6..) => format!(" (at least {})", bytes_text(10_u64.pow(digits))),
+        _ => String::new(),
+    };
+    let first = if offer.needs_new_broker {
+        "add a broker, and then "
+    } else {
+        ""
+    };
+
+    text!(
+        "If {broker} is gone for good, {first}copy its {}{size} from the leaders to other \
+         brokers: {}",
+        count_text(offer.replicas, "replica"),
+        actions::change(&ChangeRequest::Drain { broker })
+    )
+}
+
+/// Says what the reader should do with the brokers.
+fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<'_>) -> Vec<Text> {
+    let mut steps: Vec<Text> = Vec::new();
+    let stops_often = |broker: &FailedBroker| {
+        broker.failures > 2 && broker.kind == FindingKind::BrokerUnresponsive
+    };
+    let must_start = |broker: &&&FailedBroker| {
+        is_down(broker.kind)
+            && !stops_often(broker)
+            && !matches!(
+                broker.kind,
+                FindingKind::ClientListenerUnreachable | FindingKind::BrokerRecovering
+            )
+    };
+
+    let dead: Vec<BrokerId> = down
+        .iter()
+        .filter(must_start)
+        .map(|broker| broker.broker)
+        .collect();
+    steps.extend(start_also_needed(&outage.partitions));
+
+    let keeps_disks = !outage.partitions.with_lost_records.is_empty()
+        || down.iter().any(|failed| failed.data != BrokerData::Copied);
+    match dead.as_slice() {
+        // The alert already says which broker to start first.
+        _ if !outage.partitions.offline.is_empty() => {}
+        [] => {}
+        _ if keeps_disks => {
+            steps.push(text!(
+                "{}.",
+                sentences::start_or_restart(&dead.iter().copied().collect(), hung)
+            ));
+        }
+        [one] if hung.contains(one) => steps.push(text!("Restart {one}, or replace it.")),
+        [one] => steps.push(text!("Start {one} again, or replace it.")),
+        [..] if dead.iter().any(|broker| hung.contains(broker)) => {
+            let start = sentences::start_or_restart(&dead.iter().copied().collect(), hung);
+            steps.push(text!("{start}, or replace them."));
+        }
+        [..] => steps.push("Start these brokers again, or replace them.".into()),
+    }
+
+    let is_named = |failed: &FailedBroker| outage.partitions.last_copies.contains(&failed.broker);
+    steps.extend(
+        down.iter()
+            .filter(|failed| !is_named(failed))
+            .filter_map(|failed| keep_disks_text(failed)),
+    );
+    let remedies = down
+        .iter()
+        .filter_map(|failed| sentences::gray_remedy(failed.kind, failed.broker));
+    steps.extend(remedies.map(|remedy| text!("{}.", remedy)));
+
+    for FailedBroker {
+        broker, incident, ..
+    } in down.iter().filter(|failed| failed.awaits_proof)
+    {
+        steps.push(text!(
+            "Tanist has seen no proof that {broker} can lead again. When it is repaired, run: {}",
+            actions::undo(*incident)
+        ));
+    }
+
+    steps.extend(down.iter().filter_map(|failed| unreplicated_text(failed)));
+    steps.extend(down.iter().filter_map(|failed| isolation_text(failed)));
+    steps.extend(waiting_clients(down));
+    let keeps_pausing = |broker: &FailedBroker| {
+        broker.recovery == Recovery::Pausing
+            || broker.recovery == Recovery::Down && stops_often(broker)
+    };
+    if outage.brokers.iter().any(keeps_pausing) {
+        steps.push(PAUSE_CAUSES.into());
+    }
+
+    let stuck = &outage.partitions.reassigning;
+    if !stuck.is_empty() {
+        steps.push(text!(
+            "Until then, the reassignment of {} cannot finish. To use another broker instead: {}",
+            few_or_count(stuck, outage.topology),
+            actions::reassign_by_hand()
+        ));
+    }
+
+    let at_min_isr = outage.partitions.at_min_isr.len();
+    if at_min_isr > 0 {
+        let has = if at_min_isr == 1 { "has" } else { "have" };
+        steps.push(text!(
+            "{} {has} no copy to spare. Do not stop another broker until this alert ends.",
+            count_text(at_min_isr, "partition")
+        ));
+    } else if outage
+        .brokers
+        .iter()
+        .any(|broker| broker.recovery == Recovery::CatchingUp)
+    {
+        steps.push("Do not stop another broker until this alert ends.".into());
+    }
+
+    steps
+}

@@ -1,0 +1,391 @@
+//! The texts of the alerts about partitions that do not work, have no copy to spare, or have lost
+//! replicas or records, and about a cluster that Tanist cannot read.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use tanist_model::change::ChangeRequest;
+use tanist_model::fast_failover::FAST_FAILOVER;
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::lost_records::LostRecords;
+use tanist_model::observation::ProbeError;
+use tanist_model::operator::replication::PartitionProblem;
+use tanist_model::operator::risk::TopicCounts;
+use tanist_model::operator::view::Mode;
+use tanist_model::topology::{PartitionSet, Topology};
+
+use super::AlertText;
+use super::affected::{
+    AffectedPartitions, NAMED_PARTITIONS_MAX, effect, few_or_count, names_of, partition_details,
+    start_also_needed,
+};
+use crate::render::formatting::{TopicNames, count_text, full_sentence, join_and};
+use crate::render::probe_errors::{probe_error_name, remedy};
+use crate::render::{risks, sentences};
+use crate::{Text, actions, text};
+
+/// The key of the alert about lost records.
+pub const LOST_RECORDS: &str = "lost-records";
+
+/// An alert contains commands for at most this many topics.
+const NAMED_TOPICS_MAX: usize = 3;
+
+/// Why followers do not copy from a leader that works.
+pub(super) const NOT_COPYING_CAUSES: &str = "Check the network between these brokers. If the address of the \
+    leader has changed, restart the brokers that still use the old one.";
+
+/// Followers that work but do not copy from these leaders. If one of the two sets is empty, the
+/// other one is the reason.
+#[derive(Debug, Default)]
+pub struct StuckFollowers {
+    pub followers: BTreeSet<BrokerId>,
+    pub leaders: BTreeSet<BrokerId>,
+}
+
+/// Says why nodes cannot check something, and how to fix it.
+pub(super) fn error_text(error: ProbeError) -> String {
+    full_sentence(&format!(
+        "{}: {}",
+        probe_error_name(error),
+        remedy(error, None)
+    ))
+}
+
+/// Describes partitions that do not work although no broker has an incident. `error` says why
+/// Tanist cannot read the metadata.
+pub fn cluster(
+    partitions: &AffectedPartitions,
+    stuck: &StuckFollowers,
+    error: Option<ProbeError>,
+    topology: &Topology,
+) -> AlertText {
+    let effect = effect(partitions, topology);
+    // A broker can run without its copy, for example if a log directory has failed.
+    let mut running = partitions.last_copies.clone();
+    running.retain(|broker| error.is_none() && topology.is_active(*broker));
+    let mut details = partition_details(partitions, &running);
+    details.extend(start_also_needed(partitions));
+    let is_about_partitions = effect.is_some();
+    let cause = if partitions.offline.is_empty() {
+        stuck_title(stuck)
+    } else {
+        None
+    };
+    let title = match (effect, error) {
+        (Some(effect), Some(ProbeError::NoAnswer)) => format!("{effect}, and no broker answers"),
+        (None, Some(ProbeError::NoAnswer)) => "no Kafka broker answers".to_owned(),
+        (None, Some(error)) => {
+            format!(
+                "Tanist cannot read the metadata of the Kafka cluster ({})",
+                probe_error_name(error)
+            )
+        }
+        (Some(effect), _) => cause
+            .iter()
+            .fold(effect, |effect, cause| format!("{effect}: {cause}")),
+        (None, None) => "all partitions work again".to_owned(),
+    };
+
+    match error {
+        Some(ProbeError::NoAnswer) => details.push(text!(
+            "Check whether the brokers run, and whether the Tanist nodes can reach them: {}",
+            actions::status()
+        )),
+        Some(error) => details.push(error_text(error).into()),
+        None if cause.is_some() => details.push(text!(
+            "{NOT_COPYING_CAUSES} A replication throttle can also be the reason."
+        )),
+        None => details.push(text!(
+            "Check the brokers that have these partitions: {}",
+            actions::status()
+        )),
+    }
+
+    AlertText {
+        is_about_partitions,
+        ..AlertText::new(title, details)
+    }
+}
+
+/// What to do if the brokers have another cluster ID than the data of a node.
+pub const OTHER_CLUSTER_REMEDY: &str = "If kafka.bootstrap.servers is wrong, correct it. If Kafka \
+    was recreated, all nodes need empty data directories: follow \"Kafka was recreated\" in \
+    docs/guides/troubleshooting.md.";
+
+/// Describes brokers that have another cluster ID than the data of the nodes.
+pub fn other_cluster() -> AlertText {
+    AlertText::new(
+        "the brokers belong to another Kafka cluster, so Tanist does not protect them",
+        vec![
+            "Other alerts about brokers and partitions describe the old cluster.".into(),
+            OTHER_CLUSTER_REMEDY.into(),
+        ],
+    )
+}
+
+/// `problem` names both addresses, and says what to do.
+pub fn wrong_advertised_address(problem: &str) -> AlertText {
+    AlertText::new(
+        "Kafka advertises an address that Tanist cannot reach".to_owned(),
+        vec![problem.into()],
+    )
+}
+
+/// Names the followers and the leader, if there is only one of either.
+fn stuck_title(stuck: &StuckFollowers) -> Option<String> {
+    let followers = join_and(&stuck.followers);
+    match (stuck.followers.len(), stuck.leaders.len()) {
+        (0, 0) => None,
+        (0, _) => Some(format!(
+            "other brokers do not copy from {}",
+            join_and(&stuck.leaders)
+        )),
+        (1, 0) => Some(format!("{followers} does not copy from other brokers")),
+        (_, 0) => Some(format!("{followers} do not copy from other brokers")),
+        (1, _) => Some(format!(
+            "{followers} does not copy from {}",
+            join_and(&stuck.leaders)
+        )),
+        (_, 1) => Some(format!(
+            "{followers} do not copy from {}",
+            join_and(&stuck.leaders)
+        )),
+        _ => None,
+    }
+}
+
+/// `topics` counts the `partitions`. `out_of_sync` are the brokers whose replicas of them are not
+/// in sync. In `by_setting`, all replicas are.
+pub fn no_copy_to_spare(
+    partitions: &PartitionSet,
+    topics: &TopicCounts,
+    out_of_sync: &BTreeSet<BrokerId>,
+    by_setting: &TopicCounts,
+    topology: &Topology,
+) -> AlertText {
+    let mut details =
+        vec!["When one of their brokers fails or restarts, acks=all writes are refused.".into()];
+    if !out_of_sync.is_empty() {
+        let problem = Some(PartitionProblem::AtMinIsr);
+        details.push(text!(
+            "Check why the replicas on {} are not in sync: {}",
+            join_and(out_of_sync),
+            actions::partitions(problem)
+        ));
+    }
+
+    if !by_setting.is_empty() {
+        details.push(text!(
+            "In {}, all replicas are in sync, but min.insync.replicas needs all of them. To add \
+             a replica: {}",
+            risks::partitions(by_setting),
+            actions::risks()
+        ));
+    }
+
+    let is_many = partitions.len() > NAMED_PARTITIONS_MAX;
+    let subject = if is_many {
+        risks::partitions(topics)
+    } else {
+        few_or_count(partitions, topology)
+    };
+    AlertText::new(
+        format!("{subject} {} no copy to spare", risks::have(topics)),
+        details,
+    )
+    .about_partitions()
+}
+
+/// Describes partitions that have fewer replicas than the others of their topics. `last` are those
+/// with a single one. Both lists of requests would add the lost replicas. Those in `more_than_lost`
+/// would also add others.
+pub fn lost_replicas<'a>(
+    partitions: &PartitionSet,
+    last: &PartitionSet,
+    only_lost: impl Iterator<Item = &'a ChangeRequest>,
+    more_than_lost: impl Iterator<Item = &'a ChangeRequest>,
+    topology: &Topology,
+) -> AlertText {
+    let has = |set: &PartitionSet| if set.len() == 1 { "has" } else { "have" };
+    let title = match last.is_empty() {
+        true => format!(
+            "{} {} lost replicas",
+            few_or_count(partitions, topology),
+            has(partitions)
+        ),
+        false => format!(
+            "{} {} only one replica left",
+            few_or_count(last, topology),
+            has(last)
+        ),
+    };
+
+    let risk = "If the disk of its broker fails, all records of the partition are lost.";
+    let mut details: Vec<Text> = (!last.is_empty())
+        .then_some(risk.into())
+        .into_iter()
+        .collect();
+    let mut advise = |remedy: &str, action: &str, requests: Vec<&ChangeRequest>| {
+        details.extend((!requests.is_empty()).then(|| remedy.into()));
+        let named = requests.into_iter().take(NAMED_TOPICS_MAX);
+        details.extend(named.map(|request| text!("{action}: {}", actions::change(request))));
+    };
+
+    let remedy =
+        "In mode auto, Tanist adds the missing replicas after two minutes if all brokers work.";
+    advise(remedy, "Add them now", only_lost.collect());
+    let remedy = "Tanist adds none to a topic whose partitions had different numbers of replicas.";
+    advise(
+        remedy,
+        "To give each partition as many replicas as any of them had",
+        more_than_lost.collect(),
+    );
+
+    AlertText::new(title, details).about_partitions()
+}
+
+/// Replicas that a broker has lost during an incident.
+#[derive(Debug, Clone, Copy)]
+pub struct ReplicaLoss<'a> {
+    pub broker: BrokerId,
+    pub partitions: &'a PartitionSet,
+    /// How many of the partitions have no other copy.
+    pub with_one_replica: usize,
+    /// Whether Tanist has switched off fast failovers because of this loss.
+    pub switched_off: bool,
+    pub mode: Mode,
+}
+
+/// Says that partitions have lost their replica on a broker, and warns if only one is left.
+pub fn replica_loss(loss: &ReplicaLoss<'_>, topology: &Topology) -> AlertText {
+    let ReplicaLoss {
+        broker,
+        partitions,
+        with_one_replica,
+        switched_off,
+        mode,
+    } = *loss;
+    let mut details: Vec<Text> = Vec::new();
+    if with_one_replica > 0 {
+        let last = count_text(with_one_replica, "partition");
+        details.push(text!(
+            "Only one replica is left of {last}. If its disk fails, all their records are lost."
+        ));
+    }
+
+    if switched_off {
+        details.push(text!(
+            "Tanist's failover has removed them although Kafka answered in time, so Tanist has \
+             set {FAST_FAILOVER} to \"never\". Please report this with your Kafka release."
+        ));
+    }
+
+    details.push(match mode {
+        Mode::Auto => text!("Tanist adds them again as soon as {broker} is healthy."),
+        Mode::Approve => text!(
+            "As soon as {broker} is healthy, Tanist asks for your approval to add them again."
+        ),
+        Mode::Observe => "In mode observe, Tanist does not add them again.".into(),
+    });
+    details.push(text!(
+        "To add them yourself: {}",
+        actions::change(&ChangeRequest::Return { broker })
+    ));
+    details.push(text!(
+        "If {broker} starts without them, it keeps their old files in its log.dirs, in folders \
+         whose names end in -stray. Kafka copies everything again, so check the free space. \
+         Delete these folders when the replicas are in sync again."
+    ));
+
+    AlertText::new(
+        format!(
+            "{broker} has lost its replica of {}",
+            few_or_count(partitions, topology)
+        ),
+        details,
+    )
+    .about_partitions()
+}
+
+/// Describes partitions whose leader lacks acknowledged records.
+pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topology) -> AlertText {
+    let records = lost
+        .values()
+        .fold(0_u64, |sum, loss| sum.saturating_add(loss.records));
+    let partitions: PartitionSet = lost.keys().copied().collect();
+    let verb = if partitions.len() == 1 { "has" } else { "have" };
+    let title = format!(
+        "{} {verb} lost at least {} that Kafka had acknowledged",
+        few_or_count(&partitions, topology),
+        count_text(records, "record")
+    );
+
+    let mut details = losses_by_partition(lost, &names_of(&partitions, topology));
+    let returned_empty: BTreeSet<BrokerId> = lost
+        .values()
+        .filter(|loss| loss.old_leader == loss.new_leader)
+        .map(|loss| loss.new_leader)
+        .collect();
+    if !returned_empty.is_empty() {
+        details.push(text!(
+            "{} no longer has records that it had before: check its disks.",
+            join_and(&returned_empty)
+        ));
+    }
+
+    let changed = || {
+        lost.values()
+            .filter(|loss| loss.old_leader != loss.new_leader)
+    };
+    let (old, new): (BTreeSet<_>, BTreeSet<_>) = changed()
+        .map(|loss| (loss.old_leader, loss.new_leader))
+        .unzip();
+    if !old.is_empty() {
+        details.push(text!(
+            "{} became leader without being in sync (an unclean election).",
+            join_and(&new)
+        ));
+        let mut stopped = old;
+        stopped.retain(|broker| !topology.is_active(*broker));
+        details.extend(sentences::save_logs_first(&stopped));
+    }
+
+    details.push(
+        "Ask the owners of the topics whether their producers can send the records again.".into(),
+    );
+    AlertText::new(title, details).about_partitions()
+}
+
+/// Names the partitions that have lost records, the largest losses first.
+fn losses_by_partition(lost: &BTreeMap<PartitionId, LostRecords>, names: &TopicNames) -> Vec<Text> {
+    // The title says all about a single partition.
+    if lost.len() == 1 {
+        return Vec::new();
+    }
+
+    let mut losses: Vec<(PartitionId, u64)> =
+        lost.iter().map(|(id, loss)| (*id, loss.records)).collect();
+    losses.sort_by_key(|(id, records)| (Reverse(*records), *id));
+
+    let mut lines = Vec::new();
+    for (id, records) in losses.iter().take(NAMED_PARTITIONS_MAX) {
+        lines.push(text!(
+            "{} has lost at least {}.",
+            names.partition(id),
+            count_text(*records, "record")
+        ));
+    }
+
+    let others: PartitionSet = losses
+        .iter()
+        .skip(NAMED_PARTITIONS_MAX)
+        .map(|(id, _)| *id)
+        .collect();
+    if !others.is_empty() {
+        lines.push(text!(
+            "Records are also lost in {}.",
+            names.partitions(&others)
+        ));
+    }
+    lines
+}

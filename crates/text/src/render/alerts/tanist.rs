@@ -1,0 +1,199 @@
+//! The texts of the alerts about Tanist itself: its nodes, its access to Kafka and its audit log.
+
+use std::collections::BTreeSet;
+
+use tanist_model::chain::gap::AuditGap;
+use tanist_model::ids::NodeId;
+
+use super::AlertText;
+use crate::render::formatting::join_and;
+use crate::{Text, actions, text};
+
+/// Warns that forwarded requests get no answer. Tanist talks only to brokers, so it cannot tell
+/// whether Kafka has an active controller.
+pub fn controller_unreachable() -> AlertText {
+    AlertText::new(
+        "Kafka's controller does not answer through any broker, so Tanist cannot fail over"
+            .to_owned(),
+        vec![
+            "If the active controller hangs or has lost its host, brokers keep forwarding to it \
+             for controller.socket.timeout.ms (30 s by default). The next controller replaces \
+             failed leaders meanwhile. See docs/guides/lost-host.md."
+                .into(),
+            "If this lasts longer, Kafka may have no active controller, and then no partition can \
+             get a new leader. Start the Kafka controllers that are down, and check the network \
+             to them. A majority must run."
+                .into(),
+        ],
+    )
+}
+
+/// Describes a node that reaches a majority, but gets no record committed.
+pub fn nothing_recorded(node: NodeId) -> AlertText {
+    AlertText::new(
+        format!("the Tanist node {node} cannot record anything"),
+        vec![
+"Unless another node has taken over, Tanist cannot act. Kafka then replaces failed leaders \
+ itself, after about 10 s.".into(),
+text!("Check the disk of {node}, and start the Tanist nodes that are down."),
+],
+    )
+}
+
+/// Describes a node that knows no leader. `reachable` are the nodes that it reaches, including
+/// itself. It cannot know whether the others still reach each other.
+pub fn no_majority(reachable: &BTreeSet<NodeId>) -> AlertText {
+    AlertText::new(
+        format!(
+            "{} cannot reach the other Tanist nodes",
+            join_and(reachable)
+        ),
+        vec![
+            "If they do not reach each other either, Tanist cannot act. Kafka then replaces \
+             failed leaders itself, after about 10 s."
+                .into(),
+            "Start the Tanist nodes that are down, and check the network between them.".into(),
+        ],
+    )
+}
+
+/// Says that nodes without data cannot join, because the trio has no leader.
+pub fn empty_nodes_wait(empty: &BTreeSet<NodeId>) -> AlertText {
+    AlertText::new(
+        format!("Tanist has no majority, and no data on {}", join_and(empty)),
+        vec![
+            "Tanist cannot act. An empty node can only join while both other nodes run.".into(),
+            "Start the Tanist nodes that are down. If two have lost their data, follow \"Lost \
+             disks\" in docs/guides/backups.md."
+                .into(),
+        ],
+    )
+}
+
+/// Says that `others` run with the data of another trio than the node `me`.
+pub fn two_trios(me: NodeId, others: &BTreeSet<NodeId>) -> AlertText {
+    let others = join_and(others);
+    AlertText::new(
+        format!("the Tanist node {me} is not in the same trio as {others}"),
+        vec![
+            "Each trio has its own pause, roles and audit log. Only a trio with two running nodes \
+             can change Kafka."
+                .into(),
+            "Choose the trio to keep, and let the other nodes join it with empty data \
+             directories. Follow \"Two trios\" in docs/guides/backups.md."
+                .into(),
+        ],
+    )
+}
+
+/// Says that a node has stopped for good. `reason` is its own message, which says what to do.
+pub fn faulted_node(node: NodeId, reason: &str) -> AlertText {
+    AlertText::new(
+        format!("the Tanist node {node} has stopped, because a node has lost records"),
+        vec![
+            format!("{node} reports: {reason}.").into(),
+            "If one more Tanist node fails, Tanist cannot act.".into(),
+        ],
+    )
+}
+
+/// Warns that a Tanist node does not report, so that no further one may fail.
+pub fn silent_node(node: NodeId) -> AlertText {
+    AlertText::new(
+        format!("the Tanist node {node} does not report"),
+        vec![
+            "If one more Tanist node fails, Tanist cannot act.".into(),
+            text!("Start or restart {node}, or replace it."),
+        ],
+    )
+}
+
+/// Describes nodes whose changes Kafka refuses.
+pub fn changes_denied(nodes: &BTreeSet<NodeId>) -> AlertText {
+    AlertText::new(
+        format!("Kafka refuses changes from {}", join_and(nodes)),
+        vec![
+            "Tanist can only act while a node with the rights leads it.".into(),
+            text!(
+                "Give their Kafka user Alter on the cluster. This prints the command: {}",
+                actions::command("tanist doctor --acls --config FILE")
+            ),
+        ],
+    )
+}
+
+/// Describes nodes that cannot log in to Kafka. Each reason also says what to do.
+pub fn login_failed(nodes: &BTreeSet<NodeId>, reasons: BTreeSet<String>) -> AlertText {
+    let consequence = "Until then, Tanist may not notice that a broker fails.".to_owned();
+    AlertText::new(
+        format!("{} cannot log in to Kafka", join_and(nodes)),
+        reasons
+            .into_iter()
+            .chain([consequence])
+            .map(Text::from)
+            .collect(),
+    )
+}
+
+/// Describes certificates that nodes need to connect to Kafka. Each text names one and says what to
+/// do.
+pub fn certificate_expires(nodes: &BTreeSet<NodeId>, certificates: BTreeSet<String>) -> AlertText {
+    let subject = if certificates.len() == 1 {
+        "a certificate expires"
+    } else {
+        "certificates expire"
+    };
+    let title = format!(
+        "{subject} soon, and {} cannot connect then",
+        join_and(nodes)
+    );
+    AlertText::new(title, certificates.into_iter().map(Text::from).collect())
+}
+
+/// Like [`certificate_expires`], if at least one of the certificates has expired already.
+pub fn certificate_expired(nodes: &BTreeSet<NodeId>, certificates: BTreeSet<String>) -> AlertText {
+    let title = format!(
+        "a certificate has expired, and new connections of {} can fail",
+        join_and(nodes)
+    );
+    AlertText::new(title, certificates.into_iter().map(Text::from).collect())
+}
+
+/// Reminds the reader that Tanist has been paused for more than 4 hours.
+pub fn paused_for_long() -> AlertText {
+    AlertText::new(
+        "Tanist has been paused for more than 4 hours".to_owned(),
+        vec![text!(
+            "If a broker fails now, Tanist does not act. To continue: {}",
+            actions::resume()
+        )],
+    )
+}
+
+/// Says that a node's audit log was damaged, and asks the reader to check its disk.
+pub fn audit_log_rebuilt(node: NodeId) -> AlertText {
+    AlertText::new(
+        format!("the audit log of {node} was damaged, and Tanist rebuilt it"),
+        vec![text!(
+            "Check the disk of {node}, and who can change its files. This alert ends after a day."
+        )],
+    )
+}
+
+/// Says that a node does not store records, or that the nodes store different ones.
+pub fn audit_copies_differ(problems: BTreeSet<String>) -> AlertText {
+    AlertText::new(
+        "the audit log is not stored correctly on every node".to_owned(),
+        problems.into_iter().map(Text::from).collect(),
+    )
+}
+
+/// Says that no node has some records any more.
+pub fn audit_records_lost(gap: AuditGap) -> AlertText {
+    let advice = "Tanist stores new records again. Keep your earlier exports, and find out what \
+                  happened to the folder audit in node.data_dir. This alert ends after a day.";
+    AlertText::new(
+        format!("the audit log has a gap: {gap}"),
+        vec![advice.into()],
+    )
+}
