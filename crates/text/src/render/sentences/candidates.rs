@@ -1,0 +1,83 @@
+//! Sentences about the choice of a leader: why a replica may not lead, and what its election would
+//! lose.
+
+use tanist_model::ids::{BrokerId, Rack};
+use tanist_model::plan::{Ineligible, RecordsAtRisk};
+
+use crate::render::formatting::{TopicNames, count_text, escape};
+
+/// Says what replacing a leader without followers has cost. Has no final full stop.
+pub(in crate::render) fn election_loss(
+    broker: BrokerId,
+    loss: &RecordsAtRisk,
+    names: &TopicNames,
+) -> String {
+    let amount = match loss.records {
+        Some(records) => format!(
+            "{} at the last reading, and any later ones",
+            count_text(records, "record")
+        ),
+        None => "an unknown number of records".to_owned(),
+    };
+
+    format!(
+        "electing another leader for {} deleted what only {broker} had: {amount}. Records with \
+         acks=1 among them are lost; those with acks=all were not acknowledged",
+        names.partitions(&loss.partitions)
+    )
+}
+
+pub fn ineligible(why: Ineligible) -> &'static str {
+    match why {
+        Ineligible::FailedBroker => "it is the failed broker",
+        Ineligible::NotInIsr => "it was not in the ISR",
+        Ineligible::LogEndUnknown => "its log end offset was unknown",
+        Ineligible::Unreachable => "a majority of the Tanist nodes could not reach it",
+        Ineligible::MetadataLagging => "it lagged in the metadata log",
+        Ineligible::GrayFailure => "it answered, but did not do its work",
+        Ineligible::Suspected => {
+            "it had failed as a leader, and nothing had shown that it was repaired"
+        }
+        Ineligible::NotActive => "it was fenced, shutting down or unregistered",
+        Ineligible::ExcludedBySetting => "the settings exclude it from leadership",
+        Ineligible::Maintenance => "it was in maintenance",
+        Ineligible::Cordoned => "its log directories were cordoned",
+        Ineligible::FollowerStalled => {
+            "an election would have restarted the wait for a follower that did not copy"
+        }
+        Ineligible::FollowerThrottled => {
+            "a replication throttle would have kept a follower from copying after an election"
+        }
+        Ineligible::Reassigning => "a reassignment of the partition was in progress",
+        Ineligible::StaleMetadata => "the metadata of the partition was too old",
+    }
+}
+
+/// Says how far a replica lags in a group of this many partitions.
+fn records_behind(lag_records_max: u64, partitions: usize) -> String {
+    let records = count_text(lag_records_max, "record");
+    if partitions > 1 && lag_records_max > 0 {
+        format!("up to {records} behind")
+    } else {
+        format!("{records} behind")
+    }
+}
+
+/// Names a candidate for this many partitions, with its rack and lag if they are known:
+/// "b2 (rack b, 40 records behind)".
+pub(in crate::render) fn candidate(
+    broker: BrokerId,
+    rack: Option<&Rack>,
+    lag_records_max: Option<u64>,
+    partitions: usize,
+) -> String {
+    let mut facts: Vec<String> = Vec::new();
+    facts.extend(rack.map(|rack| format!("rack {}", escape(&rack.0))));
+    facts.extend(lag_records_max.map(|lag| records_behind(lag, partitions)));
+
+    if facts.is_empty() {
+        broker.to_string()
+    } else {
+        format!("{broker} ({})", facts.join(", "))
+    }
+}

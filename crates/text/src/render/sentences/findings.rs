@@ -1,0 +1,231 @@
+//! Sentences about a failed broker: its problem, the votes of the nodes and the evidence.
+
+use tanist_model::broker_record::{Proof, Transition};
+use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, GrayFailure, Vote};
+use tanist_model::ids::{BrokerId, NodeId};
+use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
+
+use crate::render::formatting::{count_text, duration_text, escape, join_and, join_commas};
+use crate::render::probe_errors::probe_error_name;
+
+/// Says what is wrong with a broker: "b1 has crashed".
+pub(in crate::render) fn problem(kind: FindingKind, broker: BrokerId) -> String {
+    kind.problem(&broker.to_string())
+}
+
+/// The same about a broker that works again.
+pub fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
+    match kind {
+        FindingKind::BrokerRecovering => format!("{broker} started again"),
+        FindingKind::BrokerShutDown => format!("{broker} was shut down"),
+        FindingKind::LeaderUnreachable => format!("{broker} was unreachable"),
+        FindingKind::BrokerCrashed => format!("{broker} crashed"),
+        FindingKind::BrokerUnresponsive => format!("{broker} did not respond"),
+        FindingKind::ClientListenerUnreachable => format!("clients could not connect to {broker}"),
+        FindingKind::DiskStalled => format!("the disk of {broker} hung"),
+        FindingKind::FollowersCutOff => format!("other brokers did not copy from {broker}"),
+        FindingKind::WritesStuck => format!("writes to {broker} were stuck"),
+        FindingKind::SlowFollower => format!("{broker} did not copy from other brokers"),
+        FindingKind::ClientWritesStopped => format!("clients had stopped writing to {broker}"),
+        FindingKind::MetadataLagging => format!("{broker} lagged in the metadata log"),
+        FindingKind::UnregisteredButRunning => {
+            format!("{broker} ran but was not registered with Kafka")
+        }
+        FindingKind::ConflictingViews => format!("the Tanist nodes disagreed about {broker}"),
+        FindingKind::Unknown => format!("the Tanist nodes could not judge {broker}"),
+    }
+}
+
+/// Says how Tanist's record of a broker has changed.
+pub fn transition_text(broker: BrokerId, transition: &Transition) -> String {
+    match transition {
+        Transition::Recovered => format!("{broker} shows no failure now"),
+        Transition::TrialAbandoned => {
+            format!("the trial of {broker} has no result, because it does not lead that partition")
+        }
+        Transition::TrialFailed => {
+            format!("{broker} has failed its trial: its followers did not all copy a new record")
+        }
+        Transition::TrialFailedWithAcksOne => {
+            format!("{broker} has failed its trial: its log kept growing, and no follower copied")
+        }
+        Transition::Cleared(Proof::FollowersCopied) => {
+            format!("{broker} may lead: its followers copy new records")
+        }
+        Transition::Cleared(Proof::NothingToCopy) => {
+            format!("{broker} may lead: its trial had no records to copy")
+        }
+        Transition::Cleared(Proof::PersonAgrees(by)) => {
+            format!("{broker} may lead: {} says that it works", escape(&by.0))
+        }
+    }
+}
+
+pub fn reachability(reachability: Reachability) -> &'static str {
+    match reachability {
+        Reachability::Reachable => "reachable",
+        Reachability::Late => "late",
+        Reachability::Refused => "refused",
+        Reachability::Closed => "closed",
+        Reachability::TimedOut => "timed out",
+        Reachability::Recovering => "recovering",
+        Reachability::Unknown(why) => probe_error_name(why),
+    }
+}
+
+/// Says what one node has seen, and for how long: "n1 could not connect for 15 ms".
+pub fn vote(node: NodeId, vote: &Vote) -> String {
+    if let Some(seen) = vote.gray_failure {
+        return format!("{node} {}", gray_vote(seen));
+    }
+
+    let seen = vote.reachability.map(reachability);
+    let says = match vote.ballot {
+        Ballot::Unreachable if vote.reachability == Some(Reachability::Refused) => {
+            "could not connect".to_owned()
+        }
+        Ballot::Unreachable => seen.unwrap_or("unreachable").to_owned(),
+        Ballot::Reachable => "reachable".to_owned(),
+        Ballot::Undecided => format!("undecided ({})", seen.unwrap_or("no clear answer")),
+        Ballot::Unavailable(why) => format!("cannot check it, {}", probe_error_name(why)),
+        Ballot::Abstained => {
+            return format!("{node} abstained because its own health score is too high");
+        }
+        Ballot::NoVote => {
+            return format!("{node} has no vote because it runs on the same host as the broker");
+        }
+        Ballot::NoReport => return format!("{node} sent no report"),
+    };
+
+    if vote.unchanged_for.as_millis() == 0 {
+        return format!("{node} {says}");
+    }
+    format!("{node} {says} for {}", duration_text(vote.unchanged_for))
+}
+
+/// Says what a node has seen of a gray failure.
+pub(in crate::render) fn gray_vote(seen: GrayFailure) -> String {
+    format!(
+        "sees signs of the failure in {} for {}",
+        count_text(seen.partitions, "partition"),
+        duration_text(seen.lasts)
+    )
+}
+
+/// Says by what Tanist has recognised a gray failure.
+pub fn gray_evidence(finding: &Finding) -> Option<&'static str> {
+    let is_certain = finding
+        .votes
+        .values()
+        .filter_map(|vote| vote.gray_failure)
+        .any(|seen| seen.is_certain);
+    Some(match finding.kind {
+        FindingKind::DiskStalled => {
+            "it answers and reaches the controllers, but none of its logs grows"
+        }
+        FindingKind::FollowersCutOff if is_certain => {
+            "its high watermarks stand still, and its followers do copy from other leaders"
+        }
+        FindingKind::FollowersCutOff => {
+            "its high watermarks stand still, and no other traffic shows whether its followers work"
+        }
+        FindingKind::SlowFollower if is_certain => {
+            "it alone holds back the high watermarks of several leaders"
+        }
+        FindingKind::SlowFollower => {
+            "it alone has held back high watermarks for half of replica.lag.time.max.ms"
+        }
+        FindingKind::WritesStuck => {
+            "its high watermarks have stood still for half of replica.lag.time.max.ms, and either \
+             it or its followers are the cause"
+        }
+        FindingKind::ClientWritesStopped => {
+            "its busy partitions have stopped together, and other leaders still get records of \
+             these topics"
+        }
+        _ => return None,
+    })
+}
+
+/// Names the nodes that have seen the failure.
+pub(in crate::render) fn unreachable_votes(finding: &Finding) -> String {
+    join_and(
+        finding
+            .votes
+            .iter()
+            .filter(|(_, cast)| cast.ballot == Ballot::Unreachable || cast.gray_failure.is_some())
+            .map(|(node, _)| node),
+    )
+}
+
+/// Says what is wrong, and how many partitions the broker led.
+pub(in crate::render) fn finding(finding: &Finding) -> String {
+    format!("{}; it led {}", diagnosis(finding), partitions_led(finding))
+}
+
+/// Says what is wrong, with the finding's name for searches in the documentation.
+pub(in crate::render) fn diagnosis(finding: &Finding) -> String {
+    let listener = finding
+        .listener
+        .as_ref()
+        .map(|listener| format!(" on listener {}", escape(&listener.0)))
+        .unwrap_or_default();
+
+    format!(
+        "{}{listener} ({})",
+        problem(finding.kind, finding.broker),
+        finding.kind
+    )
+}
+
+fn partitions_led(finding: &Finding) -> String {
+    match finding.partitions_led {
+        0 => "no partitions".to_owned(),
+        led => count_text(led, "partition"),
+    }
+}
+
+/// Returns the evidence for a finding: the votes, the position in the metadata log and client
+/// traffic.
+pub(in crate::render) fn evidence(finding: &Finding) -> String {
+    let mut text = join_commas(finding.votes.iter().map(|(node, cast)| vote(*node, cast)));
+    text.extend(gray_evidence(finding).map(|signs| format!("; {signs}")));
+    text.push_str(&format!("; {}", catch_up(&finding.catch_up)));
+    match finding.client_traffic {
+        ClientTraffic::Unknown => {}
+        ClientTraffic::None => text.push_str("; no client writes to its partitions"),
+        ClientTraffic::Stopped => text.push_str("; its busy partitions have stopped growing"),
+        ClientTraffic::Active(partitions) => text.push_str(&format!(
+            "; clients still write to {}",
+            count_text(partitions, "partition")
+        )),
+    }
+
+    if finding.unreachable_brokers > 1 {
+        text.push_str(&format!(
+            "; {} are unreachable at once",
+            count_text(finding.unreachable_brokers, "broker")
+        ));
+    }
+
+    text
+}
+
+/// Says whether a broker, "it", follows the metadata log.
+pub fn catch_up(catch_up: &CatchUpResult) -> String {
+    if catch_up.records_since_unreachable == 0 {
+        return "it is not known yet whether it follows the metadata log".to_owned();
+    }
+
+    match catch_up.state {
+        MetadataLagState::Unknown => "its position in the metadata log is unknown".to_owned(),
+        MetadataLagState::CaughtUp => "it still follows the metadata log".to_owned(),
+        MetadataLagState::Lagging(records) => {
+            format!(
+                "it is {} behind in the metadata log",
+                count_text(records, "record")
+            )
+        }
+        MetadataLagState::Missing => "it no longer follows the metadata log".to_owned(),
+    }
+}

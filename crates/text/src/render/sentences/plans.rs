@@ -1,0 +1,200 @@
+//! Sentences about a plan: its origin, its risk and its steps.
+
+use std::collections::BTreeMap;
+
+use tanist_model::change::ChangeStep;
+use tanist_model::ids::{Actor, BrokerId, PartitionId};
+use tanist_model::plan::{Action, Origin, Plan, Risk, StepCondition};
+
+use super::findings::problem;
+use crate::render::formatting::{TopicNames, count_text, escape, join_and};
+
+pub(in crate::render) fn origin(origin: &Origin) -> String {
+    match origin {
+        Origin::Finding { kind, broker } => problem(*kind, *broker),
+        Origin::Failback { broker, incident } => format!("{broker} has recovered from {incident}"),
+        Origin::Undo {
+            incident,
+            by: Actor::Tanist,
+        } => {
+            format!("a step of {incident} has gone wrong, so Tanist takes it back")
+        }
+        Origin::Isolation { broker, by } => format!("{} asked to isolate {broker}", escape(&by.0)),
+        Origin::Undo { incident, by } => format!("{} asked to undo {incident}", escape(by.name())),
+        Origin::Change { change, by, .. } => format!("{} requested {change}", escape(by.name())),
+    }
+}
+
+pub(in crate::render) fn risk(risk: Risk) -> &'static str {
+    match risk {
+        Risk::None => "none (changes nothing)",
+        Risk::Reversible => "reversible (can be undone in seconds)",
+        Risk::Costly => "costly (copies data or needs a restart)",
+        Risk::DataLoss => "data-loss (may lose acknowledged records)",
+    }
+}
+
+pub(in crate::render) fn when(when: StepCondition) -> &'static str {
+    match when {
+        StepCondition::Immediately => "immediately",
+        StepCondition::AfterPreviousStep => "after the previous step",
+        StepCondition::AfterHeadStart => "1 s after the busiest partitions",
+    }
+}
+
+/// Says what a step does, without its partitions.
+pub(in crate::render) fn action(action: &Action) -> String {
+    let moved: usize = action
+        .moves()
+        .iter()
+        .map(|moved| moved.partitions.len())
+        .sum();
+    match action {
+        Action::RemoveFromIsr { broker, .. } => {
+            format!(
+                "take {broker} out of the ISR of {} and elect new leaders",
+                count_text(moved, "partition")
+            )
+        }
+        Action::ReorderAndElect { moves }
+            if moves
+                .iter()
+                .all(|moved| moved.leader == Some(moved.new_leader)) =>
+        {
+            format!(
+                "restore the order of the replicas of {}",
+                count_text(moved, "partition")
+            )
+        }
+        Action::ReorderAndElect { .. } => {
+            format!("move the leadership of {}", count_text(moved, "partition"))
+        }
+        Action::ElectPreferred { .. } => format!(
+            "elect the preferred leaders of {}",
+            count_text(moved, "partition")
+        ),
+        Action::Isolate { broker } => {
+            format!("run isolate.command for {broker}, which cannot be undone")
+        }
+        Action::Unregister { broker } => format!("unregister {broker}"),
+        Action::Change(step) => change_step(step),
+    }
+}
+
+/// Says what all steps of a plan do together, with the names of new leaders and their partitions.
+pub(in crate::render) fn plan_in_short(plan: &Plan, names: &TopicNames) -> String {
+    /// More names would not fit into a row of a table.
+    const NAMED_LEADERS_MAX: usize = 4;
+
+    let named = |ids: &[PartitionId]| names.partitions(&ids.iter().copied().collect());
+    let mut parts = Vec::new();
+    let mut removed: BTreeMap<BrokerId, usize> = BTreeMap::new();
+    let mut elected: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
+    let mut reordered = Vec::new();
+    for step in &plan.steps {
+        match &step.action {
+            Action::Change(change) if !change.moved_partitions().is_empty() => {
+                let ids: Vec<_> = change
+                    .moved_partitions()
+                    .iter()
+                    .map(|moved| moved.partition)
+                    .collect();
+                parts.push(format!("{} ({})", change_step(change), named(&ids)));
+            }
+            Action::Change(change @ ChangeStep::Recover { partitions }) => {
+                let ids: Vec<_> = partitions.iter().map(|one| one.partition).collect();
+                parts.push(format!("{} ({})", change_step(change), named(&ids)));
+            }
+            other if other.moves().is_empty() => parts.push(action(other)),
+            _ => {}
+        }
+
+        for moved in step.action.moves() {
+            let keeps_leader = moved.leader == Some(moved.new_leader);
+            if let Action::RemoveFromIsr { broker, .. } = step.action {
+                *removed.entry(broker).or_default() += moved.partitions.len();
+            } else if keeps_leader {
+                reordered.extend(moved.partitions.iter());
+            }
+            if !keeps_leader {
+                elected
+                    .entry(moved.new_leader)
+                    .or_default()
+                    .extend(moved.partitions.iter());
+            }
+        }
+    }
+
+    for (broker, count) in removed {
+        parts.push(format!(
+            "take {broker} out of the ISR of {}",
+            count_text(count, "partition")
+        ));
+    }
+
+    let mut leaders: Vec<String> = elected
+        .iter()
+        .take(NAMED_LEADERS_MAX)
+        .map(|(broker, ids)| format!("{broker} for {}", named(ids)))
+        .collect();
+    if elected.len() > NAMED_LEADERS_MAX {
+        leaders.push(count_text(elected.len() - NAMED_LEADERS_MAX, "more broker"));
+    }
+    if !leaders.is_empty() {
+        parts.push(format!("elect {}", join_and(leaders)));
+    }
+    if !reordered.is_empty() {
+        parts.push(format!(
+            "restore the order of the replicas of {}",
+            named(&reordered)
+        ));
+    }
+
+    let purpose = match plan.origin {
+        Origin::Failback { .. } => " (failback)",
+        Origin::Undo { .. } => " (undo)",
+        _ => "",
+    };
+    parts.join("; ") + purpose
+}
+
+/// Says what a step of a change does: "copy the replicas of 3 partitions".
+fn change_step(step: &ChangeStep) -> String {
+    match step {
+        ChangeStep::Reassign { partitions } => {
+            format!(
+                "change the replicas of {}",
+                count_text(partitions.len(), "partition")
+            )
+        }
+        ChangeStep::CancelReassignments { partitions } => {
+            format!("stop copying {}", count_text(partitions.len(), "partition"))
+        }
+        ChangeStep::MoveLeaders { partitions } => {
+            format!(
+                "move the leadership of {}",
+                count_text(partitions.len(), "partition")
+            )
+        }
+        ChangeStep::Recover { partitions } => {
+            format!(
+                "elect the best surviving copy of {}",
+                count_text(partitions.len(), "partition")
+            )
+        }
+        ChangeStep::ChangeSettings { settings } => {
+            format!("change {}", count_text(settings.len(), "setting"))
+        }
+        ChangeStep::AddPartitions { replicas, .. } => {
+            format!("add {}", count_text(replicas.len(), "partition"))
+        }
+        ChangeStep::CreateTopic(topic) => {
+            format!(
+                "create {} with {}",
+                topic.name,
+                count_text(topic.replicas.len(), "partition")
+            )
+        }
+        ChangeStep::ChangeTanist { name, .. } => format!("change {}", escape(name)),
+    }
+}
