@@ -1,44 +1,61 @@
 //! The command line: clap parses the arguments, and [`Command`] says what they mean. The module
 //! `cli` runs the command.
 
+mod approvals;
+mod audit;
+mod command;
+mod config;
+mod listings;
+mod maintenance;
+mod node;
+mod people;
+mod period;
+mod sources;
+
 use std::ffi::OsString;
-use std::net::IpAddr;
 use std::path::PathBuf;
-use std::str::FromStr;
 use std::time::Duration;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{Args, Parser, Subcommand};
-use strum::VariantNames as _;
+
+use tanist_model::change::{ChangeCommand, ChangeRequest};
+use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::notification::AlertLevel;
+use tanist_model::operator::capacity::Traffic;
+use tanist_model::operator::event::{EventFilter, PastPartition};
+use tanist_model::operator::group::GroupQuery;
+use tanist_model::operator::moment::Moment;
+use tanist_model::operator::question::{Detail, NamedPartition, WhyQuestion};
+use tanist_model::operator::replication::{PartitionPage, PartitionQuery};
+use tanist_model::operator::restart_check::{Interruption, RestartCheck};
+use tanist_model::operator::{Reason, RequestBody, TopicName};
+use tanist_text::actions::LISTED_PARTITIONS;
 
 use super::address::{ApiAddress, TlsFiles};
 use super::change::{ChangeArguments, size};
 use super::demotion::{DemoteArguments, PromoteArguments};
 use super::dry_run::{ReplayArguments, SnapshotArguments, WhatIfArguments};
 use super::output::OutputFormat;
-use super::people::{PersonName, role_request, token_request};
 use super::recovery::RecoverArguments;
-use super::restart::{RestartArguments, RestartCall};
+use super::restart::RestartArguments;
 use super::simulate::{DemoArguments, SimulateArguments, Simulation};
-use tanist_model::chain::ChainHead;
-use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest};
-use tanist_model::ids::{BrokerId, IdError, IncidentId, Person, RecordIndex};
-use tanist_model::maintenance::MAINTENANCE_MAX;
-use tanist_model::notification::AlertLevel;
-use tanist_model::operator::audit::AuditSearch;
-use tanist_model::operator::capacity::Traffic;
-use tanist_model::operator::chat::Sentence;
-use tanist_model::operator::dry_run::WhatIf;
-use tanist_model::operator::event::{EventFilter, PastPartition};
-use tanist_model::operator::group::GroupQuery;
-use tanist_model::operator::moment::{Day, Moment};
-use tanist_model::operator::question::{Detail, NamedPartition, QuestionError, WhyQuestion};
-use tanist_model::operator::replication::{
-    PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
+use approvals::{ApprovalId, PlanArguments};
+use audit::AuditArguments;
+use command::config_for;
+use config::ConfigArguments;
+use listings::{PartitionArguments, WatchArguments};
+use maintenance::MaintenanceArguments;
+use node::NodeArguments;
+use people::PeopleArguments;
+use period::{PeriodArguments, exact_time};
+use sources::kafka_source;
+
+pub use command::{
+    Command, ExistingFiles, KafkaSource, ListAmount, Listing, Query, SetupArguments, Target,
+    UsageError, WatchClusterArguments,
 };
-use tanist_model::operator::restart_check::{Interruption, RestartCheck};
-use tanist_model::operator::{DigestPrefix, Reason, RequestBody, TopicName, UserRole};
-use tanist_text::actions::LISTED_PARTITIONS;
+
+pub(super) use sources::{ClusterArguments, RecordSource};
 
 /// A report has at most this many incidents.
 const REPORTED_INCIDENTS_MAX: u32 = 200;
@@ -373,302 +390,6 @@ enum CommandArguments {
     People(PeopleArguments),
 }
 
-/// Names a Kafka cluster, for commands that also work without a node.
-#[derive(Debug, Args)]
-pub(super) struct ClusterArguments {
-    /// Addresses of brokers, as in Kafka's own tools
-    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["config", "server"])]
-    bootstrap_server: Option<String>,
-    /// Properties with the login, as in Kafka's own tools
-    #[arg(long, value_name = "FILE", requires = "bootstrap_server")]
-    command_config: Option<PathBuf>,
-}
-
-impl ClusterArguments {
-    /// Sends the query to a node of its own if the arguments name a cluster, and otherwise to
-    /// `target`.
-    pub(super) fn ask(self, query: Query, target: Target) -> Command {
-        match self.bootstrap_server {
-            Some(servers) => Command::AskOwnNode {
-                query,
-                servers,
-                properties: self.command_config,
-            },
-            None => Command::Ask { query, target },
-        }
-    }
-}
-
-/// Where a command reads the audit log.
-#[derive(Debug, Args)]
-pub(super) struct RecordSource {
-    /// Use a file of `tanist audit export` instead of a node
-    #[arg(long, value_name = "FILE")]
-    export: Option<PathBuf>,
-}
-
-impl RecordSource {
-    pub(super) fn ask(self, query: Query, target: Target) -> Command {
-        match self.export {
-            Some(file) => Command::AskExport { query, file },
-            None => Command::Ask { query, target },
-        }
-    }
-}
-
-/// The arguments of `tanist watch`.
-#[derive(Debug, Clone, PartialEq, Eq, Args)]
-pub struct WatchClusterArguments {
-    /// Addresses of brokers, as in Kafka's own tools
-    #[arg(long, value_name = "HOST:PORT")]
-    pub bootstrap_server: Option<String>,
-    /// Properties with the login, as in Kafka's own tools
-    #[arg(long, value_name = "FILE", requires = "bootstrap_server")]
-    pub command_config: Option<PathBuf>,
-    /// Accept visitors at this address of the machine; 0.0.0.0 means all of them
-    #[arg(
-        long,
-        value_name = "IP",
-        env = "TANIST_WATCH_BIND",
-        default_value = "127.0.0.1"
-    )]
-    pub bind: IpAddr,
-    /// Port of the page [default: 7403; with the variables of kafka-ui, its port]
-    #[arg(long)]
-    pub port: Option<u16>,
-}
-
-#[derive(Debug, Subcommand)]
-enum PeopleArguments {
-    /// List everybody who has a role or a token
-    List,
-    /// Give somebody a role
-    Role {
-        /// The user name, the name in the certificate, or the name at the identity provider
-        name: PersonName,
-        /// docs/guides/people.md says what each role may do
-        #[arg(
-            value_parser = PossibleValuesParser::new(UserRole::VARIANTS)
-                .try_map(|role| role.parse::<UserRole>())
-        )]
-        role: UserRole,
-    },
-    /// Create a token, with which a person or a program uses the web page and the HTTP API
-    ///
-    /// It works on all nodes. An earlier token of the same person is no longer valid.
-    Token { name: PersonName },
-    /// Revoke the token of somebody at once
-    Revoke { name: PersonName },
-}
-
-impl PeopleArguments {
-    fn into_query(self) -> Query {
-        match self {
-            Self::List => Query::Single(RequestBody::People),
-            Self::Role {
-                name: PersonName(person),
-                role,
-            } => Query::Single(role_request(person, role)),
-            Self::Token {
-                name: PersonName(person),
-            } => Query::NewToken(person),
-            Self::Revoke {
-                name: PersonName(person),
-            } => Query::Single(token_request(person, None)),
-        }
-    }
-}
-
-#[derive(Debug, Clone, Copy, Args)]
-struct WatchArguments {
-    /// Repeat the question every 2 s until Ctrl+C
-    #[arg(long)]
-    watch: bool,
-}
-
-#[derive(Debug, Clone, Copy, Args)]
-struct PeriodArguments {
-    /// End at this time, or with this day (UTC)
-    #[arg(long, value_name = "TIME", requires = "since")]
-    until: Option<Moment>,
-    /// Show only this day (UTC), for example yesterday, tuesday or 2026-11-22
-    #[arg(long, value_name = "DAY", conflicts_with_all = ["since", "until"])]
-    on: Option<Day>,
-}
-
-impl PeriodArguments {
-    fn start(self) -> Option<Moment> {
-        self.on.map(Moment::WholeDay)
-    }
-
-    fn end(self) -> Option<Moment> {
-        self.until.or(self.start())
-    }
-}
-
-#[derive(Debug, Args)]
-struct PartitionArguments {
-    /// List only the partitions of this topic
-    #[arg(long)]
-    topic: Option<TopicName>,
-    #[command(flatten)]
-    problem: ProblemArguments,
-    #[command(flatten)]
-    filter: PartitionFilter,
-    /// List all partitions, not only as many as fit the terminal
-    #[arg(long)]
-    all: bool,
-    #[command(flatten)]
-    watch: WatchArguments,
-}
-
-#[derive(Debug, Args)]
-#[group(multiple = false)]
-struct ProblemArguments {
-    /// List only partitions without a leader
-    #[arg(long)]
-    offline: bool,
-    /// List only partitions that refuse acks=all writes, because too few replicas are in sync
-    #[arg(long)]
-    under_min_isr: bool,
-    /// List only partitions that refuse acks=all writes after the loss of one more in-sync replica
-    #[arg(long)]
-    at_min_isr: bool,
-    /// List only partitions with a replica that is not in sync. Reassignments do not count
-    #[arg(long)]
-    under_replicated: bool,
-    /// List only partitions with a replica that is 5 s or more behind its leader
-    #[arg(long)]
-    lagging: bool,
-}
-
-#[derive(Debug, Subcommand)]
-enum PlanArguments {
-    /// List all open plans
-    List,
-    /// Show the steps, side effects and scores of a plan
-    Show {
-        /// ID of the plan; its first digits are enough
-        #[arg(value_name = "PLAN")]
-        digest: DigestPrefix,
-    },
-}
-
-/// What a person approves or rejects.
-#[derive(Debug, Clone)]
-enum ApprovalId {
-    /// The first digits of a plan's ID.
-    Plan(DigestPrefix),
-    Change(ChangeId),
-}
-
-impl FromStr for ApprovalId {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let plan = text.parse().map(Self::Plan);
-        let change = text.parse().map(Self::Change);
-        // One of 280 plan IDs has no letter. No change has a number of twelve digits.
-        let id = if text.len() < 12 {
-            change.or(plan)
-        } else {
-            plan.or(change)
-        };
-        id.map_err(|_| {
-            "expected the ID of a plan or of a change, such as 50a4345521fd or chg-31: `tanist \
-             plan list` and `tanist change list` show them"
-                .to_owned()
-        })
-    }
-}
-
-#[derive(Debug, Subcommand)]
-enum AuditArguments {
-    /// List failures, decisions, outcomes and what people did
-    ///
-    /// For example: tanist audit list --on tuesday
-    List {
-        #[command(flatten)]
-        search: Box<AuditSearch>,
-        /// Print all matching records as CSV, for a spreadsheet
-        #[arg(long, conflicts_with = "limit")]
-        csv: bool,
-        #[command(flatten)]
-        source: RecordSource,
-    },
-    /// Show a complete record
-    Show {
-        /// Number of the record
-        #[arg(value_name = "NUMBER")]
-        index: RecordIndex,
-        #[command(flatten)]
-        source: RecordSource,
-    },
-    /// Check that no record was changed, removed or inserted
-    Verify {
-        /// Check this export, or this data directory of a stopped node, instead of asking a node
-        #[arg(value_name = "PATH")]
-        path: Option<PathBuf>,
-        /// The same as PATH, and as in the other commands
-        #[arg(long, value_name = "FILE", conflicts_with = "path")]
-        export: Option<PathBuf>,
-        /// Also check that the log contains this record, which you have kept elsewhere
-        #[arg(long, value_name = "NUMBER:HASH")]
-        head: Option<ChainHead>,
-    },
-    /// Print all records, each as one line of JSON
-    Export {
-        /// Read this data directory of a stopped node, instead of asking a node
-        #[arg(value_name = "FOLDER")]
-        path: Option<PathBuf>,
-        /// Begin with this record
-        #[arg(long, value_name = "NUMBER", default_value = "1")]
-        from: RecordIndex,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-enum MaintenanceArguments {
-    /// Move the leadership away from a broker, and ignore it for a while: no alerts and no failover
-    ///
-    /// This also silences the alerts of this broker in Alertmanager.
-    Begin {
-        /// The ID of the broker (separate several by commas)
-        #[arg(long, required = true, value_delimiter = ',', value_name = "ID")]
-        broker: Vec<BrokerId>,
-        /// How long the work takes at most, for example 2h or 30m
-        #[arg(long = "for", value_name = "TIME", value_parser = maintenance_time)]
-        lasts: Duration,
-        /// Tell your colleagues why
-        #[arg(long)]
-        reason: Reason,
-    },
-    /// End planned work early
-    End {
-        /// The ID of the broker (separate several by commas)
-        #[arg(long, required = true, value_delimiter = ',', value_name = "ID")]
-        broker: Vec<BrokerId>,
-    },
-    /// List the brokers in maintenance
-    List,
-}
-
-fn exact_time(text: &str) -> Result<Moment, String> {
-    match text.parse::<Moment>() {
-        Ok(Moment::WholeDay(day)) => Err(format!("add the time of day, as in \"{day} 03:12\"")),
-        parsed => parsed.map_err(|error| error.to_string()),
-    }
-}
-
-fn maintenance_time(text: &str) -> Result<Duration, String> {
-    let time =
-        humantime::parse_duration(text).map_err(|error| format!("{error}; for example: 2h"))?;
-    let is_valid = (Duration::from_secs(60)..=MAINTENANCE_MAX).contains(&time);
-    is_valid
-        .then_some(time)
-        .ok_or_else(|| "must be from 1m to 30d".to_owned())
-}
-
 #[derive(Debug, Subcommand)]
 enum AlertsArguments {
     /// Send a sample to each receiver in the settings, and report whether it arrived
@@ -677,277 +398,6 @@ enum AlertsArguments {
         #[arg(long, value_enum, default_value_t = AlertLevel::Information)]
         level: AlertLevel,
     },
-}
-
-#[derive(Debug, Subcommand)]
-enum ConfigArguments {
-    /// Report all errors in a settings file
-    Check {
-        /// Settings file
-        file: PathBuf,
-    },
-    /// Print all settings with explanations: the defaults, or the values in --config FILE
-    Print,
-    /// Print Tanist's settings for the client.properties of a Kafka client
-    Import {
-        /// The client.properties, for Java or librdkafka
-        file: PathBuf,
-        /// Write passwords, certificates and keys into this folder
-        #[arg(long, value_name = "DIR", default_value = ".")]
-        secrets: PathBuf,
-        /// Replace existing files in this folder
-        #[arg(long)]
-        force: bool,
-    },
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
-enum NodeArguments {
-    /// Write the settings and certificates of a new trio, and show how to start it
-    Setup(SetupArguments),
-    /// Prepare an empty data directory for a node that is new or has lost its data
-    Init {
-        /// Do nothing if it is prepared already
-        #[arg(long)]
-        if_needed: bool,
-        /// Begin a new trio without waiting for the other two nodes. Use it on one node only
-        #[arg(long, conflicts_with = "if_needed")]
-        new_trio: bool,
-    },
-    /// Save the state and the audit log of a running node
-    Backup {
-        /// The file to create
-        file: PathBuf,
-    },
-    /// Begin a new trio from a backup, after all three nodes have lost their data
-    Restore {
-        /// A file from `tanist node backup`
-        file: PathBuf,
-        /// Confirm that all nodes with old data are stopped, and will not start again
-        #[arg(long, required = true)]
-        old_nodes_stopped: bool,
-    },
-    /// Begin a new trio from this stopped node, after the other two have lost their data
-    Recover {
-        /// Confirm that all nodes with old data are stopped, and that the other two will not start
-        /// with it again
-        #[arg(long, required = true)]
-        old_nodes_stopped: bool,
-    },
-    /// Create the certificates with which the nodes recognise each other, or renew them
-    Certificates {
-        /// The machines of nodes 1, 2 and 3, for example tanist-1,tanist-2,tanist-3
-        #[arg(
-            long = "for",
-            value_name = "HOST,HOST,HOST",
-            required = true,
-            value_delimiter = ','
-        )]
-        hosts: Vec<String>,
-        /// The folder for the files. If it has an authority already, that one signs the new
-        /// certificates
-        #[arg(long, value_name = "FOLDER", default_value = "tanist-certificates")]
-        folder: PathBuf,
-    },
-    /// Pause Tanist without a majority: create the file PAUSE in this node's data directory
-    Pause,
-    /// Delete the file PAUSE from this node's data directory
-    Resume,
-}
-
-/// The arguments of `tanist node setup`.
-#[derive(Debug, Clone, PartialEq, Eq, Args)]
-pub struct SetupArguments {
-    /// The machines of nodes 1, 2 and 3 [default: all three on this machine, to try Tanist]
-    #[arg(
-        long = "for",
-        value_name = "HOST,HOST,HOST",
-        value_delimiter = ',',
-        requires = "bootstrap_server"
-    )]
-    pub hosts: Vec<String>,
-    /// Addresses of brokers, as in Kafka's own tools [default: a trio without Kafka]
-    #[arg(long, value_name = "HOST:PORT")]
-    pub bootstrap_server: Option<String>,
-    /// Create this folder for the files
-    #[arg(long, value_name = "FOLDER", default_value = "tanist-trio")]
-    pub folder: PathBuf,
-}
-
-/// What a command line means.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Command {
-    /// Run a single node that keeps nothing.
-    Watch(WatchClusterArguments),
-    /// Run the node that has this settings file.
-    Run(PathBuf),
-    /// Prepare an empty data directory. With `if_needed`, accept one that is prepared already.
-    Init { config: PathBuf, if_needed: bool },
-    /// Prepare the data directory of a node that begins a trio alone.
-    InitNewTrio(PathBuf),
-    /// Save the state and the audit log of a running node.
-    Backup { file: PathBuf, target: Target },
-    /// Begin a new trio from a backup, or without one from the node's own data.
-    Recover {
-        config: PathBuf,
-        from: Option<PathBuf>,
-    },
-    /// Check a settings file.
-    CheckConfig(PathBuf),
-    /// Print the settings of a file, or the defaults.
-    PrintConfig(Option<PathBuf>),
-    /// Convert the client.properties of a Kafka client. `secrets` is the folder for passwords,
-    /// certificates and keys.
-    ImportConfig {
-        file: PathBuf,
-        secrets: PathBuf,
-        existing: ExistingFiles,
-    },
-    /// Send a sample to each receiver of alerts.
-    TestAlerts { config: PathBuf, level: AlertLevel },
-    /// Check a Kafka cluster. With `acls`, print the rights that Tanist needs there instead.
-    Doctor { kafka: KafkaSource, acls: bool },
-    /// Write the files of a new trio.
-    SetUpTrio(SetupArguments),
-    /// Create or renew the certificates of the nodes.
-    CreateCertificates { hosts: Vec<String>, folder: PathBuf },
-    /// Create the pause file of the node that has this settings file.
-    PauseNode(PathBuf),
-    /// Delete the pause file of the node that has this settings file.
-    ResumeNode(PathBuf),
-    /// Print the completions for a shell.
-    Completions(clap_complete::Shell),
-    /// Write man pages into a folder.
-    ManPages(PathBuf),
-    /// Run a simulation.
-    Simulate(Simulation),
-    /// Send a request to a node.
-    Ask { query: Query, target: Target },
-    /// Start a node for these brokers, send it a request, and end it. `properties` is the file of a
-    /// Kafka client.
-    AskOwnNode {
-        query: Query,
-        servers: String,
-        properties: Option<PathBuf>,
-    },
-    /// Try a failure on the snapshot in this file.
-    WhatIfInFile { file: PathBuf, question: WhatIf },
-    /// Answer a request about the audit log from this export.
-    AskExport { query: Query, file: PathBuf },
-    /// Verify this export of the audit log, or the audit log in this folder.
-    VerifyAudit {
-        path: PathBuf,
-        head: Option<ChainHead>,
-    },
-    /// Export the audit log in this folder.
-    ExportAudit { path: PathBuf, from: RecordIndex },
-}
-
-/// Whether `tanist config import` may overwrite files with secrets (`--force`).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ExistingFiles {
-    Keep,
-    Replace,
-}
-
-/// Where `tanist doctor` finds the addresses and the login of a Kafka cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum KafkaSource {
-    /// The settings file of a node.
-    Settings(PathBuf),
-    /// `properties` is the file of a Kafka client.
-    Servers {
-        servers: String,
-        properties: Option<PathBuf>,
-    },
-}
-
-/// A request to a node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Query {
-    /// A request with one answer.
-    Single(RequestBody),
-    /// Promote this broker, or undo its incident.
-    Failback(BrokerId),
-    /// Print the open alerts.
-    Alerts,
-    /// Print a list once.
-    List(Listing),
-    /// Print a list again and again until Ctrl+C.
-    Watch(Listing),
-    /// Ask whether a broker may be restarted, and wait up to `wait` for a yes.
-    RestartCheck { check: RestartCheck, wait: Duration },
-    /// Run the commands of a rolling restart. Only the command line does this.
-    Restart(RestartCall),
-    /// Print the new replicas of the change or preview that this command shows, for
-    /// `kafka-reassign-partitions`.
-    Reassignment(ChangeCommand),
-    /// Print all records that match as CSV.
-    Csv(Box<AuditSearch>),
-    /// Answer a sentence.
-    Ask(Sentence),
-    /// Answer sentences from standard input.
-    Chat,
-    /// Serve an AI assistant.
-    Mcp,
-    /// Create the only token of a person.
-    NewToken(Person),
-    /// Export all records page by page.
-    Export { from: RecordIndex },
-    /// Get a snapshot, and try each single failure on it.
-    SingleFailures(WhatIf),
-    /// Write a snapshot into this file.
-    Snapshot { file: PathBuf, anonymous: bool },
-}
-
-/// A list that changes all the time.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Listing {
-    Brokers,
-    Partitions {
-        topic: Option<TopicName>,
-        problem: Option<PartitionProblem>,
-        filter: PartitionFilter,
-        amount: ListAmount,
-    },
-}
-
-/// How much of a long list to print.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ListAmount {
-    /// As much as fits the terminal. Everything if the output is not a terminal.
-    Fitting,
-    All,
-}
-
-/// The node that receives a request: the address, else the node with these settings, else the
-/// default socket.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Target {
-    pub server: Option<ApiAddress>,
-    pub config: Option<PathBuf>,
-    /// Certificates for connections over TCP.
-    pub tls: Option<TlsFiles>,
-}
-
-/// A command line that clap accepts but that makes no sense.
-#[derive(Debug, thiserror::Error)]
-pub enum UsageError {
-    #[error("`tanist {0}` needs the settings of the node: add --config FILE")]
-    NoConfig(&'static str),
-    #[error(
-        "name the Kafka cluster: add --bootstrap-server HOST:PORT, or --config FILE with the \
-         settings of a node"
-    )]
-    NoCluster,
-    #[error("correct or unset the environment variable TANIST_SERVER: {0}")]
-    ServerVariable(String),
-    /// The question of `tanist why` is not clear.
-    #[error(transparent)]
-    Question(#[from] QuestionError),
-    /// The sentence of `tanist ask` is empty or too long.
-    #[error(transparent)]
-    Sentence(#[from] IdError),
 }
 
 impl Arguments {
@@ -1147,93 +597,6 @@ impl CommandArguments {
     }
 }
 
-impl NodeArguments {
-    fn into_command(self, target: Target) -> Result<Command, UsageError> {
-        Ok(match self {
-            Self::Setup(arguments) => Command::SetUpTrio(arguments),
-            Self::Init { new_trio: true, .. } => {
-                Command::InitNewTrio(config_for(target, "node init")?)
-            }
-            Self::Init { if_needed, .. } => Command::Init {
-                config: config_for(target, "node init")?,
-                if_needed,
-            },
-            Self::Backup { file } => Command::Backup { file, target },
-            Self::Restore { file, .. } => Command::Recover {
-                config: config_for(target, "node restore")?,
-                from: Some(file),
-            },
-            Self::Recover { .. } => Command::Recover {
-                config: config_for(target, "node recover")?,
-                from: None,
-            },
-            Self::Certificates { hosts, folder } => Command::CreateCertificates { hosts, folder },
-            Self::Pause => Command::PauseNode(config_for(target, "node pause")?),
-            Self::Resume => Command::ResumeNode(config_for(target, "node resume")?),
-        })
-    }
-}
-
-impl ConfigArguments {
-    fn into_command(self, target: Target) -> Command {
-        match self {
-            Self::Check { file } => Command::CheckConfig(file),
-            Self::Print => Command::PrintConfig(target.config),
-            Self::Import {
-                file,
-                secrets,
-                force,
-            } => {
-                let existing = if force {
-                    ExistingFiles::Replace
-                } else {
-                    ExistingFiles::Keep
-                };
-                Command::ImportConfig {
-                    file,
-                    secrets,
-                    existing,
-                }
-            }
-        }
-    }
-}
-
-impl ApprovalId {
-    fn approve(self, reason: Option<Reason>) -> RequestBody {
-        match self {
-            Self::Plan(digest) => RequestBody::Approve { digest, reason },
-            Self::Change(change) => RequestBody::Change(ChangeCommand::Approve { change, reason }),
-        }
-    }
-
-    fn reject(self, reason: Reason) -> RequestBody {
-        match self {
-            Self::Plan(digest) => RequestBody::Reject { digest, reason },
-            Self::Change(change) => RequestBody::Change(ChangeCommand::Reject { change, reason }),
-        }
-    }
-}
-
-/// Returns the settings file for a command that needs one.
-fn config_for(target: Target, command: &'static str) -> Result<PathBuf, UsageError> {
-    target.config.ok_or(UsageError::NoConfig(command))
-}
-
-fn kafka_source(
-    cluster: ClusterArguments,
-    config: Option<PathBuf>,
-) -> Result<KafkaSource, UsageError> {
-    match (cluster.bootstrap_server, config) {
-        (Some(servers), _) => Ok(KafkaSource::Servers {
-            servers,
-            properties: cluster.command_config,
-        }),
-        (None, Some(config)) => Ok(KafkaSource::Settings(config)),
-        (None, None) => Err(UsageError::NoCluster),
-    }
-}
-
 fn propose(request: ChangeRequest, reason: Option<Reason>) -> Query {
     Query::Single(RequestBody::Change(ChangeCommand::Propose {
         request,
@@ -1294,108 +657,15 @@ pub(super) fn read_words<'a>(
     }
 }
 
-impl WatchArguments {
-    fn query(self, listing: Listing) -> Query {
-        if self.watch {
-            Query::Watch(listing)
-        } else {
-            Query::List(listing)
-        }
-    }
-}
-
-impl PartitionArguments {
-    fn into_query(self) -> Query {
-        let amount = if self.all {
-            ListAmount::All
-        } else {
-            ListAmount::Fitting
-        };
-        self.watch.query(Listing::Partitions {
-            topic: self.topic,
-            problem: self.problem.chosen(),
-            filter: self.filter,
-            amount,
-        })
-    }
-}
-
-impl ProblemArguments {
-    fn chosen(&self) -> Option<PartitionProblem> {
-        let flags = [
-            (self.offline, PartitionProblem::Offline),
-            (self.under_min_isr, PartitionProblem::UnderMinIsr),
-            (self.at_min_isr, PartitionProblem::AtMinIsr),
-            (self.under_replicated, PartitionProblem::UnderReplicated),
-            (self.lagging, PartitionProblem::Lagging),
-        ];
-        flags
-            .into_iter()
-            .find(|(chosen, _)| *chosen)
-            .map(|(_, problem)| problem)
-    }
-}
-
-impl MaintenanceArguments {
-    fn request_body(self) -> RequestBody {
-        match self {
-            Self::Begin {
-                broker,
-                lasts,
-                reason,
-            } => RequestBody::BeginMaintenance {
-                brokers: broker.into_iter().collect(),
-                lasts,
-                reason,
-            },
-            Self::End { broker } => RequestBody::EndMaintenance {
-                brokers: broker.into_iter().collect(),
-            },
-            Self::List => RequestBody::Maintenance,
-        }
-    }
-}
-
-impl AuditArguments {
-    fn into_command(self, target: Target) -> Command {
-        match self {
-            Self::List {
-                search,
-                csv,
-                source,
-            } => {
-                let query = if csv {
-                    Query::Csv(search)
-                } else {
-                    Query::Single(RequestBody::AuditList(search))
-                };
-                source.ask(query, target)
-            }
-            Self::Show { index, source } => {
-                source.ask(Query::Single(RequestBody::AuditShow { index }), target)
-            }
-            Self::Verify { path, export, head } => match path.or(export) {
-                Some(path) => Command::VerifyAudit { path, head },
-                None => Command::Ask {
-                    query: Query::Single(RequestBody::AuditVerify { head }),
-                    target,
-                },
-            },
-            Self::Export {
-                path: Some(path),
-                from,
-            } => Command::ExportAudit { path, from },
-            Self::Export { path: None, from } => Command::Ask {
-                query: Query::Export { from },
-                target,
-            },
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tanist_model::change::ChangeId;
+    use tanist_model::ids::RecordIndex;
+    use tanist_model::operator::DigestPrefix;
+    use tanist_model::operator::audit::AuditSearch;
+    use tanist_model::operator::dry_run::WhatIf;
+    use tanist_model::operator::replication::{PartitionFilter, PartitionProblem};
 
     #[test]
     fn arguments_are_valid_for_clap() {
