@@ -32,7 +32,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod throttle;
-mod timing;
+pub mod timing;
 pub mod truth;
 mod unreplicated;
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 pub(super) const MICROS_PER_S: u64 = 1_000_000;
 
 /// A time span to draw from. Includes both ends.
-pub(super) type Range = (Duration, Duration);
+pub type Range = (Duration, Duration);
 
 const fn micros(least: u64, most: u64) -> Range {
     (Duration::from_micros(least), Duration::from_micros(most))
@@ -25,29 +25,29 @@ const fn millis(least: u64, most: u64) -> Range {
 
 /// One way over a loopback connection with a proxy. Measured: `ApiVersions` takes 1–2 ms for the
 /// round trip.
-pub(super) const ONE_WAY: Range = micros(200, 600);
+pub const ONE_WAY: Range = micros(200, 600);
 /// From the death of a process to the FIN at its clients. Measured: 10 ms.
 pub(super) const FIN: Range = millis(2, 10);
 /// A server's work on a request that it can answer at once, or refuses. Estimate: the measured
 /// 1–2 ms for `ApiVersions`, less [`ONE_WAY`] in each direction.
-pub(super) const PING_WORK: Range = micros(200, 900);
+pub const PING_WORK: Range = micros(200, 900);
 /// A broker's work on a request about its own metadata or logs. Measured: a few milliseconds for
 /// some hundred partitions.
 pub(super) const LOCAL_WORK: Range = millis(1, 5);
 /// From the server that receives a request to the queue of the active controller. Estimate: chosen
 /// so that, with [`QUORUM_WORK`], `DescribeQuorum` takes the measured 5–8 ms.
-pub(super) const TO_CONTROLLER: Range = millis(1, 4);
+pub const TO_CONTROLLER: Range = millis(1, 4);
 /// The active controller's work on `DescribeQuorum`. Measured: 5–8 ms for the whole call.
-pub(super) const QUORUM_WORK: Range = millis(3, 6);
+pub const QUORUM_WORK: Range = millis(3, 6);
 /// From a change in the metadata log to the answer of the request that caused it. Measured: the
 /// request takes 50–95 ms for six partitions. Recorded: 24–110 ms, with a median of 44 ms.
-pub(super) const ADMIN_ANSWER: Range = millis(30, 80);
+pub const ADMIN_ANSWER: Range = millis(30, 80);
 /// Additional time for each metadata record of a request. Measured: 0.07–0.56 s for 2,000
 /// partitions.
-pub(super) const ADMIN_PER_RECORD: Duration = Duration::from_micros(30);
+pub const ADMIN_PER_RECORD: Duration = Duration::from_micros(30);
 /// From a new metadata record to a broker that has fetched it. Measured: brokers have a new record
 /// within 25–60 ms.
-pub(super) const METADATA_DELAY: Range = millis(8, 45);
+pub const METADATA_DELAY: Range = millis(8, 45);
 /// The same for 3.9. These brokers fetch a record as fast, but learn that it is committed only with
 /// the next record or when their fetch times out after [`METADATA_FETCH_WAIT`] (fixed by KIP-1166).
 /// Recorded: 70 of 759 views were more than 0.3 s old.
@@ -56,14 +56,14 @@ pub(super) const METADATA_DELAY_3_9: Range = millis(8, 500);
 pub(super) const NO_OP_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a broker's fetch of the metadata log waits at most:
 /// `KafkaRaftClient.MAX_FETCH_WAIT_MS`.
-pub(super) const METADATA_FETCH_WAIT: Duration = Duration::from_millis(500);
+pub const METADATA_FETCH_WAIT: Duration = Duration::from_millis(500);
 /// `DescribeQuorum` omits a broker that has not fetched for this long:
 /// `LeaderState.OBSERVER_SESSION_TIMEOUT_MS`.
 pub(super) const OBSERVER_SESSION_TIMEOUT: Duration = Duration::from_secs(300);
 /// A broker's work for each partition that gets a new leader or epoch. Measured: after a fence, 500
 /// partitions accept writes after 0.95 s and 2,000 after 5.0 s. Most of this time goes into syncing
 /// checkpoints.
-pub(super) const LEADER_CHANGE_WORK: Duration = Duration::from_micros(2_100);
+pub const LEADER_CHANGE_WORK: Duration = Duration::from_micros(2_100);
 /// A broker's work for each other change of a partition. Measured: a reorder before the fence adds
 /// 0.23 s for 500 partitions and 1.6 s for 2,000.
 pub(super) const OTHER_CHANGE_WORK: Duration = Duration::from_micros(550);
@@ -72,12 +72,12 @@ pub(super) const OTHER_CHANGE_WORK: Duration = Duration::from_micros(550);
 pub(super) const FIRST_FETCH: Range = millis(10, 60);
 /// From the repair of a connection, or SIGCONT, to the follower's next fetch. Measured: the broker
 /// is back in every ISR within 1 s. Kafka waits `replica.fetch.backoff.ms` (1 s) after an error.
-pub(super) const FETCH_RETRY: Range = millis(50, 600);
+pub const FETCH_RETRY: Range = millis(50, 600);
 /// How fast a follower catches up. Estimate: 20 MB/s with [`BYTES_PER_RECORD`]. Recorded: 14
 /// partitions that lack 1.8 MB each catch up within 1 s, which needs at least 19 MB/s.
-pub(super) const CATCH_UP_RECORDS_PER_S: u64 = 200_000;
+pub const CATCH_UP_RECORDS_PER_S: u64 = 200_000;
 /// The size of a record for quotas and log directories, because simulated records have no content.
-pub(super) const BYTES_PER_RECORD: u64 = 100;
+pub const BYTES_PER_RECORD: u64 = 100;
 /// The most that a fetch returns for one partition: `replica.fetch.max.bytes`.
 pub(super) const FETCH_PARTITION_BYTES_MAX: u64 = 1 << 20;
 /// The most that a fetch returns for all partitions: `replica.fetch.response.max.bytes`.
@@ -98,45 +98,45 @@ pub(super) const IDLE_FETCH_BYTES_PER_S: u64 = 200;
 /// From an append until the in-sync followers have the record and the leader knows it. Measured:
 /// `acks=all` takes 2–6 ms. Recorded: 6.7–7.4 ms through librdkafka, including its own work
 /// (BENCHMARKS.md).
-pub(super) const REPLICATE: Range = millis(1, 4);
+pub const REPLICATE: Range = millis(1, 4);
 /// How long before its death a leader still acknowledges `acks=1` records that no follower fetches
 /// in time. It is the middle of [`REPLICATE`] and a constant, because an additional random number
 /// would change the rest of the run.
 pub(super) const UNREPLICATED_BEFORE_KILL: Duration = Duration::from_micros(2_500);
 /// From a leader's decision to change the ISR to the controller's record. Estimate.
-pub(super) const ISR_CHANGE_REQUEST: Range = millis(5, 25);
+pub const ISR_CHANGE_REQUEST: Range = millis(5, 25);
 /// From unfencing until a fetch shows the leader that the follower has caught up. Fetches wait up
 /// to 500 ms (`replica.fetch.wait.max.ms`). Measured: a broker unfenced after 0.98 s was in the ISR
 /// after 1.2 s.
-pub(super) const ISR_EXPANSION: Range = millis(20, 450);
+pub const ISR_EXPANSION: Range = millis(20, 450);
 /// From the start of the process to its first registration. Recorded: brokers are in every ISR
 /// 1–3 s after their start (`kafka-*.ndjson`, `unregistered`).
-pub(super) const BROKER_START: Range = millis(1_500, 2_000);
+pub const BROKER_START: Range = millis(1_500, 2_000);
 /// Log recovery for each partition after an unclean shutdown. Estimate for logs that are nearly
 /// empty.
 pub(super) const RECOVERY_PER_PARTITION: Duration = Duration::from_micros(500);
 /// From registration to the first heartbeat that asks to be unfenced. Estimate, limited by the
 /// recordings at [`BROKER_START`].
-pub(super) const METADATA_LOAD: Range = millis(250, 600);
+pub const METADATA_LOAD: Range = millis(250, 600);
 /// The first wait between two registration attempts in 3.9. It doubles each time. Newer versions
 /// try again every `broker.heartbeat.interval.ms` (KAFKA-19294, also in 3.9.2 and 4.0.1).
 pub(super) const REGISTER_BACKOFF: Duration = Duration::from_millis(100);
 /// From the time when a heartbeat is due until the controller has it. Estimate: [`ONE_WAY`] and
 /// [`TO_CONTROLLER`].
-pub(super) const HEARTBEAT: Range = millis(1, 5);
+pub const HEARTBEAT: Range = millis(1, 5);
 /// From SIGCONT, or the repair of a connection, to the overdue heartbeat. Estimate. Recorded: the
 /// broker is in sync within 1 s of SIGCONT.
-pub(super) const RESUME_DELAY: Range = millis(5, 60);
+pub const RESUME_DELAY: Range = millis(5, 60);
 /// After a cut connection to the controllers is repaired, the requests on it time out before the
 /// broker sends new ones. This takes at most the session timeout divided by this number
 /// (`NodeToControllerChannelManager`, KAFKA-14392). Recorded with a session timeout of 9 s: the
 /// broker is in sync after 1–6 s.
-pub(super) const SESSION_DIVISOR_AFTER_CUT: u32 = 2;
+pub const SESSION_DIVISOR_AFTER_CUT: u32 = 2;
 /// From the controller's permission to shut down until the process has ended. Estimate.
 pub(super) const PROCESS_EXIT: Range = millis(400, 1_200);
 /// The wait before a broker asks for the second time whether it may shut down
 /// (`BrokerLifecycleManager`). After that, it asks every `broker.heartbeat.interval.ms`.
-pub(super) const SHUTDOWN_RETRY: Duration = Duration::from_millis(50);
+pub const SHUTDOWN_RETRY: Duration = Duration::from_millis(50);
 /// A stalled block device blocks writers from the next commit of the file system on. Measured: 5 s,
 /// the commit interval of ext4.
 ///
@@ -168,13 +168,13 @@ pub(super) const FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the controller looks for expired sessions within one session timeout (4.x):
 /// `QuorumController.maybeFenceStaleBrokerPeriodNs`. Recorded: a dead broker is fenced after
 /// 7.2–10.0 s with a timeout of 9 s, and after 2.6–3.4 s with 3 s.
-pub(super) const CHECKS_PER_SESSION: u32 = 8;
+pub const CHECKS_PER_SESSION: u32 = 8;
 /// From one check to the next after the controller has fenced a broker. Each check fences only one.
 pub(super) const SESSION_RECHECK: Duration = Duration::from_millis(10);
 /// How often a leader looks for lagging followers within `replica.lag.time.max.ms`
 /// (`ReplicaManager`, task `isr-expiration`). Recorded: with a limit of 5 s, they are removed after
 /// 3–12 s.
-pub(super) const CHECKS_PER_REPLICA_LAG: u32 = 2;
+pub const CHECKS_PER_REPLICA_LAG: u32 = 2;
 /// How long the model remembers when the metadata log grew. Must be longer than [`METADATA_DELAY`],
 /// so that all brokers have read the records by then.
-pub(super) const GROWTH_KEPT_FOR: Duration = Duration::from_secs(1);
+pub const GROWTH_KEPT_FOR: Duration = Duration::from_secs(1);
