@@ -34,7 +34,6 @@ pub mod clock;
 pub mod cluster_watcher;
 mod consumers;
 pub mod demo;
-pub mod differential;
 pub mod disk;
 mod event_queue;
 mod executor;

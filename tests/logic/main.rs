@@ -7,7 +7,6 @@ mod missing;
 
 mod balance;
 mod consensus;
-mod differential;
 mod documents;
 mod injected_bugs;
 mod layers;

@@ -4,7 +4,6 @@
 mod combined;
 mod connections;
 mod failback;
-mod fitted;
 mod flows;
 mod forecast;
 mod forwarding;

@@ -4,7 +4,7 @@
 //!
 //! - *Measured*: on Kafka 4.3.1 with three brokers and three controllers on one machine with two
 //!   cores.
-//! - *Recorded*: in a file of this repository, which `tests/fitted.rs` compares with the model.
+//! - *Recorded*: in a file of this repository, which the lab's `fitted.rs` compares with the model.
 //! - *Kafka*: a default setting or a constant in Kafka's code, given by its name.
 //! - *Estimate*: not measured separately.
 

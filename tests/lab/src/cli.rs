@@ -19,7 +19,7 @@ use crate::bench::noise::{self, NoiseArgs};
 use crate::cluster::Cluster;
 use crate::control::{self, ControlServer, Description, Reply, Request};
 use crate::demo::{self, DemoArgs};
-use crate::differential::{self, DifferentialArgs};
+use crate::differential::real_kafka::{self, DifferentialArgs};
 use crate::options::{ClusterOptions, DiskKind, KAFKA_DEFAULT, KafkaTimeouts, KraftMode};
 use crate::{BrokerId, Fault, FaultKind, LabError, Listener};
 
@@ -223,7 +223,7 @@ async fn execute(command: Command) -> Result<(), LabError> {
         Command::BenchNoise(args) => noise::run(&args),
         Command::BenchNode(args) => node::run(args).await,
         Command::Demo(args) => demo::run(args).await,
-        Command::Differential(args) => differential::run(args).await,
+        Command::Differential(args) => real_kafka::run(args).await,
     }
 }
 

@@ -1,8 +1,8 @@
 //! Runs some cells on a real cluster and compares them with the recording, which must still
 //! describe Kafka's behaviour.
 
-use tanist_lab::differential::run_on_one_cluster;
-use tanist_sim::differential::{
+use tanist_lab::differential::real_kafka::run_on_one_cluster;
+use tanist_lab::differential::{
     Action, ActionGroup, CellBatch, ClusterKind, InitialState, Recording, compare,
 };
 

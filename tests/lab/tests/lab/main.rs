@@ -1,5 +1,5 @@
 //! Tests of the lab itself: its proxies, faults and real clusters. They need Java, and Maven for
-//! the first run.
+//! the first run. `differential` needs neither: it compares the Kafka model with recordings.
 #![cfg(test)]
 
 #[path = "../../../common/alone.rs"]
@@ -8,6 +8,7 @@ mod alone;
 mod missing;
 
 mod clusters;
+mod differential;
 mod disks;
 mod links;
 mod paths;

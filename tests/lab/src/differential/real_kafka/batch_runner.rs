@@ -13,21 +13,21 @@ use super::probe::{self, TopicNames};
 use super::requests;
 use crate::admin::{self, error_chain};
 use crate::cluster::Cluster;
+use crate::differential::controller_location::FAULTY_CONTROLLER;
+use crate::differential::reading::{CellReading, Reading, ReassignmentProgress};
+use crate::differential::script::{
+    CellTopic, Condition, LARGE_RECORD_BYTES, LARGE_RECORDS, metadata_apply_wait,
+};
+use crate::differential::{
+    Action, CellBatch, CellRecord, DurationClass, ReadingStage, Recorder, ScriptCommand,
+    ScriptRequest,
+};
 use crate::{Acks, LabError, LabRequests, Listener};
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{Connection, TopicFilter, TopicPartition, WireError};
 use tanist_model::change::TopicToCreate;
 use tanist_model::ids::{BrokerId, ControllerId};
 use tanist_model::topology::BrokerState;
-use tanist_sim::differential::controller_location::FAULTY_CONTROLLER;
-use tanist_sim::differential::reading::{CellReading, Reading, ReassignmentProgress};
-use tanist_sim::differential::script::{
-    CellTopic, Condition, LARGE_RECORD_BYTES, LARGE_RECORDS, metadata_apply_wait,
-};
-use tanist_sim::differential::{
-    Action, CellBatch, CellRecord, DurationClass, ReadingStage, Recorder, ScriptCommand,
-    ScriptRequest,
-};
 use tanist_sim::kafka::spec::Version;
 
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,23 +5,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use tanist_model::ids::{BrokerEpoch, BrokerId, ControllerId, PartitionId, TopicId};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{BrokerState, Topology};
-use tanist_sim::differential::controller_location::FAULTY_CONTROLLER;
-use tanist_sim::differential::reading::{
+use tanist_lab::differential::controller_location::FAULTY_CONTROLLER;
+use tanist_lab::differential::reading::{
     CellReading, MetadataLag, ObservedPartition, ObservedRegistration, PartitionMetadata,
     ReadError, Reading, ReassignmentProgress, ReportedPartition,
 };
-use tanist_sim::differential::request::HeartbeatEpoch;
-use tanist_sim::differential::script::{
+use tanist_lab::differential::request::HeartbeatEpoch;
+use tanist_lab::differential::script::{
     BROKERS, CellTopic, FAULTY_BROKER, LARGE_RECORDS, metadata_apply_wait,
 };
-use tanist_sim::differential::state::REBALANCE_INTERVAL;
-use tanist_sim::differential::{
+use tanist_lab::differential::state::REBALANCE_INTERVAL;
+use tanist_lab::differential::{
     Action, CellBatch, CellRecord, ClusterKind, Condition, ControllerLocation, DurationClass,
     ReadingStage, Recorder, ScriptCommand, ScriptRequest,
 };
+use tanist_model::ids::{BrokerEpoch, BrokerId, ControllerId, PartitionId, TopicId};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{BrokerState, Topology};
 use tanist_sim::kafka::Kafka;
 use tanist_sim::kafka::fault::Fault;
 use tanist_sim::kafka::protocol::{

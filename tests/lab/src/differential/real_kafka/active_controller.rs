@@ -14,11 +14,11 @@ use super::batch_runner::POLL_INTERVAL;
 use super::probe::ANSWER_TIMEOUT;
 use crate::admin;
 use crate::cluster::Cluster;
+use crate::differential::ControllerLocation;
+use crate::differential::script::{ELECTED_WITHIN, HEALTHY_WITHIN};
 use crate::wait::Wait;
 use crate::{BrokerId, ControllerId, Fault, LabError};
 use tanist::adapters::kafka::wire::Connection;
-use tanist_sim::differential::ControllerLocation;
-use tanist_sim::differential::script::{ELECTED_WITHIN, HEALTHY_WITHIN};
 
 /// Long enough for a busy machine, because there nearly always is an active controller.
 pub(super) const FIND_TIMEOUT: Duration = Duration::from_secs(10);

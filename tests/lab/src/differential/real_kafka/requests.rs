@@ -3,14 +3,14 @@
 use super::batch_runner::CALL_TIMEOUT;
 use super::metadata_log::MetadataLog;
 use crate::LabRequests;
+use crate::differential::ScriptRequest;
+use crate::differential::request::HeartbeatEpoch;
 use tanist::adapters::kafka::wire::{
     Configured, Connection, Order, PartitionOutcome, ResponseError, TopicPartition, WireError,
 };
 use tanist_core::kafka::ReplicationFactorChange;
 use tanist_model::change::TopicToCreate;
 use tanist_model::ids::BrokerId;
-use tanist_sim::differential::ScriptRequest;
-use tanist_sim::differential::request::HeartbeatEpoch;
 
 /// No broker has had an epoch this far ahead of its current one.
 const UNUSED_EPOCH_DISTANCE: i64 = 1_000_000;

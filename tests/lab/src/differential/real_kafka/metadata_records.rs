@@ -9,10 +9,10 @@
 
 use bytes::Bytes;
 
+use crate::differential::reading::PartitionMetadata;
 use tanist::adapters::kafka::wire::Malformed;
 use tanist::adapters::kafka::wire::reader::Reader;
 use tanist_model::ids::{BrokerEpoch, BrokerId, PartitionId, TopicId};
-use tanist_sim::differential::reading::PartitionMetadata;
 
 #[derive(Debug)]
 pub(super) enum MetadataRecord {

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use super::metadata_records::{self as records, MetadataRecord, TrackedPartition};
 use crate::admin::error_chain;
+use crate::differential::reading::{ObservedPartition, ObservedRegistration};
 use crate::requests::{FetchFrom, METADATA_TOPIC_ID};
 use crate::{LabError, LabRequests};
 use tanist::adapters::kafka::wire::{Connection, WireError};
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::topology::BrokerState;
-use tanist_sim::differential::reading::{ObservedPartition, ObservedRegistration};
 
 /// The current state of the cluster, and the changes since they were last taken.
 #[derive(Debug, Default)]

@@ -3,15 +3,16 @@
 //!
 //! `make differential` writes the recordings.
 
+mod fitted;
 mod model;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use tanist_sim::differential::compare::{self, Difference};
-use tanist_sim::differential::recording::StageRecord;
-use tanist_sim::differential::{
+use tanist_lab::differential::compare::{self, Difference};
+use tanist_lab::differential::recording::StageRecord;
+use tanist_lab::differential::{
     Action, CellBatch, InitialState, Recording, allowed_difference, table,
 };
 
@@ -20,9 +21,8 @@ const RELEASES: [&str; 6] = ["4.4.0", "4.3.1", "4.2.0", "4.1.0", "4.0.0", "3.9.1
 const SEEDS: u64 = if cfg!(feature = "soak") { 3 } else { 1 };
 
 fn text_of(kafka: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!(
-        "tests/fixtures/kafka_behaviour/kafka-{kafka}.ndjson"
-    ));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join(format!("../fixtures/kafka_behaviour/kafka-{kafka}.ndjson"));
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 

@@ -3,36 +3,35 @@
 //! The benchmarks ran on machines of different speed, so they give ranges. The differential
 //! recordings only say in which class a duration falls. If a recording contradicts a timing,
 //! `timing.rs` mentions it and there is no test.
-#![cfg(test)]
 
 use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::differential::script::{LARGE_RECORD_BYTES, LARGE_RECORDS};
-use crate::differential::{
+use tanist_lab::differential::script::{LARGE_RECORD_BYTES, LARGE_RECORDS};
+use tanist_lab::differential::{
     Action, ActionGroup, CellRecord, DurationClass, InitialState, ReadingStage, Recording,
     StageRecord,
 };
-use crate::kafka::spec::{Settings, Version};
-use crate::kafka::timing::{self, Range};
+use tanist_sim::kafka::spec::{Settings, Version};
+use tanist_sim::kafka::timing::{self, Range};
 
 const RUNS: [&str; 2] = [
-    include_str!("../../../../benches/results/failover.ndjson"),
-    include_str!("../../../../tests/fixtures/kafka_behaviour/outages.ndjson"),
+    include_str!("../../../../../benches/results/failover.ndjson"),
+    include_str!("../../../../fixtures/kafka_behaviour/outages.ndjson"),
 ];
 const RELEASES: [(&str, &str); 3] = [
     (
         "4.3.1",
-        include_str!("../../../../tests/fixtures/kafka_behaviour/kafka-4.3.1.ndjson"),
+        include_str!("../../../../fixtures/kafka_behaviour/kafka-4.3.1.ndjson"),
     ),
     (
         "4.1.0",
-        include_str!("../../../../tests/fixtures/kafka_behaviour/kafka-4.1.0.ndjson"),
+        include_str!("../../../../fixtures/kafka_behaviour/kafka-4.1.0.ndjson"),
     ),
     (
         "3.9.1",
-        include_str!("../../../../tests/fixtures/kafka_behaviour/kafka-3.9.1.ndjson"),
+        include_str!("../../../../fixtures/kafka_behaviour/kafka-3.9.1.ndjson"),
     ),
 ];
 /// The smaller number of partitions in the benchmarks. The work for each partition hardly matters.

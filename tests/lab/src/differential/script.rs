@@ -11,10 +11,10 @@ use super::recording::ReadingStage;
 use super::request::{HeartbeatEpoch, ScriptRequest};
 use super::state::{InitialState, REBALANCE_INTERVAL};
 use super::table;
-use crate::kafka::fault::{AffectedListeners, Direction, Fault, FaultKind};
-use crate::kafka::spec::Version;
 use tanist_core::kafka::ReplicationFactorChange;
 use tanist_model::ids::BrokerId;
+use tanist_sim::kafka::fault::{AffectedListeners, Direction, Fault, FaultKind};
+use tanist_sim::kafka::spec::Version;
 
 /// Cells that are tested together in one state.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,14 +10,14 @@ use bytes::Bytes;
 use tokio::time;
 
 use crate::cluster::Cluster;
+use crate::differential::Action;
+use crate::differential::reading::{MetadataLag, ReadError, Reading, ReportedPartition};
 use crate::{Acks, LabRequests, Listener};
 use tanist::adapters::kafka::wire::{
     Connection, Endpoint, Obstacle, Options, PartitionView, Quorum, ReplicaSide, ResponseError,
     Rights, TopicFilter, TopicPartition, TopicView, WireError,
 };
 use tanist_model::ids::BrokerId;
-use tanist_sim::differential::Action;
-use tanist_sim::differential::reading::{MetadataLag, ReadError, Reading, ReportedPartition};
 
 /// A healthy broker answers within milliseconds.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
