@@ -1,8 +1,8 @@
 //! `bench-clients`: measures how long ordinary clients wait if they were connected before a fault.
 //! Writes the README's first table, its details in BENCHMARKS.md, and a chart.
 //!
-//! `bench-failover` opens new connections, which work as soon as there is a new leader. Real
-//! producers may wait much longer.
+//! Some faults also probe partitions on new connections, which work as soon as there is a new
+//! leader. Real producers may wait much longer.
 
 pub mod lag;
 

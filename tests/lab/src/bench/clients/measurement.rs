@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::plan::{BrokerFault, PlannedRun, Row};
 use crate::BrokerId;
+use crate::bench::environment::millis;
 use crate::bench::page;
 use crate::bench::results::{self, RunConditions};
-use crate::client::SurvivingLog;
+use crate::client::{Recovery, SurvivingLog};
 use tanist_model::finding::FindingKind;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -32,12 +33,21 @@ pub(super) struct Measurement {
     pub(super) lost_trio_leader: Option<bool>,
     #[serde(flatten)]
     pub(super) pauses: Pauses,
+    /// `None` unless the fault has probed partitions.
+    pub(super) new_connections: Option<NewConnections>,
     /// What Tanist has found, in this order. `None` without Tanist, or if its node did not answer.
     pub(super) findings: Option<Vec<(BrokerId, FindingKind)>>,
     /// `None` if no record shows a request of Tanist that Kafka has applied.
     pub(super) request: Option<RequestTimes>,
     /// `None` unless a follower lagged.
     pub(super) loss: Option<Loss>,
+}
+
+/// How long after the fault new connections could not write to the slowest partition.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct NewConnections {
+    pub(super) acks_all: Pause,
+    pub(super) acks_one: Pause,
 }
 
 /// The times of Tanist's first successful request, since its first sign of the failure.
@@ -111,6 +121,16 @@ pub(super) struct Pause {
     pub(super) ms: u64,
     /// If the client still waits, `ms` is only a lower limit.
     pub(super) has_ended: bool,
+}
+
+impl From<Recovery> for Pause {
+    fn from(recovery: Recovery) -> Self {
+        let worst = recovery.worst();
+        Self {
+            ms: millis(worst.unwrap_or(recovery.watched)),
+            has_ended: worst.is_some(),
+        }
+    }
 }
 
 impl fmt::Display for Pause {

@@ -80,6 +80,14 @@ pub(super) enum BrokerFault {
     KillLarge,
     #[strum(to_string = "is killed while a follower lags")]
     KillWithLag,
+    #[strum(to_string = "is killed with 6 probed partitions")]
+    KillProbed,
+    #[strum(to_string = "is killed with 500 probed partitions")]
+    KillProbedMany,
+    #[strum(to_string = "hangs with 6 probed partitions")]
+    HangProbed,
+    #[strum(to_string = "hangs with 500 probed partitions")]
+    HangProbedMany,
 }
 
 impl BrokerFault {
@@ -92,6 +100,16 @@ impl BrokerFault {
         Self::FetchFreeze,
     ];
 
+    /// Returns to how many partitions of the broker new connections write after the fault. Most
+    /// runs have none, because the probe's requests would disturb the connected clients.
+    pub(super) fn probed_partitions(self) -> Option<usize> {
+        match self {
+            Self::KillProbed | Self::HangProbed => Some(6),
+            Self::KillProbedMany | Self::HangProbedMany => Some(500),
+            _ => None,
+        }
+    }
+
     pub(super) fn loses_host(self) -> bool {
         matches!(self, Self::HostLost | Self::ControllerHostLost)
     }
@@ -102,6 +120,7 @@ impl BrokerFault {
 pub(super) struct ClusterKind {
     pub(super) has_hosts: bool,
     pub(super) has_idle_partitions: bool,
+    pub(super) probed_partitions: Option<usize>,
     pub(super) has_short_sessions: bool,
     pub(super) has_recommended_timeouts: bool,
 }
@@ -123,6 +142,7 @@ impl PlannedRun {
         ClusterKind {
             has_hosts: self.fault.loses_host(),
             has_idle_partitions: self.fault == BrokerFault::KillLarge,
+            probed_partitions: self.fault.probed_partitions(),
             has_short_sessions: self.row == Row::Tuned,
             has_recommended_timeouts: self.row.has_recommended_timeouts(),
         }
@@ -138,7 +158,11 @@ impl PlannedRun {
         let readings = match self.fault {
             BrokerFault::Kill
             | BrokerFault::KillWithLag
+            | BrokerFault::KillProbed
+            | BrokerFault::KillProbedMany
             | BrokerFault::Hang
+            | BrokerFault::HangProbed
+            | BrokerFault::HangProbedMany
             | BrokerFault::HostLost
             | BrokerFault::ControllerHostLost => 1,
             BrokerFault::ClientFreeze | BrokerFault::KillLarge => 6,

@@ -112,6 +112,15 @@ pub(super) fn details(all: &[&Measurement]) -> String {
         "reads of a group",
         "transactions",
     ]);
+    let mut probed = page::table([
+        "a broker",
+        "with",
+        "runs",
+        "librdkafka writes",
+        "Java writes",
+        "new connections, acks=all",
+        "acks=1",
+    ]);
 
     for &fault in BrokerFault::value_variants() {
         for &row in Row::value_variants() {
@@ -131,14 +140,24 @@ pub(super) fn details(all: &[&Measurement]) -> String {
                 cells.push(cell(runs.iter().filter_map(|run| run.pauses.reads)));
                 cells.push(cell(runs.iter().filter_map(|run| run.pauses.transactions)));
                 hosts.add_row(cells);
+            } else if fault.probed_partitions().is_some() {
+                let pauses = runs.iter().filter_map(|run| run.new_connections);
+                cells.push(cell(pauses.clone().map(|pauses| pauses.acks_all)));
+                cells.push(cell(pauses.map(|pauses| pauses.acks_one)));
+                probed.add_row(cells);
             } else {
                 writes.add_row(cells);
             }
         }
     }
 
+    let tables: Vec<String> = [writes, hosts, probed]
+        .iter()
+        .filter(|table| !table.is_empty())
+        .map(ToString::to_string)
+        .collect();
     match conditions(all) {
-        Some(conditions) => format!("{writes}\n\n{hosts}\n\n{conditions}"),
+        Some(conditions) => format!("{}\n\n{conditions}", tables.join("\n\n")),
         None => page::NO_RESULTS.to_owned(),
     }
 }
@@ -160,9 +179,13 @@ pub(super) fn cell(pauses: impl Iterator<Item = Pause>) -> String {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::bench::clients::chart;
+    use crate::bench::clients::measurement::NewConnections;
     use crate::bench::clients::plan::{PlannedRun, plan};
+    use crate::client::Recovery;
 
     pub(crate) fn measured(run: PlannedRun) -> Measurement {
         let line = serde_json::json!({
@@ -174,6 +197,28 @@ pub(super) mod tests {
             "reads": { "ms": 64_000, "has_ended": false },
         });
         serde_json::from_value(line).unwrap()
+    }
+
+    #[test]
+    fn only_probed_faults_show_new_connections() {
+        let [plain, mut probed] = [BrokerFault::Kill, BrokerFault::KillProbed].map(|fault| {
+            measured(PlannedRun {
+                row: Row::Tanist,
+                fault,
+                round: 1,
+            })
+        });
+        let [acks_all, acks_one] = [None, Some(Duration::from_millis(200))].map(|slowest| {
+            Pause::from(Recovery {
+                recovered_after: [(0, Some(Duration::ZERO)), (1, slowest)].into(),
+                watched: Duration::from_secs(75),
+            })
+        });
+        probed.new_connections = Some(NewConnections { acks_all, acks_one });
+
+        assert!(!details(&[&plain]).contains("new connections"));
+        let text = details(&[&plain, &probed]);
+        assert!(text.replace(' ', "").contains("|over75s|0.2s|"), "{text}");
     }
 
     #[test]

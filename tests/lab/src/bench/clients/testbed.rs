@@ -3,7 +3,7 @@
 //! Each run has new clients and a new trio, which starts only after the cluster is restored. A trio
 //! that has seen a broker start would not judge it by its high watermarks for a minute.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -11,12 +11,12 @@ use tokio::task::JoinSet;
 use tokio::time;
 
 use super::applications::{Applications, JAVA_TOPIC, LIBRDKAFKA_TOPIC, PARTITIONS};
-use super::measurement::{Loss, Measurement, RequestTimes};
+use super::measurement::{Loss, Measurement, NewConnections, RequestTimes};
 use super::plan::{BrokerFault, ClusterKind, PlannedRun, Row};
 use crate::admin::is_fully_in_sync;
-use crate::bench::environment::BenchEnvironment;
+use crate::bench::environment::{BenchEnvironment, WARM_UP_TIMEOUT};
 use crate::bench::other_work::CpuTicks;
-use crate::client::{BatchLoad, RawProducer, Traffic};
+use crate::client::{BatchLoad, Probe, RawProducer, Traffic};
 use crate::folder::Folder;
 use crate::trio::Trio;
 use crate::wait::Wait;
@@ -32,6 +32,8 @@ use tanist_model::timeouts;
 
 /// The broker that fails, unless a host is lost.
 const VICTIM: BrokerId = BrokerId(1);
+/// The topic for new connections. The victim leads all of its partitions.
+const PROBED_TOPIC: &str = "probed";
 
 /// Kafka's topics for groups and transactions, and the settings for their size. Each broker leads
 /// one partition, so that each fault hits a coordinator.
@@ -83,6 +85,14 @@ impl Testbed {
         }
         if kind.has_idle_partitions {
             plans.push(TopicPlan::led_by("idle", VICTIM, 2_000, &brokers));
+        }
+        if let Some(partitions) = kind.probed_partitions {
+            plans.push(TopicPlan::led_by(
+                PROBED_TOPIC,
+                VICTIM,
+                partitions,
+                &brokers,
+            ));
         }
 
         let mut topics = Vec::new();
@@ -144,6 +154,14 @@ impl Testbed {
         run: PlannedRun,
         environment: &BenchEnvironment,
     ) -> Result<Measurement, LabError> {
+        // The first write to a partition is slower than later ones.
+        let warm_up = self.probe(clock::now(), WARM_UP_TIMEOUT).await;
+        if warm_up.is_some_and(|pauses| !pauses.acks_all.has_ended) {
+            return Err(LabError::Usage(
+                "new connections cannot write before the fault; use an idle machine".to_owned(),
+            ));
+        }
+
         // On a real disk, as in production. It must outlive the processes that write to it.
         let folder = Folder::make(None, None)?;
         let _crowd = self.start_crowd(run.fault);
@@ -185,9 +203,11 @@ impl Testbed {
             self.inject(run, host)?;
         }
 
-        let pauses = applications
-            .watch(trio.as_ref(), environment.watch_time)
-            .await?;
+        let (new_connections, pauses) = tokio::join!(
+            self.probe(clock::now(), environment.watch_time),
+            applications.watch(trio.as_ref(), environment.watch_time)
+        );
+        let pauses = pauses?;
         let other_work_percent = CpuTicks::read()?.other_work_percent_since(ticks);
 
         // A run in which Tanist no longer answers must count too.
@@ -219,9 +239,29 @@ impl Testbed {
             victim,
             lost_trio_leader,
             pauses,
+            new_connections,
             findings: records.as_deref().map(findings),
             request: records.iter().flatten().find_map(request_times),
             loss,
+        })
+    }
+
+    /// Writes on new connections until that works. Returns `None` without probed partitions.
+    async fn probe(&self, since: Instant, limit: Duration) -> Option<NewConnections> {
+        let topic = self
+            .topics
+            .iter()
+            .find(|topic| topic.name == PROBED_TOPIC)?;
+        let partitions = i32::try_from(topic.partitions.len()).ok()?;
+        let probe = Probe::new(
+            self.cluster.bootstrap(Listener::Clients),
+            PROBED_TOPIC,
+            partitions,
+        );
+        let (acks_all, acks_one) = probe.measure_both_acks(since, limit).await;
+        Some(NewConnections {
+            acks_all: acks_all.into(),
+            acks_one: acks_one.into(),
         })
     }
 
@@ -244,8 +284,12 @@ impl Testbed {
             BrokerFault::HostLost | BrokerFault::ControllerHostLost => {
                 return self.cluster.lose_host(host).map(|_| ());
             }
-            BrokerFault::Kill | BrokerFault::KillLarge | BrokerFault::KillWithLag => "kill b1",
-            BrokerFault::Hang => "hang b1",
+            BrokerFault::Kill
+            | BrokerFault::KillLarge
+            | BrokerFault::KillWithLag
+            | BrokerFault::KillProbed
+            | BrokerFault::KillProbedMany => "kill b1",
+            BrokerFault::Hang | BrokerFault::HangProbed | BrokerFault::HangProbedMany => "hang b1",
             BrokerFault::DiskFreeze | BrokerFault::DiskFreezeCrowded => "disk-freeze b1",
             BrokerFault::ReplicationFreeze => "replication-freeze b1",
             BrokerFault::FetchFreeze => "fetch-freeze b1",
@@ -348,7 +392,7 @@ fn cluster_options(kind: ClusterKind, environment: &BenchEnvironment) -> Cluster
     if kind.has_hosts {
         options.network = NetworkKind::Hosts;
         options.kraft_mode = KraftMode::Combined;
-    } else if !kind.has_idle_partitions {
+    } else if !kind.has_idle_partitions && kind.probed_partitions.is_none() {
         options.disk = DiskKind::Freezable;
     }
 
