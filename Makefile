@@ -11,9 +11,11 @@ SIMULATOR := $(TARGET)/simulator/debug/tanist
 OPTIMISE := $(foreach crate,model core sim,--config profile.dev.package.tanist-$(crate).opt-level=1)
 # Random worlds need the speed of a release build, and `debug_assert!`.
 ASSERT := $(foreach crate,model text core,--config profile.release.package.tanist-$(crate).debug-assertions=true)
+# The faults of `bench-clients` that also measure new connections.
+PROBED_FAULTS := kill-probed,kill-probed-many,hang-probed,hang-probed-many
 
 .PHONY: help setup test check soak demo bless simulator checked scenarios simulate injected-bugs differential deny \
-	bench bench-failover bench-lag bench-node bench-sim release dist dist-test clean
+	bench bench-clients bench-lag bench-node bench-sim release dist dist-test clean
 
 help: ## lists the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 18
@@ -75,11 +77,11 @@ deny: ## checks licences and sources of the dependencies
 bench: ## measures the decision code and the optimiser (minutes)
 	cargo bench --locked --bench core --bench balance
 
-bench-failover bench-node: release ## measures failovers (hours) and the cost of a node
+bench-clients bench-node: release ## measures failovers (hours, needs root) and the cost of a node
 	@tests/setup/setup.sh demo
 	cargo build --locked --release --workspace
-	$(if $(filter bench-failover,$@),$(LAB) bench-clients)
 	$(LAB) $@
+	$(if $(filter bench-clients,$@),$(LAB) $@ --row stock --row tuned --row tanist --fault $(PROBED_FAULTS))
 
 bench-lag: simulator ## measures the noise between healthy followers, and failovers beside one that lags (needs root)
 	@LLM=off tests/setup/setup.sh demo

@@ -4,7 +4,6 @@
 //! BENCHMARKS.md are written from these lines (`page`).
 
 pub mod clients;
-pub mod failover;
 pub mod node;
 pub mod noise;
 

@@ -13,7 +13,6 @@ use strum::VariantNames;
 use crate::admin::error_chain;
 use crate::bench::clients::lag::{self, LagArgs};
 use crate::bench::clients::{self, ClientsArgs};
-use crate::bench::failover::{self, FailoverArgs};
 use crate::bench::node::{self, NodeArgs};
 use crate::bench::noise::{self, NoiseArgs};
 use crate::cluster::Cluster;
@@ -86,10 +85,8 @@ enum Command {
         /// Folder of the cluster
         dir: PathBuf,
     },
-    /// Measure how long producers cannot write after a broker fails, with and without Tanist
-    BenchFailover(FailoverArgs),
-    /// Measure how long producers that are already connected cannot write, also after failures that
-    /// Kafka does not see (needs root)
+    /// Measure how long producers cannot write after a broker fails, with and without Tanist (needs
+    /// root)
     BenchClients(ClientsArgs),
     /// Measure how many acks=1 records are lost if a follower lags, and how soon Tanist sends its
     /// request (needs root)
@@ -217,7 +214,6 @@ async fn execute(command: Command) -> Result<(), LabError> {
             send_and_print(&dir, Request::Status).await
         }
         Command::Down { dir } => send_and_print(&dir, Request::Down).await,
-        Command::BenchFailover(args) => failover::run(args).await,
         Command::BenchClients(args) => clients::run(args).await,
         Command::BenchLag(args) => lag::run(&args),
         Command::BenchNoise(args) => noise::run(&args),

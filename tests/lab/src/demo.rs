@@ -4,6 +4,7 @@
 //! The output is short. It comes from the audit log, from a client that measures when writes work
 //! again, and from a final read.
 
+mod baseline;
 mod failover_report;
 mod testbed;
 

@@ -145,7 +145,6 @@ impl Testbed {
             brokers: self.cluster.bootstrap(Listener::Clients),
             topic: topic.name.clone(),
             partitions,
-            consumed_partitions: partitions,
             records_per_s: RECORDS_PER_S,
         })
         .unwrap()

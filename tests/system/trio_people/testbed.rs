@@ -124,7 +124,6 @@ impl Testbed {
             brokers: self.cluster.bootstrap(Listener::Clients),
             topic: topic.name.clone(),
             partitions: i32::try_from(PARTITIONS).unwrap(),
-            consumed_partitions: i32::try_from(PARTITIONS).unwrap(),
             records_per_s: RECORDS_PER_S,
         })
         .unwrap();

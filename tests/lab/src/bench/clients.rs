@@ -84,7 +84,7 @@ pub async fn run(args: ClientsArgs) -> Result<(), LabError> {
         faults.push(BrokerFault::ControllerHostLost);
     }
 
-    let environment = BenchEnvironment::new(&args.common, Vec::new(), WATCH_TIME)?;
+    let environment = BenchEnvironment::new(&args.common, WATCH_TIME)?;
     let runs = plan::plan(&args.row, &faults, args.limits.runs)
         .into_iter()
         .map(|run| (run, &environment))

@@ -1,23 +1,17 @@
-//! What all benchmarks share: the measured program, the load and the conditions of a run.
+//! What all benchmarks share: the measured program and the conditions of a run.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use sha2::{Digest, Sha256};
-use tokio::task;
 
 use super::results::{BenchArgs, RunConditions};
 use crate::LabError;
-use crate::client::{LoadOptions, SteadyLoad};
 use crate::trio::TrioOptions;
-use crate::wait::Wait;
 
-/// Records that must be acknowledged before a measurement begins. They also warm up the JVMs.
-const WARM_UP_RECORDS: usize = 1_000;
 /// Long, because JVMs start slowly on a busy machine.
 pub(super) const WARM_UP_TIMEOUT: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone)]
 pub(super) struct BenchEnvironment {
@@ -26,8 +20,6 @@ pub(super) struct BenchEnvironment {
     /// Set if the program is an older one, for a comparison.
     pub(super) baseline_commit: Option<String>,
     pub(super) kafka: String,
-    /// Additional Kafka settings for all nodes, each as `KEY=VALUE`.
-    pub(super) settings: Vec<String>,
     /// See [`build_type`].
     build: String,
     /// How long each run watches the cluster.
@@ -36,11 +28,7 @@ pub(super) struct BenchEnvironment {
 
 impl BenchEnvironment {
     /// Finds the `tanist` program. Warns if it is not a release build.
-    pub(super) fn new(
-        args: &BenchArgs,
-        settings: Vec<String>,
-        watch_time: Duration,
-    ) -> Result<Self, LabError> {
+    pub(super) fn new(args: &BenchArgs, watch_time: Duration) -> Result<Self, LabError> {
         let own = std::env::current_exe().map_err(LabError::file("find", "this program"))?;
         let program = args
             .program
@@ -66,7 +54,6 @@ impl BenchEnvironment {
             program,
             baseline_commit: None,
             kafka: args.kafka.clone(),
-            settings,
             build,
             watch_time,
         })
@@ -105,25 +92,6 @@ impl BenchEnvironment {
     pub(super) fn conditions(&self, has_trio: bool) -> RunConditions {
         RunConditions::now(&self.kafka, has_trio.then(|| self.build.clone()))
     }
-}
-
-/// Starts a steady load and waits until its first records are acknowledged.
-pub(super) async fn start_load(options: LoadOptions) -> Result<SteadyLoad, LabError> {
-    let starting = task::spawn_blocking(move || SteadyLoad::start(&options)).await;
-    let load =
-        starting.map_err(|error| LabError::Usage(format!("the load did not start: {error}")))??;
-    let wait = Wait::begin(
-        format!("{WARM_UP_RECORDS} records to be acknowledged"),
-        WARM_UP_TIMEOUT,
-    );
-    while load.acknowledged_count() < WARM_UP_RECORDS {
-        wait.pause(POLL_INTERVAL, || {
-            format!("{} so far", load.acknowledged_count())
-        })
-        .await?;
-    }
-
-    Ok(load)
 }
 
 fn checksum(program: &Path) -> Result<String, LabError> {

@@ -37,7 +37,7 @@ pub struct NodeArgs {
 pub async fn run(args: NodeArgs) -> Result<(), LabError> {
     let mut results: Results<NodeMeasurement> = args.common.open("node")?;
     if !args.common.report {
-        let environment = BenchEnvironment::new(&args.common, Vec::new(), args.watch)?;
+        let environment = BenchEnvironment::new(&args.common, args.watch)?;
         let todo = results.unmeasured(planned_runs(&args), |planned_run| {
             planned_run.key(&args.common.kafka)
         });

@@ -75,7 +75,7 @@ pub(super) fn describe_conditions<F: Measurement>(measurements: &[&F]) -> String
     )
 }
 
-pub(super) fn load_range<F: Measurement>(measurements: &[&F]) -> String {
+fn load_range<F: Measurement>(measurements: &[&F]) -> String {
     let mut loads: Vec<&str> = measurements
         .iter()
         .filter_map(|measurement| measurement.conditions().load_before.as_deref())
@@ -94,14 +94,6 @@ pub(super) fn median_and_max<T: Ord + Copy>(values: impl Iterator<Item = T>) -> 
     sorted.sort_unstable();
     let median = *sorted.get(sorted.len().checked_sub(1)? / 2)?;
     Some((median, *sorted.last()?))
-}
-
-/// Formats milliseconds as seconds. `None` means never.
-pub(super) fn seconds(ms: Option<u64>) -> String {
-    ms.map_or_else(
-        || "never".to_owned(),
-        |ms| format!("{}.{:02} s", ms / 1_000, ms % 1_000 / 10),
-    )
 }
 
 #[cfg(test)]

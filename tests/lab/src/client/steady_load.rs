@@ -34,9 +34,6 @@ pub struct LoadOptions {
     pub brokers: Vec<SocketAddr>,
     pub topic: String,
     pub partitions: i32,
-    /// How many partitions are also consumed. With 500, the leader needs a whole core on a small
-    /// machine, because each new record makes it check every partition that the consumer waits for.
-    pub consumed_partitions: i32,
     /// Records per second for all partitions together.
     pub records_per_s: u32,
 }
@@ -102,7 +99,7 @@ impl SteadyLoad {
             .create()
             .map_err(failed)?;
         let mut assignment = TopicPartitionList::new();
-        for partition in 0..options.consumed_partitions {
+        for partition in 0..options.partitions {
             assignment
                 .add_partition_offset(&options.topic, partition, Offset::Beginning)
                 .map_err(failed)?;
@@ -257,7 +254,6 @@ mod tests {
             brokers,
             topic: TOPIC.to_owned(),
             partitions: 1,
-            consumed_partitions: 1,
             records_per_s: 20,
         };
 

@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use tokio::{task, time};
 
+use super::baseline::kafka_baseline;
 use super::failover_report::{self, CompletedPlan, ObservedFailover, failover_lines, timed};
 use super::{DemoArgs, Llm, PARTITIONS};
 use crate::ModelServer;
 use crate::admin::TopicPlan;
 use crate::audit_records::{self, parse_entries};
-use crate::bench::failover::kafka_baseline;
 use crate::client::{FinalRead, LoadOptions, Probe, SteadyLoad, final_read};
 use crate::cluster::Cluster;
 use crate::options::{ClusterOptions, Login};
@@ -160,7 +160,6 @@ impl DemoTestbed {
             brokers: self.cluster.bootstrap(Listener::Clients),
             topic: topic.to_owned(),
             partitions: PARTITIONS,
-            consumed_partitions: PARTITIONS,
             records_per_s: RECORDS_PER_S,
         })?;
 

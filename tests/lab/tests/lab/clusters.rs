@@ -146,7 +146,6 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
         brokers: testbed.cluster.bootstrap(Listener::Clients),
         topic: testbed.topic.name.clone(),
         partitions: PARTITIONS,
-        consumed_partitions: PARTITIONS,
         records_per_s: 200,
     })
     .unwrap();

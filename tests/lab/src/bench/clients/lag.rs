@@ -51,7 +51,7 @@ pub fn run(args: &LagArgs) -> Result<(), LabError> {
         return args.common.write(NAME, &results, section);
     }
 
-    let present = BenchEnvironment::new(&args.common, Vec::new(), WATCH_TIME)?;
+    let present = BenchEnvironment::new(&args.common, WATCH_TIME)?;
     let baseline = match (&args.baseline, &args.baseline_commit) {
         (Some(program), Some(commit)) => Some(present.for_baseline(program, commit)?),
         _ => None,
