@@ -37,14 +37,14 @@ const THROTTLED: [&str; 2] = [
     "follower.replication.throttled.replicas",
 ];
 
-struct Testbed {
+struct ActuatorTestbed {
     cluster: Cluster,
     actuator: std::sync::Arc<KafkaActuator>,
     _probe: KafkaProbe,
     _role: watch::Sender<NodeRole>,
 }
 
-impl Testbed {
+impl ActuatorTestbed {
     async fn start() -> Self {
         let options = ClusterOptions {
             kraft_mode: KraftMode::Combined,
@@ -243,7 +243,7 @@ fn throttle(topic: TopicId, bytes_per_s: Option<&str>) -> ChangeStep {
 #[cfg_attr(not(feature = "soak"), ignore = "needs a cluster of its own")]
 async fn each_step_of_a_change_takes_effect_on_a_real_cluster() {
     let _turn = alone::alone();
-    let testbed = Testbed::start().await;
+    let testbed = ActuatorTestbed::start().await;
     let topic = topic_is_created(&testbed).await;
     partitions_are_added(&testbed, topic).await;
     setting_is_changed_and_reset(&testbed, topic).await;
@@ -259,7 +259,7 @@ async fn each_step_of_a_change_takes_effect_on_a_real_cluster() {
     }
 }
 
-async fn topic_is_created(testbed: &Testbed) -> TopicId {
+async fn topic_is_created(testbed: &ActuatorTestbed) -> TopicId {
     let create = |retention: &str| {
         ChangeStep::CreateTopic(TopicToCreate {
             name: TOPIC.parse().unwrap(),
@@ -301,7 +301,7 @@ async fn topic_is_created(testbed: &Testbed) -> TopicId {
     TopicId(*view.id.as_bytes())
 }
 
-async fn partitions_are_added(testbed: &Testbed, topic: TopicId) {
+async fn partitions_are_added(testbed: &ActuatorTestbed, topic: TopicId) {
     let add = |broker| ChangeStep::AddPartitions {
         topic,
         existing: 2,
@@ -326,7 +326,7 @@ async fn partitions_are_added(testbed: &Testbed, topic: TopicId) {
     );
 }
 
-async fn setting_is_changed_and_reset(testbed: &Testbed, topic: TopicId) {
+async fn setting_is_changed_and_reset(testbed: &ActuatorTestbed, topic: TopicId) {
     let change = |to| ChangeStep::ChangeSettings {
         settings: vec![setting(SettingOwner::Topic(topic), RETENTION, to)],
     };
@@ -345,7 +345,7 @@ async fn setting_is_changed_and_reset(testbed: &Testbed, topic: TopicId) {
     }
 }
 
-async fn settings_of_brokers_are_changed_and_reset(testbed: &Testbed) {
+async fn settings_of_brokers_are_changed_and_reset(testbed: &ActuatorTestbed) {
     let two = SettingOwner::Broker(BrokerId(2));
     for (owner, name, value) in [
         (two, "num.io.threads", "8"),
@@ -377,7 +377,7 @@ async fn settings_of_brokers_are_changed_and_reset(testbed: &Testbed) {
 
 /// Copies five megabytes with a limit of 1 kB/s, so that the copy is still running when it is
 /// cancelled.
-async fn throttled_copy_is_cancelled(testbed: &Testbed, partition: PartitionId) {
+async fn throttled_copy_is_cancelled(testbed: &ActuatorTestbed, partition: PartitionId) {
     let leader = testbed.broker(1).await;
     for _ in 0..6 {
         let record = [(

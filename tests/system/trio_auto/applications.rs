@@ -4,9 +4,9 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use tanist_lab::TopicPlan;
 
-use crate::testbed::{Testbed, until};
+use crate::testbed::{AutoTestbed, until};
 
-pub(crate) async fn more_partitions_warn_of_the_streams_application(testbed: &Testbed) {
+pub(crate) async fn more_partitions_warn_of_the_streams_application(testbed: &AutoTestbed) {
     create_topics(testbed, &["clicks", "counter-totals-changelog"]).await;
     let preview = ["change", "partitions", "clicks", "--to", "4", "--dry-run"];
     testbed
@@ -32,7 +32,7 @@ pub(crate) async fn more_partitions_warn_of_the_streams_application(testbed: &Te
         .await;
 }
 
-pub(crate) async fn state_without_compaction_is_a_risk(testbed: &Testbed) {
+pub(crate) async fn state_without_compaction_is_a_risk(testbed: &AutoTestbed) {
     create_topics(testbed, &["_schemas", "connect-offsets"]).await;
     for command in ["risks", "advise"] {
         testbed
@@ -41,7 +41,7 @@ pub(crate) async fn state_without_compaction_is_a_risk(testbed: &Testbed) {
     }
 }
 
-pub(crate) async fn share_group_is_called_one(testbed: &Testbed) {
+pub(crate) async fn share_group_is_called_one(testbed: &AutoTestbed) {
     create_topics(testbed, &["jobs"]).await;
     let mut tool = testbed.cluster.tool("consumer.ConsoleShareConsumer");
     tool.args(["--bootstrap-server", &testbed.bootstrap()]);
@@ -54,7 +54,7 @@ pub(crate) async fn share_group_is_called_one(testbed: &Testbed) {
     testbed.await_words(&["groups"], "1 share group").await;
 }
 
-async fn create_topics(testbed: &Testbed, names: &[&str]) {
+async fn create_topics(testbed: &AutoTestbed, names: &[&str]) {
     let cluster = &testbed.cluster;
     for name in names {
         let plan = TopicPlan::spread(name, 2, &cluster.brokers());

@@ -11,7 +11,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::testbed::{PATIENCE, Testbed, VICTIM, until};
+use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, until};
 
 const FAILOVER_WITHIN: Duration = Duration::from_secs(3);
 const MEMORY_MAX_KB: u64 = 200_000;
@@ -46,7 +46,7 @@ const ATTACKS: [Attack; 6] = [
     Attack::Questions,
 ];
 
-pub(crate) async fn strangers_cannot_stop_a_failover(testbed: &Testbed) {
+pub(crate) async fn strangers_cannot_stop_a_failover(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("attacked").await;
     let mut attackers = JoinSet::new();
     for id in NODE_IDS {

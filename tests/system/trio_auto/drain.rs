@@ -14,7 +14,7 @@ use tanist_model::change::{ChangeId, ChangeStatus, ChangeStep, ChangeView};
 use tanist_model::ids::NodeId;
 use tanist_model::plan::Action;
 
-use crate::testbed::{LoadedTopic, Testbed, VICTIM, intents, until};
+use crate::testbed::{AutoTestbed, LoadedTopic, VICTIM, intents, until};
 
 /// Tanist copies at most 50 partitions at once.
 const BATCH_PARTITIONS: usize = 50;
@@ -26,7 +26,7 @@ const RECORD_BYTES: usize = 900_000;
 
 const WITHIN: Duration = Duration::from_secs(10);
 
-async fn connect(testbed: &Testbed, broker: BrokerId) -> Connection {
+async fn connect(testbed: &AutoTestbed, broker: BrokerId) -> Connection {
     let address = testbed
         .cluster
         .broker_address(broker, Listener::Clients)
@@ -37,7 +37,7 @@ async fn connect(testbed: &Testbed, broker: BrokerId) -> Connection {
         .unwrap()
 }
 
-async fn fill(testbed: &Testbed, topic: &str) {
+async fn fill(testbed: &AutoTestbed, topic: &str) {
     let leader = connect(testbed, VICTIM).await;
     for partition in (0..)
         .take(PARTITIONS)
@@ -53,7 +53,7 @@ async fn fill(testbed: &Testbed, topic: &str) {
 }
 
 /// Returns the limits for copies that Kafka uses now.
-pub(crate) async fn throttles(testbed: &Testbed, topic: &str) -> Vec<String> {
+pub(crate) async fn throttles(testbed: &AutoTestbed, topic: &str) -> Vec<String> {
     const RATES: [&str; 2] = [
         "leader.replication.throttled.rate",
         "follower.replication.throttled.rate",
@@ -89,7 +89,7 @@ pub(crate) async fn throttles(testbed: &Testbed, topic: &str) -> Vec<String> {
 }
 
 /// Runs a command on the node that leads the trio. Returns the change that it shows.
-async fn change(testbed: &Testbed, node: u8, command: &[&str]) -> ChangeView {
+async fn change(testbed: &AutoTestbed, node: u8, command: &[&str]) -> ChangeView {
     let output = testbed
         .trio
         .run_command(node, &[&["change"], command, &["-o", "json"]].concat())
@@ -101,7 +101,7 @@ async fn change(testbed: &Testbed, node: u8, command: &[&str]) -> ChangeView {
 }
 
 /// Requests a change and approves it. Returns its ID.
-async fn start(testbed: &Testbed, node: u8, command: &[&str]) -> String {
+async fn start(testbed: &AutoTestbed, node: u8, command: &[&str]) -> String {
     let id = change(testbed, node, command)
         .await
         .summary
@@ -118,7 +118,7 @@ async fn start(testbed: &Testbed, node: u8, command: &[&str]) -> String {
     id
 }
 
-async fn await_end(testbed: &Testbed, node: u8, id: &str) {
+async fn await_end(testbed: &AutoTestbed, node: u8, id: &str) {
     until("the change to end", async || {
         let status = change(testbed, node, &["show", id]).await.summary.status;
         assert!(
@@ -131,14 +131,14 @@ async fn await_end(testbed: &Testbed, node: u8, id: &str) {
 }
 
 /// Returns the leader of the trio, and a node that follows it.
-async fn leader_and_follower(testbed: &Testbed) -> (u8, u8) {
+async fn leader_and_follower(testbed: &AutoTestbed) -> (u8, u8) {
     let leader = u8::try_from(testbed.await_status("a leader", |_| true).await.node.0).unwrap();
     (leader, if leader == 1 { 2 } else { 1 })
 }
 
 /// Returns the size of each batch of a change, and the node that has sent it.
 async fn batches(
-    testbed: &Testbed,
+    testbed: &AutoTestbed,
     loaded: &LoadedTopic,
     node: u8,
     id: &str,
@@ -155,7 +155,7 @@ async fn batches(
 }
 
 /// Returns how many partitions have a replica on the broker that is drained.
-async fn partitions_on_victim(testbed: &Testbed, loaded: &LoadedTopic) -> usize {
+async fn partitions_on_victim(testbed: &AutoTestbed, loaded: &LoadedTopic) -> usize {
     let topic = testbed.cluster.topic(&loaded.topic.name).await.unwrap();
     topic
         .partitions
@@ -164,7 +164,7 @@ async fn partitions_on_victim(testbed: &Testbed, loaded: &LoadedTopic) -> usize 
         .count()
 }
 
-pub(crate) async fn broker_is_drained_although_leading_nodes_die(testbed: &Testbed) {
+pub(crate) async fn broker_is_drained_although_leading_nodes_die(testbed: &AutoTestbed) {
     let plan = TopicPlan::led_by(
         "drain",
         VICTIM,
@@ -234,7 +234,7 @@ pub(crate) async fn broker_is_drained_although_leading_nodes_die(testbed: &Testb
 
 /// Moves the replicas back. The leading node dies when the first batch is copied and the second one
 /// has not begun.
-async fn return_broker(testbed: &Testbed, loaded: &LoadedTopic) {
+async fn return_broker(testbed: &AutoTestbed, loaded: &LoadedTopic) {
     let (leader, follower) = leader_and_follower(testbed).await;
     let back = start(testbed, leader, &["return", "b1"]).await;
     until("Kafka to copy the first batch", async || {

@@ -12,10 +12,10 @@ use tanist_model::operator::dry_run::WhatIfView;
 use tanist_model::operator::risk::TopicCounts;
 use tanist_model::plan::{Candidate, CandidateResult, Ineligible, Lag, Plan};
 
-use crate::testbed::{LoadedTopic, PATIENCE, Testbed, until};
+use crate::testbed::{AutoTestbed, LoadedTopic, PATIENCE, until};
 
 /// Sends a command with `-o json`. Returns the content of its answer, and its exit status.
-async fn ask<T: DeserializeOwned>(testbed: &Testbed, command: &str) -> (T, i32) {
+async fn ask<T: DeserializeOwned>(testbed: &AutoTestbed, command: &str) -> (T, i32) {
     let words: Vec<&str> = command.split(' ').chain(["-o", "json"]).collect();
     let output = testbed.trio.run_command(2, &words).await.unwrap();
     let mut answer = output.json().unwrap();
@@ -36,7 +36,7 @@ pub(crate) struct Forecast {
 
 impl Forecast {
     /// Asks as soon as the nodes know the topic, with its settings and its log ends.
-    pub(crate) async fn make(testbed: &Testbed, topic: &TopicView, question: &str) -> Self {
+    pub(crate) async fn make(testbed: &AutoTestbed, topic: &TopicView, question: &str) -> Self {
         let (view, exit_code) = until("a forecast about the topic", async || {
             let (view, exit_code): (WhatIfView, _) =
                 ask(testbed, &format!("whatif {question}")).await;
@@ -100,7 +100,7 @@ impl Forecast {
 
     /// Waits until the partitions have the leaders of the forecast. Nothing moves them again while
     /// the fault lasts.
-    pub(crate) async fn has_leaders(&self, testbed: &Testbed, topic: &str) {
+    pub(crate) async fn has_leaders(&self, testbed: &AutoTestbed, topic: &str) {
         let leader = |partition: &PartitionView| (partition.index, partition.leader);
         until(&format!("the leaders {:?}", self.leaders), async || {
             let now: BTreeMap<_, _> = testbed
@@ -118,7 +118,7 @@ impl Forecast {
     }
 
     /// Writes to each partition. Kafka has fenced dead brokers long before that ends.
-    async fn has_stopped_partitions(&self, testbed: &Testbed, topic: &str) {
+    async fn has_stopped_partitions(&self, testbed: &AutoTestbed, topic: &str) {
         let partitions = i32::try_from(self.leaders.len()).unwrap();
         let probe = Probe::new(
             testbed.cluster.bootstrap(Listener::Clients),
@@ -150,7 +150,7 @@ fn has_stalled(candidate: &Candidate) -> bool {
 
 /// Lets a fault happen after its forecast. The failback waits for an hour in these trios, so a
 /// person ends the incident.
-async fn comes_true(testbed: &Testbed, loaded: &LoadedTopic, question: &str, fault: &str) {
+async fn comes_true(testbed: &AutoTestbed, loaded: &LoadedTopic, question: &str, fault: &str) {
     let name = &loaded.topic.name;
     let before = testbed.cluster.await_in_sync(name, PATIENCE).await.unwrap();
     let forecast = Forecast::make(testbed, &before, question).await;
@@ -203,7 +203,7 @@ fn across_racks(name: &str) -> TopicPlan {
 }
 
 /// Gray failures come first, because Tanist does not look for them in the minute after a restart.
-pub(crate) async fn forecasts_for_one_broker_come_true(testbed: &Testbed) {
+pub(crate) async fn forecasts_for_one_broker_come_true(testbed: &AutoTestbed) {
     let loaded = testbed
         .load_topic_as_planned(across_racks("one-broker"))
         .await;
@@ -221,14 +221,14 @@ pub(crate) async fn forecasts_for_one_broker_come_true(testbed: &Testbed) {
     testbed.end(loaded).await;
 }
 
-pub(crate) async fn forecasts_for_several_brokers_come_true(testbed: &Testbed) {
+pub(crate) async fn forecasts_for_several_brokers_come_true(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic_as_planned(across_racks("several")).await;
     comes_true(testbed, &loaded, "rack:a", "kill b1,b4").await;
     comes_true(testbed, &loaded, "b2 b3", "kill b2,b3").await;
     testbed.end(loaded).await;
 }
 
-pub(crate) async fn forecast_for_few_replicas_comes_true(testbed: &Testbed) {
+pub(crate) async fn forecast_for_few_replicas_comes_true(testbed: &AutoTestbed) {
     let replicas = [1, 2, 1, 3].map(|broker| vec![BrokerId(broker)]).to_vec();
     let plan = TopicPlan {
         name: "few-replicas".to_owned(),

@@ -12,7 +12,7 @@ use tanist_model::record::{Body, OutcomeStatus, Resolution};
 use tanist_model::topology::BrokerState;
 
 use crate::dry_runs::Forecast;
-use crate::testbed::{Intent, LoadedTopic, Testbed, VICTIM, intents, opened, until};
+use crate::testbed::{AutoTestbed, Intent, LoadedTopic, VICTIM, intents, opened, until};
 
 /// Kafka alone needs 7 to 10 s after a kill or a freeze. If the recovery is faster, Tanist caused
 /// it.
@@ -23,7 +23,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(6);
 const CUT_WITHIN: Duration = Duration::from_secs(8);
 const CUT_FOR: Duration = Duration::from_secs(60);
 
-pub(crate) async fn killed_leader_is_replaced_until_it_returns(testbed: &Testbed) {
+pub(crate) async fn killed_leader_is_replaced_until_it_returns(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("kill").await;
     let mut forecast = Forecast::make(testbed, &loaded.topic, "b1").await;
     let fault = Fault::kill(VICTIM);
@@ -61,7 +61,7 @@ pub(crate) async fn killed_leader_is_replaced_until_it_returns(testbed: &Testbed
 }
 
 /// Each answer of the surviving brokers to Tanist takes 300 ms.
-pub(crate) async fn killed_leader_is_replaced_by_slow_brokers(testbed: &Testbed) {
+pub(crate) async fn killed_leader_is_replaced_by_slow_brokers(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("slow-survivors").await;
     let delays: [Fault; 3] = NODE_IDS.map(|node| {
         format!("client-delay b2,b3 from tanist{node} 150ms")
@@ -84,7 +84,7 @@ pub(crate) async fn killed_leader_is_replaced_by_slow_brokers(testbed: &Testbed)
 
 /// Kills the victim, and returns the plan that has replaced it.
 pub(crate) async fn killed_leader_is_replaced(
-    testbed: &Testbed,
+    testbed: &AutoTestbed,
     loaded: &LoadedTopic,
     within: Duration,
 ) -> Intent {
@@ -97,7 +97,7 @@ pub(crate) async fn killed_leader_is_replaced(
     intent
 }
 
-pub(crate) async fn frozen_leader_is_replaced_until_it_returns(testbed: &Testbed) {
+pub(crate) async fn frozen_leader_is_replaced_until_it_returns(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("stop").await;
     let fault = Fault::hang(VICTIM);
     let at = testbed.cluster.inject(&fault).unwrap();
@@ -111,7 +111,7 @@ pub(crate) async fn frozen_leader_is_replaced_until_it_returns(testbed: &Testbed
 
 /// Other brokers take over the leadership. The broker stays in the cluster, because the controllers
 /// can still reach it.
-pub(crate) async fn broker_without_clients_is_replaced(testbed: &Testbed) {
+pub(crate) async fn broker_without_clients_is_replaced(testbed: &AutoTestbed) {
     let ongoing = OngoingFault::start(
         testbed,
         "client-cut",
@@ -142,7 +142,7 @@ pub(crate) struct OngoingFault {
 impl OngoingFault {
     /// Simulates a firewall that lets only followers through. The broker looks dead to clients,
     /// controllers and Tanist, but it is running.
-    pub(crate) async fn with_cut_clients(testbed: &Testbed) -> Self {
+    pub(crate) async fn with_cut_clients(testbed: &AutoTestbed) -> Self {
         let faults = vec![
             Fault::client_cut(VICTIM),
             Fault::at(FaultKind::ControllerCut, VICTIM),
@@ -151,7 +151,12 @@ impl OngoingFault {
     }
 
     /// Injects the faults and waits until Tanist has replaced the leader.
-    async fn start(testbed: &Testbed, name: &str, faults: Vec<Fault>, within: Duration) -> Self {
+    async fn start(
+        testbed: &AutoTestbed,
+        name: &str,
+        faults: Vec<Fault>,
+        within: Duration,
+    ) -> Self {
         let loaded = testbed.load_topic(name).await;
         let epoch = testbed.cluster.broker_epoch(VICTIM).unwrap();
         let process = testbed.cluster.broker_pid(VICTIM);
@@ -175,7 +180,7 @@ impl OngoingFault {
 
     /// Checks that the broker reaches this state in Kafka, and keeps it until a minute after the
     /// cut.
-    pub(crate) async fn check_unchanged(&self, testbed: &Testbed, wanted: BrokerState) {
+    pub(crate) async fn check_unchanged(&self, testbed: &AutoTestbed, wanted: BrokerState) {
         let is_wanted = |status: &StatusView| {
             status
                 .brokers
@@ -202,7 +207,7 @@ impl OngoingFault {
     }
 
     /// Ends the faults and waits until the broker leads again. It must not need a restart.
-    pub(crate) async fn heal(self, testbed: &Testbed) {
+    pub(crate) async fn heal(self, testbed: &AutoTestbed) {
         for fault in &self.faults {
             testbed.cluster.heal(fault).unwrap();
         }
@@ -224,7 +229,7 @@ impl OngoingFault {
 }
 
 /// Waits until a node has recorded a successful plan about the victim, and returns it.
-pub(crate) async fn await_done(testbed: &Testbed, loaded: &LoadedTopic, id: u8) -> Intent {
+pub(crate) async fn await_done(testbed: &AutoTestbed, loaded: &LoadedTopic, id: u8) -> Intent {
     let began = clock::now();
     let about_victim = |intent: &Intent| -> bool {
         matches!(intent.plan.origin, Origin::Finding { broker, .. } if broker == VICTIM)
@@ -259,7 +264,7 @@ pub(crate) async fn await_done(testbed: &Testbed, loaded: &LoadedTopic, id: u8) 
 }
 
 /// Waits until the victim leads again. Its incident must be closed by a failback.
-async fn await_failback(testbed: &Testbed, loaded: &LoadedTopic) {
+async fn await_failback(testbed: &AutoTestbed, loaded: &LoadedTopic) {
     testbed.failed_back(loaded).await;
     let records = testbed.records(1, loaded).await;
     let closed = records.iter().any(|entry| {
@@ -283,7 +288,7 @@ fn stages(intent: &Intent) -> String {
 
 /// A broker stays behind a firewall for a minute. Tanist replaces it once, and then leaves it
 /// alone.
-pub(crate) async fn broker_behind_a_firewall_stays_replaced(testbed: &Testbed) {
+pub(crate) async fn broker_behind_a_firewall_stays_replaced(testbed: &AutoTestbed) {
     let ongoing = OngoingFault::with_cut_clients(testbed).await;
     ongoing.check_unchanged(testbed, BrokerState::Fenced).await;
     ongoing.heal(testbed).await;

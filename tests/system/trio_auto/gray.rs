@@ -13,7 +13,7 @@ use tanist_model::finding::FindingKind;
 use tanist_model::notification::Notification;
 use tanist_model::record::Body;
 
-use crate::testbed::{LoadedTopic, PARTITIONS, Testbed, VICTIM, intents, mode_auto, until};
+use crate::testbed::{AutoTestbed, LoadedTopic, PARTITIONS, VICTIM, intents, mode_auto, until};
 
 /// Kafka itself shrinks an ISR after 30 to 45 s.
 const BEFORE_KAFKA: Duration = Duration::from_secs(25);
@@ -24,7 +24,7 @@ pub(crate) const SEEN_TO_GROW: Duration = Duration::from_secs(11);
 pub(crate) const SEEN_AS_STEADY: Duration = Duration::from_secs(31);
 
 /// Starts a load on a topic whose leaders are spread, so that Tanist can compare the brokers.
-pub(crate) async fn spread_load(testbed: &Testbed, name: &str) -> LoadedTopic {
+pub(crate) async fn spread_load(testbed: &AutoTestbed, name: &str) -> LoadedTopic {
     let plan = TopicPlan::spread(
         name,
         usize::try_from(PARTITIONS).unwrap(),
@@ -33,12 +33,12 @@ pub(crate) async fn spread_load(testbed: &Testbed, name: &str) -> LoadedTopic {
     testbed.load_topic_as_planned(plan).await
 }
 
-async fn end(testbed: &Testbed, loaded: LoadedTopic) {
+async fn end(testbed: &AutoTestbed, loaded: LoadedTopic) {
     testbed.failed_back(&loaded).await;
     testbed.end(loaded).await;
 }
 
-pub(crate) fn inject(testbed: &Testbed, text: &str) -> (Fault, Instant) {
+pub(crate) fn inject(testbed: &AutoTestbed, text: &str) -> (Fault, Instant) {
     let fault = text.parse().unwrap();
     let at = testbed.cluster.inject(&fault).unwrap();
     (fault, at)
@@ -46,7 +46,10 @@ pub(crate) fn inject(testbed: &Testbed, text: &str) -> (Fault, Instant) {
 
 /// Also writes as a second producer. The only request of a single one may have reached a follower,
 /// which then seems to work.
-pub(crate) async fn cut_off_followers(testbed: &Testbed, loaded: &LoadedTopic) -> (Fault, Instant) {
+pub(crate) async fn cut_off_followers(
+    testbed: &AutoTestbed,
+    loaded: &LoadedTopic,
+) -> (Fault, Instant) {
     let (fault, at) = inject(testbed, "replication-freeze b1");
     for _ in 0..2 {
         testbed.serves(loaded, Acks::Leader, at).await;
@@ -56,7 +59,7 @@ pub(crate) async fn cut_off_followers(testbed: &Testbed, loaded: &LoadedTopic) -
 
 /// Checks that all findings of this case are about the victim, and of these kinds. The last kind
 /// must be among them.
-async fn has_found(testbed: &Testbed, loaded: &LoadedTopic, kinds: &[FindingKind]) {
+async fn has_found(testbed: &AutoTestbed, loaded: &LoadedTopic, kinds: &[FindingKind]) {
     let records = testbed.records(1, loaded).await;
     let found = records.iter().filter_map(|entry| match &entry.record.body {
         Body::IncidentOpened(found)
@@ -93,7 +96,7 @@ async fn has_found(testbed: &Testbed, loaded: &LoadedTopic, kinds: &[FindingKind
 }
 
 /// Checks that writes with acks=all work before Kafka would have helped, and that a plan has ended.
-async fn is_handled(testbed: &Testbed, loaded: &LoadedTopic, at: Instant) {
+async fn is_handled(testbed: &AutoTestbed, loaded: &LoadedTopic, at: Instant) {
     let took = testbed.serves(loaded, Acks::All, at).await;
     assert!(took < BEFORE_KAFKA, "{took:?}");
     testbed
@@ -105,13 +108,13 @@ async fn is_handled(testbed: &Testbed, loaded: &LoadedTopic, at: Instant) {
 
 /// Checks that Tanist takes its failback back while the followers are still cut off. These trios
 /// try it after a second. Then heals the fault, and returns the leadership as the ticket says.
-async fn fails_back_only_when_healed(testbed: &Testbed, fault: &Fault) {
+async fn fails_back_only_when_healed(testbed: &AutoTestbed, fault: &Fault) {
     await_failed_trial(testbed).await;
     testbed.cluster.heal(fault).unwrap();
     testbed.undo_all().await;
 }
 
-async fn await_failed_trial(testbed: &Testbed) {
+async fn await_failed_trial(testbed: &AutoTestbed) {
     let is_ticket = |alert: &Notification| {
         alert
             .details
@@ -125,14 +128,14 @@ async fn await_failed_trial(testbed: &Testbed) {
         .await;
 }
 
-async fn approve(testbed: &Testbed) {
+async fn approve(testbed: &AutoTestbed) {
     until("a plan to approve", async || {
         testbed.trio.approve_pending().await.unwrap().then_some(())
     })
     .await;
 }
 
-pub(crate) async fn leader_without_followers_is_replaced(testbed: &Testbed) {
+pub(crate) async fn leader_without_followers_is_replaced(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "cut-off").await;
     let (fault, at) = cut_off_followers(testbed, &loaded).await;
     is_handled(testbed, &loaded, at).await;
@@ -142,7 +145,7 @@ pub(crate) async fn leader_without_followers_is_replaced(testbed: &Testbed) {
 }
 
 /// The producers with acks=1 write only to the victim, so Tanist first sees them in its trial.
-pub(crate) async fn failed_trial_ends_early_and_reports_its_loss(testbed: &Testbed) {
+pub(crate) async fn failed_trial_ends_early_and_reports_its_loss(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("acks-one").await;
     let address = testbed.cluster.bootstrap(Listener::Clients)[0];
     let (kill, at) = inject(testbed, "kill b1");
@@ -185,7 +188,7 @@ pub(crate) async fn failed_trial_ends_early_and_reports_its_loss(testbed: &Testb
 
 /// The victim leads nothing and is in sync, so it has the best score. Only Tanist's memory speaks
 /// against it.
-pub(crate) async fn next_failover_spares_the_cut_off_broker(testbed: &Testbed) {
+pub(crate) async fn next_failover_spares_the_cut_off_broker(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "second-fault").await;
     let (cut, at) = cut_off_followers(testbed, &loaded).await;
     is_handled(testbed, &loaded, at).await;
@@ -210,7 +213,7 @@ pub(crate) async fn next_failover_spares_the_cut_off_broker(testbed: &Testbed) {
     end(testbed, loaded).await;
 }
 
-pub(crate) async fn follower_that_does_not_copy_leaves_the_isrs(testbed: &Testbed) {
+pub(crate) async fn follower_that_does_not_copy_leaves_the_isrs(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "slow-follower").await;
     let (fault, at) = inject(testbed, "fetch-freeze b1");
     is_handled(testbed, &loaded, at).await;
@@ -226,7 +229,7 @@ pub(crate) async fn follower_that_does_not_copy_leaves_the_isrs(testbed: &Testbe
 }
 
 /// The victim leads all partitions, so nothing shows whether its followers work.
-pub(crate) async fn without_other_traffic_a_person_decides(testbed: &Testbed) {
+pub(crate) async fn without_other_traffic_a_person_decides(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("no-proof").await;
     let (fault, at) = cut_off_followers(testbed, &loaded).await;
     approve(testbed).await;
@@ -236,7 +239,7 @@ pub(crate) async fn without_other_traffic_a_person_decides(testbed: &Testbed) {
     end(testbed, loaded).await;
 }
 
-pub(crate) async fn leader_without_clients_needs_a_person(testbed: &Testbed) {
+pub(crate) async fn leader_without_clients_needs_a_person(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "no-clients").await;
     tokio::time::sleep(SEEN_AS_STEADY).await;
     let (fault, at) = inject(testbed, "client-freeze b1 from clients");
@@ -249,7 +252,7 @@ pub(crate) async fn leader_without_clients_needs_a_person(testbed: &Testbed) {
     end(testbed, loaded).await;
 }
 
-pub(crate) async fn ticket_about_a_slow_broker_demotes_it(testbed: &Testbed) {
+pub(crate) async fn ticket_about_a_slow_broker_demotes_it(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "slow").await;
     let (fault, _) = inject(testbed, "client-delay b1 300ms");
     let status = testbed
@@ -309,11 +312,11 @@ pub(crate) fn with_isolation(cluster: &Cluster) -> TrioOptions {
     )
 }
 
-pub(crate) fn isolated(testbed: &Testbed) -> String {
+pub(crate) fn isolated(testbed: &AutoTestbed) -> String {
     fs::read_to_string(testbed.cluster.folder().join("isolated")).unwrap_or_default()
 }
 
-pub(crate) async fn stalled_disk_is_replaced_and_isolated(testbed: &Testbed) {
+pub(crate) async fn stalled_disk_is_replaced_and_isolated(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "disk").await;
     tokio::time::sleep(SEEN_TO_GROW).await;
     let (fault, at) = inject(testbed, "disk-freeze b1");
@@ -334,7 +337,7 @@ pub(crate) async fn stalled_disk_is_replaced_and_isolated(testbed: &Testbed) {
     end(testbed, loaded).await;
 }
 
-pub(crate) async fn only_a_long_hang_is_isolated(testbed: &Testbed) {
+pub(crate) async fn only_a_long_hang_is_isolated(testbed: &AutoTestbed) {
     let file = testbed.cluster.folder().join("isolated");
     fs::write(file, "earlier\n").unwrap();
     let refusal = async |broker: &str, exit_code| {

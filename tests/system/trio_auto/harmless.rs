@@ -17,20 +17,20 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::gray::{SEEN_AS_STEADY, isolated, spread_load};
-use crate::testbed::{LoadedTopic, PATIENCE, Testbed, VICTIM, until};
+use crate::testbed::{AutoTestbed, LoadedTopic, PATIENCE, VICTIM, until};
 
 /// Several times as long as the slowest finding takes, and as `isolate.after`.
 const LASTS: Duration = Duration::from_secs(40);
 
 /// Starts a load, and waits until the nodes know its traffic. Only then can they find every kind of
 /// gray failure.
-async fn known_load(testbed: &Testbed, name: &str) -> LoadedTopic {
+async fn known_load(testbed: &AutoTestbed, name: &str) -> LoadedTopic {
     let loaded = spread_load(testbed, name).await;
     sleep(SEEN_AS_STEADY).await;
     loaded
 }
 
-async fn nothing_was_done(testbed: &Testbed, loaded: LoadedTopic) {
+async fn nothing_was_done(testbed: &AutoTestbed, loaded: LoadedTopic) {
     testbed
         .cluster
         .await_in_sync(&loaded.topic.name, PATIENCE)
@@ -54,7 +54,7 @@ async fn nothing_was_done(testbed: &Testbed, loaded: LoadedTopic) {
 }
 
 /// Creates a topic, and writes to it as fast as the brokers can, until the tasks are dropped.
-async fn flood(testbed: &Testbed, plan: &TopicPlan) -> JoinSet<()> {
+async fn flood(testbed: &AutoTestbed, plan: &TopicPlan) -> JoinSet<()> {
     testbed.cluster.create_topic(plan).await.unwrap();
     let mut producers = JoinSet::new();
     for (partition, replicas) in (0..).zip(&plan.replicas) {
@@ -69,7 +69,7 @@ async fn flood(testbed: &Testbed, plan: &TopicPlan) -> JoinSet<()> {
     producers
 }
 
-pub(crate) async fn producers_stop(testbed: &Testbed) {
+pub(crate) async fn producers_stop(testbed: &AutoTestbed) {
     let mut loaded = known_load(testbed, "producers-stop").await;
     tokio::task::spawn_blocking(|| loaded.load.stop())
         .await
@@ -86,7 +86,7 @@ pub(crate) async fn producers_stop(testbed: &Testbed) {
 
 /// The broker serves its clients and is in every ISR. A short pause makes it miss metadata records,
 /// as a hung one would.
-pub(crate) async fn only_tanist_cannot_reach_a_broker(testbed: &Testbed) {
+pub(crate) async fn only_tanist_cannot_reach_a_broker(testbed: &AutoTestbed) {
     let loaded = known_load(testbed, "only-tanist").await;
     let cuts = NODE_IDS.map(|node| {
         format!("client-freeze b3 from tanist{node}")
@@ -113,7 +113,7 @@ pub(crate) async fn only_tanist_cannot_reach_a_broker(testbed: &Testbed) {
 }
 
 /// First only one broker has more producers than it can serve, then all of them.
-pub(crate) async fn brokers_are_saturated(testbed: &Testbed) {
+pub(crate) async fn brokers_are_saturated(testbed: &AutoTestbed) {
     let loaded = known_load(testbed, "saturated").await;
     let brokers = testbed.cluster.brokers();
     for plan in [
@@ -133,7 +133,7 @@ pub(crate) async fn brokers_are_saturated(testbed: &Testbed) {
 
 /// Another tool moves a replica and the leader of every partition of a large topic at once, without
 /// a throttle.
-pub(crate) async fn everything_is_reassigned(testbed: &Testbed) {
+pub(crate) async fn everything_is_reassigned(testbed: &AutoTestbed) {
     let mut plan = TopicPlan::spread("moved", 48, &testbed.cluster.brokers());
     plan.replicas
         .iter_mut()
@@ -184,7 +184,7 @@ pub(crate) async fn everything_is_reassigned(testbed: &Testbed) {
 
 /// All nodes get the CPU only now and then, as in a container with a low limit. The longest stop
 /// exceeds `isolate.after`.
-pub(crate) async fn nodes_are_starved(testbed: &Testbed) {
+pub(crate) async fn nodes_are_starved(testbed: &AutoTestbed) {
     let loaded = known_load(testbed, "starved").await;
     let signal = |signal| NODE_IDS.map(|node| testbed.trio.signal(node, signal).unwrap());
     for (stop_ms, run_ms, times) in [
@@ -206,7 +206,7 @@ pub(crate) async fn nodes_are_starved(testbed: &Testbed) {
 
 /// Each broker pauses twice for 2 s, as for a long garbage collection. The case `isolate` has a
 /// pause that costs the leadership.
-pub(crate) async fn brokers_pause(testbed: &Testbed) {
+pub(crate) async fn brokers_pause(testbed: &AutoTestbed) {
     let loaded = known_load(testbed, "pauses").await;
     for broker in [1, 1, 2, 3, 2, 3].map(BrokerId) {
         testbed.cluster.inject(&Fault::hang(broker)).unwrap();
@@ -218,7 +218,7 @@ pub(crate) async fn brokers_pause(testbed: &Testbed) {
 }
 
 /// Another tool restarts the brokers, and tells Tanist nothing.
-pub(crate) async fn brokers_are_restarted(testbed: &Testbed) {
+pub(crate) async fn brokers_are_restarted(testbed: &AutoTestbed) {
     let loaded = known_load(testbed, "rolling").await;
     for broker in testbed.cluster.brokers() {
         let fault = Fault::at(FaultKind::Terminate, broker);

@@ -6,17 +6,17 @@ use tanist_lab::{BrokerId, Fault};
 use tanist_model::record::OutcomeStatus;
 
 use crate::gray::{SEEN_TO_GROW, spread_load};
-use crate::testbed::{LoadedTopic, Testbed, intents};
+use crate::testbed::{AutoTestbed, LoadedTopic, intents};
 
-pub(crate) async fn b2_lags_so_b3_leads_everything(testbed: &Testbed) {
+pub(crate) async fn b2_lags_so_b3_leads_everything(testbed: &AutoTestbed) {
     other_follower_leads(testbed, BrokerId(2)).await;
 }
 
-pub(crate) async fn b3_lags_so_b2_leads_everything(testbed: &Testbed) {
+pub(crate) async fn b3_lags_so_b2_leads_everything(testbed: &AutoTestbed) {
     other_follower_leads(testbed, BrokerId(3)).await;
 }
 
-async fn other_follower_leads(testbed: &Testbed, slow: BrokerId) {
+async fn other_follower_leads(testbed: &AutoTestbed, slow: BrokerId) {
     let (loaded, load) = start(testbed, &format!("{slow}-lags"), Traffic::FOR_LAG).await;
     let copied = load
         .kill_leader_ahead_of(&testbed.cluster, slow)
@@ -37,7 +37,7 @@ async fn other_follower_leads(testbed: &Testbed, slow: BrokerId) {
 }
 
 /// Log ends that were read at different times differ by whole batches here.
-pub(crate) async fn healthy_followers_share_bursty_partitions(testbed: &Testbed) {
+pub(crate) async fn healthy_followers_share_bursty_partitions(testbed: &AutoTestbed) {
     let (loaded, load) = start(testbed, "bursts", Traffic::bursty(2_000, 1_000)).await;
     testbed
         .cluster
@@ -55,7 +55,7 @@ pub(crate) async fn healthy_followers_share_bursty_partitions(testbed: &Testbed)
 }
 
 /// Starts clients with acks=all on one topic and with acks=1 on another.
-async fn start(testbed: &Testbed, name: &str, traffic: Traffic) -> (LoadedTopic, BatchLoad) {
+async fn start(testbed: &AutoTestbed, name: &str, traffic: Traffic) -> (LoadedTopic, BatchLoad) {
     let load = BatchLoad::start(&testbed.cluster, &format!("{name}-acks-1"), traffic)
         .await
         .unwrap();
@@ -66,7 +66,7 @@ async fn start(testbed: &Testbed, name: &str, traffic: Traffic) -> (LoadedTopic,
 
 /// Waits for Tanist's plan, because Kafka alone would share the partitions too.
 async fn await_failover(
-    testbed: &Testbed,
+    testbed: &AutoTestbed,
     loaded: &LoadedTopic,
     load: BatchLoad,
 ) -> Vec<SurvivingLog> {
@@ -91,7 +91,7 @@ async fn await_failover(
     logs
 }
 
-async fn end(testbed: &Testbed, loaded: LoadedTopic) {
+async fn end(testbed: &AutoTestbed, loaded: LoadedTopic) {
     testbed
         .cluster
         .heal(&Fault::kill(BatchLoad::LEADER))

@@ -27,7 +27,7 @@ use tanist_model::ids::Offset;
 use tanist_model::snapshot::MissingData;
 
 use crate::acls::{allow, create_acls};
-use crate::testbed::{PATIENCE, Testbed, until};
+use crate::testbed::{AutoTestbed, PATIENCE, until};
 
 const B1: BrokerId = BrokerId(1);
 const B2: BrokerId = BrokerId(2);
@@ -76,15 +76,15 @@ pub(crate) fn cluster(kafka: &str) -> ClusterOptions {
     }
 }
 
-pub(crate) async fn best_copies_lead_on_kafka_4(testbed: &Testbed) {
+pub(crate) async fn best_copies_lead_on_kafka_4(testbed: &AutoTestbed) {
     check_recoveries(testbed, MissingCopy::Unregistered).await;
 }
 
-pub(crate) async fn best_copies_lead_on_kafka_3(testbed: &Testbed) {
+pub(crate) async fn best_copies_lead_on_kafka_3(testbed: &AutoTestbed) {
     check_recoveries(testbed, MissingCopy::DownOrUnregistered).await;
 }
 
-pub(crate) async fn thousand_partitions_are_planned_in_time(testbed: &Testbed) {
+pub(crate) async fn thousand_partitions_are_planned_in_time(testbed: &AutoTestbed) {
     let cluster = &testbed.cluster;
     let count = MANY_PARTITIONS;
     let topic = TopicPlan::led_by(ORDERS, B1, count, &[B1, B2, B3]);
@@ -137,7 +137,7 @@ pub(crate) async fn thousand_partitions_are_planned_in_time(testbed: &Testbed) {
 }
 
 /// The leader that Tanist has elected dies last, while the failback to b1 is still open.
-pub(crate) async fn recovery_follows_a_failover(testbed: &Testbed) {
+pub(crate) async fn recovery_follows_a_failover(testbed: &AutoTestbed) {
     let cluster = &testbed.cluster;
     create_topic(cluster, ORDERS, &[B1, B2, B3], 2).await;
     write(&producer(cluster, "all"), ORDERS, 0..1_000).await;
@@ -184,7 +184,7 @@ pub(crate) async fn recovery_follows_a_failover(testbed: &Testbed) {
 }
 
 /// b1 has the only complete copy and answers, but is cut off from the controllers.
-pub(crate) async fn fenced_broker_that_answers_keeps_its_copy(testbed: &Testbed) {
+pub(crate) async fn fenced_broker_that_answers_keeps_its_copy(testbed: &AutoTestbed) {
     let cluster = &testbed.cluster;
     create_topic(cluster, ORDERS, &[B1, B2], 1).await;
     await_known_topics(testbed).await;
@@ -220,7 +220,7 @@ pub(crate) async fn fenced_broker_that_answers_keeps_its_copy(testbed: &Testbed)
 }
 
 /// `unregistered` is what this release of Kafka reveals about an unregistered broker.
-async fn check_recoveries(testbed: &Testbed, unregistered: MissingCopy) {
+async fn check_recoveries(testbed: &AutoTestbed, unregistered: MissingCopy) {
     let cluster = &testbed.cluster;
     create_topics(cluster).await;
     pause_when_topics_are_known(testbed).await;
@@ -261,7 +261,7 @@ async fn check_recoveries(testbed: &Testbed, unregistered: MissingCopy) {
     testbed.verified().await;
 }
 
-async fn better_copy_voids_the_approval(testbed: &Testbed, old: ChangeId) {
+async fn better_copy_voids_the_approval(testbed: &AutoTestbed, old: ChangeId) {
     await_plan(testbed, EARLY, |view| copy_count(view) == 2).await;
     let new = change(testbed, &["approve", &old.to_string()]).await;
     let id = waiting_id(&new);
@@ -273,7 +273,7 @@ async fn better_copy_voids_the_approval(testbed: &Testbed, old: ChangeId) {
     recover_without_loss(testbed, id, EARLY).await;
 }
 
-async fn newer_epoch_beats_longer_log(testbed: &Testbed) {
+async fn newer_epoch_beats_longer_log(testbed: &AutoTestbed) {
     let (id, recovery) = request(testbed, DIVERGED, 2).await;
     assert_only_b3_is_complete(&recovery);
     let log_ends: Vec<u64> = recovery
@@ -286,7 +286,7 @@ async fn newer_epoch_beats_longer_log(testbed: &Testbed) {
 }
 
 /// Tanist may have missed the last 500 records, which b1 took just before it died.
-async fn stated_loss_is_a_lower_limit(testbed: &Testbed) {
+async fn stated_loss_is_a_lower_limit(testbed: &AutoTestbed) {
     let (id, recovery) = request(testbed, MIN_ISR_1, 1).await;
     assert!(
         matches!(recovery.best.loss, Loss::AtLeast(4_000..=4_500)),
@@ -312,7 +312,7 @@ async fn stated_loss_is_a_lower_limit(testbed: &Testbed) {
     .await;
 }
 
-async fn printed_commands_abort_the_open_transaction(testbed: &Testbed) {
+async fn printed_commands_abort_the_open_transaction(testbed: &AutoTestbed) {
     let (id, recovery) = request(testbed, PAYMENTS, 2).await;
     let open: Vec<_> = recovery
         .copies()
@@ -380,7 +380,7 @@ async fn run_transactions_tool(cluster: &Cluster, printed: &str) -> String {
     text
 }
 
-async fn group_keeps_its_position(testbed: &Testbed) {
+async fn group_keeps_its_position(testbed: &AutoTestbed) {
     let (id, recovery) = request(testbed, OFFSETS, 2).await;
     assert_eq!(losses(&recovery)[0], (B3, Loss::Nothing), "{recovery:#?}");
     approve(testbed, id).await;
@@ -400,7 +400,7 @@ async fn group_keeps_its_position(testbed: &Testbed) {
     .await;
 }
 
-async fn plan_needs_the_right_to_read(testbed: &Testbed) {
+async fn plan_needs_the_right_to_read(testbed: &AutoTestbed) {
     await_refusal(
         testbed,
         &["recover", "--topic", SECRET, "--dry-run"],
@@ -419,7 +419,7 @@ async fn plan_needs_the_right_to_read(testbed: &Testbed) {
     recover_without_loss(testbed, id, SECRET).await;
 }
 
-async fn unregistered_broker_loses_its_replica(testbed: &Testbed, expected: MissingCopy) {
+async fn unregistered_broker_loses_its_replica(testbed: &AutoTestbed, expected: MissingCopy) {
     let cluster = &testbed.cluster;
     assert_untouched(cluster, LATE).await;
     let admin = cluster.admin_client().await.unwrap();
@@ -478,7 +478,7 @@ async fn allow_on_secret(cluster: &Cluster, operations: &[i8]) {
     create_acls(address, acls).await;
 }
 
-async fn await_known_topics(testbed: &Testbed) {
+async fn await_known_topics(testbed: &AutoTestbed) {
     let topics = testbed.cluster.topics().await.unwrap();
     let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     testbed
@@ -497,7 +497,7 @@ async fn await_known_topics(testbed: &Testbed) {
         .await;
 }
 
-async fn pause_when_topics_are_known(testbed: &Testbed) {
+async fn pause_when_topics_are_known(testbed: &AutoTestbed) {
     await_known_topics(testbed).await;
     testbed
         .says(&["pause", "--reason", "keep the order of the replicas"])
@@ -648,7 +648,11 @@ fn position(topic: &str, offset: i64) -> TopicPartitionList {
 }
 
 /// Requests the recovery of a topic with one partition, once Tanist has read this many copies.
-async fn request(testbed: &Testbed, topic: &str, copies: usize) -> (ChangeId, PartitionRecovery) {
+async fn request(
+    testbed: &AutoTestbed,
+    topic: &str,
+    copies: usize,
+) -> (ChangeId, PartitionRecovery) {
     await_plan(testbed, topic, |view| copy_count(view) == copies).await;
     let view = change(testbed, &["recover", "--topic", topic, "--partition", "0"]).await;
     let id = waiting_id(&view);
@@ -670,14 +674,14 @@ fn waiting_id(view: &ChangeView) -> ChangeId {
 }
 
 /// Returns the time at which the command was started.
-async fn approve(testbed: &Testbed, id: ChangeId) -> Instant {
+async fn approve(testbed: &AutoTestbed, id: ChangeId) -> Instant {
     let approved_at = clock::now();
     let view = change(testbed, &["approve", &id.to_string()]).await;
     assert_eq!(view.summary.id, Some(id), "the plan was replaced");
     approved_at
 }
 
-async fn await_done(testbed: &Testbed, id: ChangeId) {
+async fn await_done(testbed: &AutoTestbed, id: ChangeId) {
     await_answer(
         testbed,
         &["change", "list"],
@@ -693,7 +697,7 @@ async fn await_done(testbed: &Testbed, id: ChangeId) {
 }
 
 /// Approves a recovery, and waits until the topic accepts writes with this leader.
-async fn recover(testbed: &Testbed, id: ChangeId, topic: &str, leader: BrokerId) {
+async fn recover(testbed: &AutoTestbed, id: ChangeId, topic: &str, leader: BrokerId) {
     let approved_at = approve(testbed, id).await;
     let ((), pause) = tokio::join!(
         await_done(testbed, id),
@@ -704,7 +708,7 @@ async fn recover(testbed: &Testbed, id: ChangeId, topic: &str, leader: BrokerId)
     await_leader(&testbed.cluster, topic, leader).await;
 }
 
-async fn recover_without_loss(testbed: &Testbed, id: ChangeId, topic: &str) {
+async fn recover_without_loss(testbed: &AutoTestbed, id: ChangeId, topic: &str) {
     recover(testbed, id, topic, B3).await;
     assert_lost(&testbed.cluster, topic, 0..5_000, 0).await;
 }
@@ -809,13 +813,13 @@ fn copy_count(view: &ChangeView) -> usize {
         .sum()
 }
 
-async fn await_plan(testbed: &Testbed, topic: &str, holds: impl Fn(&ChangeView) -> bool) {
+async fn await_plan(testbed: &AutoTestbed, topic: &str, holds: impl Fn(&ChangeView) -> bool) {
     let command = ["recover", "--topic", topic, "--dry-run"];
     await_answer(testbed, &command, "/change", holds).await;
 }
 
 async fn await_refusal(
-    testbed: &Testbed,
+    testbed: &AutoTestbed,
     command: &[&str],
     holds: impl Fn(&ChangeRefusal) -> bool,
 ) {
@@ -826,7 +830,7 @@ async fn await_refusal(
 /// Repeats a command until the part of its answer at a JSON pointer meets a condition, on all
 /// nodes. Each of them reads the copies at its own time.
 async fn await_answer<T: DeserializeOwned>(
-    testbed: &Testbed,
+    testbed: &AutoTestbed,
     command: &[&str],
     pointer: &str,
     holds: impl Fn(&T) -> bool,
@@ -851,20 +855,20 @@ async fn await_answer<T: DeserializeOwned>(
 }
 
 /// Runs a command once, and returns the change that it shows.
-async fn change(testbed: &Testbed, command: &[&str]) -> ChangeView {
+async fn change(testbed: &AutoTestbed, command: &[&str]) -> ChangeView {
     let mut answer = ask(testbed, 1, command).await;
     serde_json::from_value(answer["change"].take())
         .unwrap_or_else(|error| panic!("{command:?}: {error}: {answer}"))
 }
 
-async fn ask(testbed: &Testbed, node: u8, command: &[&str]) -> serde_json::Value {
+async fn ask(testbed: &AutoTestbed, node: u8, command: &[&str]) -> serde_json::Value {
     let arguments = [command, &["-o", "json"]].concat();
     let output = testbed.trio.run_command(node, &arguments).await.unwrap();
     output.json().unwrap()
 }
 
 /// Prints what a person would see, and returns the standard output.
-async fn show(testbed: &Testbed, command: &[&str]) -> String {
+async fn show(testbed: &AutoTestbed, command: &[&str]) -> String {
     let output = testbed.trio.run_command(1, command).await.unwrap();
     println!(
         "$ tanist {}\n{}{}",

@@ -20,7 +20,7 @@ use tanist_model::plan::Action;
 use tanist_model::record::{Body, StepStatus};
 
 use crate::replicas::{Replicas, await_no_open_request, await_replicas, replicas};
-use crate::testbed::{LoadedTopic, PATIENCE, Testbed, VICTIM, intents, until};
+use crate::testbed::{AutoTestbed, LoadedTopic, PATIENCE, VICTIM, intents, until};
 
 const ROUNDS: usize = 10;
 
@@ -44,11 +44,11 @@ enum Connection {
     TimesOut,
 }
 
-pub(crate) async fn cut_off_broker_costs_no_replica(testbed: &Testbed) {
+pub(crate) async fn cut_off_broker_costs_no_replica(testbed: &AutoTestbed) {
     kill_during_cut(testbed, "late", BrokerId(2), UNTIL_FENCED).await;
 }
 
-pub(crate) async fn cuts_of_any_length_cost_no_replica(testbed: &Testbed) {
+pub(crate) async fn cuts_of_any_length_cost_no_replica(testbed: &AutoTestbed) {
     for cut_for in [SHORT, UNTIL_FENCED, LONG] {
         for (round, cut_off) in (1..=ROUNDS).zip([BrokerId(2), BrokerId(3)].into_iter().cycle()) {
             kill_during_cut(
@@ -62,7 +62,7 @@ pub(crate) async fn cuts_of_any_length_cost_no_replica(testbed: &Testbed) {
     }
 }
 
-pub(crate) async fn race_with_a_frozen_broker_is_repaired(testbed: &Testbed) {
+pub(crate) async fn race_with_a_frozen_broker_is_repaired(testbed: &AutoTestbed) {
     for round in 1..=ROUNDS {
         force_race(
             testbed,
@@ -73,11 +73,11 @@ pub(crate) async fn race_with_a_frozen_broker_is_repaired(testbed: &Testbed) {
     }
 }
 
-pub(crate) async fn race_with_a_reset_connection_is_repaired(testbed: &Testbed) {
+pub(crate) async fn race_with_a_reset_connection_is_repaired(testbed: &AutoTestbed) {
     force_race(testbed, "late-reset", Connection::IsReset).await;
 }
 
-pub(crate) async fn race_behind_haproxy_is_repaired(testbed: &Testbed) {
+pub(crate) async fn race_behind_haproxy_is_repaired(testbed: &AutoTestbed) {
     force_race(testbed, "late-haproxy", Connection::TimesOut).await;
 }
 
@@ -94,7 +94,7 @@ pub(crate) fn cluster_with_short_idle_timeout() -> ClusterOptions {
 
 /// Restarts the nodes, so that each round begins like the first. After three pauses, they would not
 /// call a broker healthy for ten minutes.
-pub(crate) async fn forget_pauses(testbed: &Testbed) {
+pub(crate) async fn forget_pauses(testbed: &AutoTestbed) {
     for node in NODE_IDS {
         testbed.trio.kill_node(node).unwrap();
         testbed.trio.start_node(node).unwrap();
@@ -104,7 +104,7 @@ pub(crate) async fn forget_pauses(testbed: &Testbed) {
 
 /// Kills the leader of all partitions at the moment at which another broker is cut off from the
 /// controllers.
-async fn kill_during_cut(testbed: &Testbed, name: &str, cut_off: BrokerId, cut_for: Duration) {
+async fn kill_during_cut(testbed: &AutoTestbed, name: &str, cut_off: BrokerId, cut_for: Duration) {
     let loaded = testbed.load_topic(name).await;
     let cut = Fault::at(FaultKind::ControllerCut, cut_off);
     let kill = Fault::kill(VICTIM);
@@ -143,7 +143,7 @@ async fn kill_during_cut(testbed: &Testbed, name: &str, cut_off: BrokerId, cut_f
 /// Forces the race that can cost the victim its replicas (docs/internals/lab-notes.md), and prints
 /// how many it has cost. Tanist must report them and bring them back. No record and no other
 /// replica may be lost.
-async fn force_race(testbed: &Testbed, name: &str, connection: Connection) {
+async fn force_race(testbed: &AutoTestbed, name: &str, connection: Connection) {
     let loaded = testbed.load_topic(name).await;
     let before = replicas(&testbed.cluster.topics().await.unwrap());
 
@@ -205,7 +205,7 @@ async fn force_race(testbed: &Testbed, name: &str, connection: Connection) {
 /// Kills the victim, and freezes another broker after it has passed Tanist's checks and before it
 /// reads the request. That broker continues when Kafka has taken it out of the ISRs, so the request
 /// begins to remove the replicas of the victim. Returns that broker.
-async fn freeze_with_request(testbed: &Testbed, connection: Connection) -> BrokerId {
+async fn freeze_with_request(testbed: &AutoTestbed, connection: Connection) -> BrokerId {
     let cluster = &testbed.cluster;
     let hold = |holds| NODE_IDS.map(|node| cluster.hold_reassignments(NodeId(node.into()), holds));
 
@@ -247,7 +247,7 @@ async fn freeze_with_request(testbed: &Testbed, connection: Connection) -> Broke
 
 /// Returns all replicas once `holder` is in sync again, which completes each removal that was not
 /// cancelled.
-async fn await_end_of_race(testbed: &Testbed, holder: BrokerId) -> Replicas {
+async fn await_end_of_race(testbed: &AutoTestbed, holder: BrokerId) -> Replicas {
     until("the frozen broker to be in sync again", async || {
         let topics = testbed.cluster.topics().await.ok()?;
         // Metadata with the victim in an ISR is from before the freeze.
@@ -262,7 +262,7 @@ async fn await_end_of_race(testbed: &Testbed, holder: BrokerId) -> Replicas {
     .await
 }
 
-async fn await_alert_about_loss(testbed: &Testbed) {
+async fn await_alert_about_loss(testbed: &AutoTestbed) {
     let key = format!("lost-replicas-{VICTIM}");
     let began = clock::now();
     testbed
@@ -277,7 +277,7 @@ async fn await_alert_about_loss(testbed: &Testbed) {
     println!("{key} after {:?}", began.elapsed());
 }
 
-fn has_stray_folder(testbed: &Testbed, topic: &str, index: i32) -> bool {
+fn has_stray_folder(testbed: &AutoTestbed, topic: &str, index: i32) -> bool {
     let log_dir = format!("node-{}/disk/data-1", VICTIM.0);
     fs::read_dir(testbed.cluster.folder().join(log_dir))
         .unwrap()
@@ -287,7 +287,7 @@ fn has_stray_folder(testbed: &Testbed, topic: &str, index: i32) -> bool {
 
 /// The metadata cannot always be read during the faults. A loss at such a time would still need a
 /// change.
-async fn assert_no_repair(testbed: &Testbed, loaded: &LoadedTopic) {
+async fn assert_no_repair(testbed: &AutoTestbed, loaded: &LoadedTopic) {
     let records = testbed.records(1, loaded).await;
     let repair = records
         .iter()
@@ -298,7 +298,7 @@ async fn assert_no_repair(testbed: &Testbed, loaded: &LoadedTopic) {
     );
 }
 
-async fn await_late_answer(testbed: &Testbed, loaded: &LoadedTopic) {
+async fn await_late_answer(testbed: &AutoTestbed, loaded: &LoadedTopic) {
     let has_ended = |records: &[AuditEntry]| {
         records
             .iter()
@@ -312,7 +312,7 @@ async fn await_late_answer(testbed: &Testbed, loaded: &LoadedTopic) {
 
 /// Plays faults, which must all end, and waits until everything is as before. Panics as soon as a
 /// partition lacks a replica.
-async fn keeps_replicas(testbed: &Testbed, faults: impl Future<Output = ()>) {
+async fn keeps_replicas(testbed: &AutoTestbed, faults: impl Future<Output = ()>) {
     let before = replicas(&testbed.cluster.topics().await.unwrap());
     let recovery = async {
         faults.await;
@@ -331,7 +331,7 @@ async fn keeps_replicas(testbed: &Testbed, faults: impl Future<Output = ()>) {
     }
 }
 
-async fn watch_replicas(testbed: &Testbed, before: &Replicas) -> Infallible {
+async fn watch_replicas(testbed: &AutoTestbed, before: &Replicas) -> Infallible {
     let began = clock::now();
     loop {
         let now = replicas(&testbed.cluster.topics().await.unwrap_or_default());

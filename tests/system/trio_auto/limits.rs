@@ -10,7 +10,7 @@ use tanist_model::ids::{NodeId, PartitionId, TopicId};
 use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::observation::Reachability;
 
-use crate::testbed::{LoadedTopic, PARTITIONS, PATIENCE, Testbed, VICTIM, intents, until};
+use crate::testbed::{AutoTestbed, LoadedTopic, PARTITIONS, PATIENCE, VICTIM, intents, until};
 
 /// The node that is cut off from brokers.
 const ISOLATED_NODE: NodeId = NodeId(2);
@@ -22,7 +22,7 @@ const SEES_AGAIN_WITHIN: Duration = Duration::from_secs(15);
 /// Several times longer than a majority needs for a failover.
 const LONG_ENOUGH: Duration = Duration::from_secs(4);
 
-pub(crate) async fn failure_seen_by_one_node_is_ignored(testbed: &Testbed) {
+pub(crate) async fn failure_seen_by_one_node_is_ignored(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("one-view").await;
     for faults in [
         &["client-cut b1 from tanist2"][..],
@@ -100,7 +100,7 @@ pub(crate) async fn failure_seen_by_one_node_is_ignored(testbed: &Testbed) {
 }
 
 /// Checks that a node without any connection to Kafka says so, and what to check.
-async fn probe_error_is_reported(testbed: &Testbed) {
+async fn probe_error_is_reported(testbed: &AutoTestbed) {
     let output = until("node 2 to report that it cannot reach Kafka", async || {
         let output = testbed.trio.run_command(2, &["status"]).await.ok()?;
         output.stdout.contains(UNSEEN).then_some(output)
@@ -122,7 +122,7 @@ async fn probe_error_is_reported(testbed: &Testbed) {
 
 /// Tanist only reports a broker without controllers, and an unregistered broker that is still
 /// running.
-pub(crate) async fn warnings_are_reported_without_action(testbed: &Testbed) {
+pub(crate) async fn warnings_are_reported_without_action(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("warned").await;
     let admin = testbed.cluster.admin_client().await.unwrap();
     let fault: Fault = "controller-freeze b1".parse().unwrap();
@@ -158,7 +158,7 @@ pub(crate) async fn warnings_are_reported_without_action(testbed: &Testbed) {
     testbed.end(loaded).await;
 }
 
-async fn await_alert(testbed: &Testbed, title: &str) {
+async fn await_alert(testbed: &AutoTestbed, title: &str) {
     let awaited = format!("the alert {title:?}");
     testbed
         .await_status(&awaited, |status| {
@@ -167,7 +167,7 @@ async fn await_alert(testbed: &Testbed, title: &str) {
         .await;
 }
 
-pub(crate) async fn two_dead_brokers_of_three_need_a_person(testbed: &Testbed) {
+pub(crate) async fn two_dead_brokers_of_three_need_a_person(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("two-dead").await;
     let fault: Fault = "kill b1,b2".parse().unwrap();
     testbed.cluster.inject(&fault).unwrap();
@@ -210,7 +210,7 @@ pub(crate) async fn two_dead_brokers_of_three_need_a_person(testbed: &Testbed) {
     testbed.end(loaded).await;
 }
 
-pub(crate) async fn topics_with_little_redundancy_lose_nothing(testbed: &Testbed) {
+pub(crate) async fn topics_with_little_redundancy_lose_nothing(testbed: &AutoTestbed) {
     let partitions = usize::try_from(PARTITIONS).unwrap();
     let min_isr = ("min.insync.replicas".to_owned(), "1".to_owned());
     let brokers = testbed.cluster.brokers();
@@ -254,7 +254,7 @@ pub(crate) async fn topics_with_little_redundancy_lose_nothing(testbed: &Testbed
 
 /// With several log directories, Kafka's controllers do not know at first where the replicas of a
 /// new topic are. The request that takes a broker out of the ISR would halt the controllers then.
-pub(crate) async fn failure_right_after_a_topic_was_created(testbed: &Testbed) {
+pub(crate) async fn failure_right_after_a_topic_was_created(testbed: &AutoTestbed) {
     let brokers = testbed.cluster.brokers();
     let topic = testbed
         .cluster

@@ -6,10 +6,10 @@ use tanist::adapters::clock;
 use tanist_lab::{Fault, TopicPlan};
 use tanist_model::notification::{AlertLevel, Notification};
 
-use crate::testbed::{PATIENCE, Testbed, VICTIM};
+use crate::testbed::{AutoTestbed, PATIENCE, VICTIM};
 
 /// The directory has replicas with copies on other brokers, and replicas without.
-pub(crate) async fn failed_directory_is_named_until_it_is_repaired(testbed: &Testbed) {
+pub(crate) async fn failed_directory_is_named_until_it_is_repaired(testbed: &AutoTestbed) {
     let cluster = &testbed.cluster;
     let plans = [
         TopicPlan::led_by("copied", VICTIM, 6, &cluster.brokers()),

@@ -16,7 +16,7 @@ use tanist_model::timeouts;
 
 use crate::late_requests::forget_pauses;
 use crate::replicas::{await_replicas, replicas};
-use crate::testbed::{PATIENCE, Testbed, mode_auto, until};
+use crate::testbed::{AutoTestbed, PATIENCE, mode_auto, until};
 
 /// The longest pauses with the recommended settings. Commits only have to work again.
 const GOALS: [(Activity, Duration); 3] = [
@@ -53,25 +53,25 @@ enum Victim {
     Leads,
 }
 
-pub(crate) async fn host_without_active_controller_meets_the_goals(testbed: &Testbed) {
+pub(crate) async fn host_without_active_controller_meets_the_goals(testbed: &AutoTestbed) {
     check_recommended_settings(testbed, "host", Victim::Follows).await;
 }
 
-pub(crate) async fn host_with_controller_and_leader_meets_the_goals(testbed: &Testbed) {
+pub(crate) async fn host_with_controller_and_leader_meets_the_goals(testbed: &AutoTestbed) {
     check_recommended_settings(testbed, "leading-host", Victim::Leads).await;
 }
 
-pub(crate) async fn whole_zone_meets_the_goals(testbed: &Testbed) {
+pub(crate) async fn whole_zone_meets_the_goals(testbed: &AutoTestbed) {
     check_recommended_settings(testbed, "zone", Victim::Leads).await;
 }
 
 /// Without the script, these clients wait for a minute.
-pub(crate) async fn example_script_frees_default_clients(testbed: &Testbed) {
+pub(crate) async fn example_script_frees_default_clients(testbed: &AutoTestbed) {
     let pauses = lose_host(testbed, "reset-clients", Victim::Follows, &[]).await;
     assert_goals(&pauses, |_| ISOLATE_AFTER);
 }
 
-async fn check_recommended_settings(testbed: &Testbed, name: &str, victim: Victim) {
+async fn check_recommended_settings(testbed: &AutoTestbed, name: &str, victim: Victim) {
     let earlier = marker_timeouts(&testbed.cluster);
     let pauses = lose_host(testbed, name, victim, timeouts::LIBRDKAFKA).await;
     let stuck_markers = marker_timeouts(&testbed.cluster) - earlier;
@@ -163,7 +163,7 @@ pub(crate) fn with_example_script(cluster: &Cluster) -> TrioOptions {
 /// Loses and repairs a host, and checks that no record or replica is missing afterwards. Returns
 /// the pauses until the repair.
 async fn lose_host(
-    testbed: &Testbed,
+    testbed: &AutoTestbed,
     name: &str,
     victim: Victim,
     client_settings: &[(&str, u32)],
@@ -237,7 +237,7 @@ async fn start_clients(cluster: &Cluster, topic: &str, settings: &[(&str, u32)])
 
 /// Returns the host to lose. Restarts Tanist's leader until there is such a host, because an
 /// election cannot be controlled.
-async fn prepare_victim(testbed: &Testbed, victim: Victim) -> Host {
+async fn prepare_victim(testbed: &AutoTestbed, victim: Victim) -> Host {
     let trio = &testbed.trio;
     for _ in 0..ELECTIONS_MAX {
         if find_victim(testbed, victim).await.is_some() {
@@ -260,7 +260,7 @@ async fn prepare_victim(testbed: &Testbed, victim: Victim) -> Host {
     panic!("the node next to the active controller has lost {ELECTIONS_MAX} elections");
 }
 
-async fn find_victim(testbed: &Testbed, victim: Victim) -> Option<Host> {
+async fn find_victim(testbed: &AutoTestbed, victim: Victim) -> Option<Host> {
     let controller = Host::of_controller(testbed.cluster.active_controller().await.unwrap());
     let leader = Host(testbed.trio.await_leader(PATIENCE).await.unwrap());
     match victim {

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::faults::{BEFORE_KAFKA, KILL_WITHIN, await_done, killed_leader_is_replaced};
 use crate::gray::SEEN_AS_STEADY;
-use crate::testbed::{PATIENCE, Testbed, VICTIM, intents, until};
+use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, intents, until};
 
 /// The partitions must stand still for 5 s. Kafka alone never replaces this leader.
 const OLD_TARGET_WITHIN: Duration = Duration::from_secs(15);
@@ -24,7 +24,7 @@ pub(crate) fn cluster() -> ClusterOptions {
     }
 }
 
-pub(crate) async fn crash_is_found(testbed: &Testbed) {
+pub(crate) async fn crash_is_found(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("proxy-kill").await;
     let intent = killed_leader_is_replaced(testbed, &loaded, KILL_WITHIN).await;
 
@@ -39,7 +39,7 @@ pub(crate) async fn crash_is_found(testbed: &Testbed) {
     testbed.end(loaded).await;
 }
 
-pub(crate) async fn crash_is_found_while_the_proxy_retries(testbed: &Testbed) {
+pub(crate) async fn crash_is_found_while_the_proxy_retries(testbed: &AutoTestbed) {
     let usual = HaproxyOptions::default();
     let patient = HaproxyOptions {
         retries: 3,
@@ -56,7 +56,7 @@ pub(crate) async fn crash_is_found_while_the_proxy_retries(testbed: &Testbed) {
     testbed.end(loaded).await;
 }
 
-pub(crate) async fn old_target_gets_only_an_election(testbed: &Testbed) {
+pub(crate) async fn old_target_gets_only_an_election(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("old-target").await;
     sleep(SEEN_AS_STEADY).await;
 
@@ -77,7 +77,7 @@ pub(crate) async fn old_target_gets_only_an_election(testbed: &Testbed) {
     testbed.end(loaded).await;
 }
 
-pub(crate) async fn reloads_move_nothing(testbed: &Testbed) {
+pub(crate) async fn reloads_move_nothing(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("reloads").await;
     let cluster = &testbed.cluster;
     for _ in 0..10 {
@@ -93,7 +93,7 @@ pub(crate) async fn reloads_move_nothing(testbed: &Testbed) {
 }
 
 /// Tanist loses its connections while the broker takes no new ones. The clients keep theirs.
-pub(crate) async fn connection_limit_moves_nothing(testbed: &Testbed) {
+pub(crate) async fn connection_limit_moves_nothing(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("limit").await;
     sleep(SEEN_AS_STEADY).await;
 
@@ -144,7 +144,7 @@ async fn limit_connections(admin: &Connection, limit: Option<&str>) {
 }
 
 /// Waits until the victim's connections are accepted and closed for this many nodes.
-async fn await_closed(testbed: &Testbed, nodes: usize) {
+async fn await_closed(testbed: &AutoTestbed, nodes: usize) {
     testbed
         .await_status("closed connections", |status| {
             let closed = status

@@ -10,12 +10,12 @@ use tanist_model::ids::Rack;
 use tanist_model::notification::Notification;
 
 use crate::faults::{BEFORE_KAFKA, KILL_WITHIN};
-use crate::testbed::{LoadedTopic, PARTITIONS, PATIENCE, Testbed, VICTIM, intents, opened};
+use crate::testbed::{AutoTestbed, LoadedTopic, PARTITIONS, PATIENCE, VICTIM, intents, opened};
 
 /// The topic's replicas. Brokers 3 and 5 stay alive in all cases.
 const SPARE: [BrokerId; 3] = [VICTIM, BrokerId(3), BrokerId(5)];
 
-async fn load_topic(testbed: &Testbed, name: &str) -> LoadedTopic {
+async fn load_topic(testbed: &AutoTestbed, name: &str) -> LoadedTopic {
     testbed
         .load_topic_as_planned(TopicPlan::led_by(
             name,
@@ -26,14 +26,14 @@ async fn load_topic(testbed: &Testbed, name: &str) -> LoadedTopic {
         .await
 }
 
-async fn heal(testbed: &Testbed, fault: &Fault, brokers: [BrokerId; 2]) {
+async fn heal(testbed: &AutoTestbed, fault: &Fault, brokers: [BrokerId; 2]) {
     testbed.cluster.heal(fault).unwrap();
     for broker in brokers {
         testbed.cluster.await_ready(broker).await.unwrap();
     }
 }
 
-pub(crate) async fn two_dead_brokers_in_two_racks_need_a_person(testbed: &Testbed) {
+pub(crate) async fn two_dead_brokers_in_two_racks_need_a_person(testbed: &AutoTestbed) {
     let loaded = load_topic(testbed, "two-racks").await;
     let status = testbed
         .await_status("a status from the leader", |_| true)
@@ -103,7 +103,7 @@ pub(crate) async fn two_dead_brokers_in_two_racks_need_a_person(testbed: &Testbe
 }
 
 /// Checks that a second cluster on this machine does not notice the faults of the first one.
-async fn second_cluster_is_independent(testbed: &Testbed, other: Cluster) {
+async fn second_cluster_is_independent(testbed: &AutoTestbed, other: Cluster) {
     assert_ne!(other.cluster_id(), testbed.cluster.cluster_id());
     other.await_ready(VICTIM).await.unwrap();
     assert!(testbed.cluster.broker_pid(VICTIM).is_none() && other.broker_pid(VICTIM).is_some());
@@ -119,7 +119,7 @@ async fn second_cluster_is_independent(testbed: &Testbed, other: Cluster) {
     );
 }
 
-pub(crate) async fn dead_rack_is_replaced(testbed: &Testbed) {
+pub(crate) async fn dead_rack_is_replaced(testbed: &AutoTestbed) {
     let loaded = crate::gray::spread_load(testbed, "rack").await;
     let fault: Fault = "kill b1,b4".parse().unwrap();
     let began = clock::now();
@@ -154,7 +154,7 @@ pub(crate) async fn dead_rack_is_replaced(testbed: &Testbed) {
 }
 
 /// Kafka would elect the next replica in the list, which is in the failed broker's rack.
-pub(crate) async fn new_leader_is_in_another_rack(testbed: &Testbed) {
+pub(crate) async fn new_leader_is_in_another_rack(testbed: &AutoTestbed) {
     let neighbour = BrokerId(4);
     let other_rack = BrokerId(2);
     let replicas = vec![vec![VICTIM, neighbour, other_rack]; usize::try_from(PARTITIONS).unwrap()];

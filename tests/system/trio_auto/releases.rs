@@ -2,7 +2,7 @@
 
 use tanist_lab::ClusterOptions;
 
-use crate::testbed::Testbed;
+use crate::testbed::AutoTestbed;
 use crate::{faults, late_requests};
 
 pub(crate) fn cluster(kafka: &str) -> ClusterOptions {
@@ -12,15 +12,15 @@ pub(crate) fn cluster(kafka: &str) -> ClusterOptions {
     }
 }
 
-pub(crate) async fn kafka_4_0_gets_fast_failovers(testbed: &Testbed) {
+pub(crate) async fn kafka_4_0_gets_fast_failovers(testbed: &AutoTestbed) {
     check_release(testbed, "Kafka 4.0").await;
 }
 
-pub(crate) async fn kafka_4_2_gets_fast_failovers(testbed: &Testbed) {
+pub(crate) async fn kafka_4_2_gets_fast_failovers(testbed: &AutoTestbed) {
     check_release(testbed, "Kafka 4.2").await;
 }
 
-async fn check_release(testbed: &Testbed, name: &str) {
+async fn check_release(testbed: &AutoTestbed, name: &str) {
     let status = testbed.trio.run_command(1, &["status"]).await.unwrap();
     assert!(status.stdout.contains(name), "{}", status.stdout);
     assert!(!status.stdout.contains("not tested"), "{}", status.stdout);

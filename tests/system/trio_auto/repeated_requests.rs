@@ -18,7 +18,7 @@ use tanist_model::snapshot::MissingData;
 
 use crate::lost_host::{elect_preferred_leaders, recommended_settings};
 use crate::replicas::{Replicas, await_no_open_request, await_replicas, replicas};
-use crate::testbed::{PATIENCE, Testbed, VICTIM};
+use crate::testbed::{AutoTestbed, PATIENCE, VICTIM};
 
 const TOPIC: &str = "repeats";
 /// The most that fit into one request.
@@ -63,7 +63,7 @@ pub(crate) fn cluster() -> ClusterOptions {
     }
 }
 
-pub(crate) async fn repeated_failover_costs_no_replica(testbed: &Testbed) {
+pub(crate) async fn repeated_failover_costs_no_replica(testbed: &AutoTestbed) {
     let cluster = &testbed.cluster;
     let plan = TopicPlan::led_by(TOPIC, VICTIM, PARTITIONS, &cluster.brokers());
     let before = replicas(&[cluster.create_topic(&plan).await.unwrap()]);
@@ -111,7 +111,7 @@ pub(crate) async fn repeated_failover_costs_no_replica(testbed: &Testbed) {
 }
 
 /// Waits until the victim leads all partitions, and the trio knows enough for a fast failover.
-async fn await_victim_leads(testbed: &Testbed) {
+async fn await_victim_leads(testbed: &AutoTestbed) {
     elect_preferred_leaders(&testbed.cluster).await;
     let all = u32::try_from(PARTITIONS).unwrap();
     testbed
@@ -130,7 +130,7 @@ async fn await_victim_leads(testbed: &Testbed) {
 }
 
 /// Kills the victim, pauses the controller during the failover, and waits until all is as before.
-async fn play_round(testbed: &Testbed, moment: Moment, pause: Duration, before: &Replicas) {
+async fn play_round(testbed: &AutoTestbed, moment: Moment, pause: Duration, before: &Replicas) {
     let cluster = &testbed.cluster;
     let controller = cluster.active_controller().await.unwrap();
     let mut log = NewLogLines::of(cluster, &[controller]);

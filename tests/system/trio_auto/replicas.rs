@@ -14,7 +14,7 @@ use tanist_lab::{BrokerId, Fault, TopicPlan};
 use tanist_sim::sim_rng::SimRng;
 
 use crate::drain::throttles;
-use crate::testbed::{PATIENCE, Testbed, VICTIM, until};
+use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, until};
 
 /// With 2,000 partitions, the brokers need seconds until they show a change of the metadata.
 const MANY_PARTITIONS: usize = if cfg!(feature = "soak") { 2_000 } else { 300 };
@@ -74,7 +74,7 @@ pub(crate) fn replicas(topics: &[TopicView]) -> Replicas {
 }
 
 /// Waits until all replicas are in their places and in sync, and no reassignment is left.
-pub(crate) async fn await_replicas(testbed: &Testbed, before: &Replicas) {
+pub(crate) async fn await_replicas(testbed: &AutoTestbed, before: &Replicas) {
     let mut last_seen = String::new();
     until(
         "all replicas to be in their places and in sync",
@@ -110,7 +110,7 @@ pub(crate) async fn await_replicas(testbed: &Testbed, before: &Replicas) {
 }
 
 /// After an unanswered request, Tanist holds the failback back for two minutes.
-pub(crate) async fn await_no_open_request(testbed: &Testbed) {
+pub(crate) async fn await_no_open_request(testbed: &AutoTestbed) {
     let deadline = clock::now() + Duration::from_mins(2) + PATIENCE;
     loop {
         let incidents = testbed.await_status("the status", |_| true).await.incidents;
@@ -123,7 +123,7 @@ pub(crate) async fn await_no_open_request(testbed: &Testbed) {
 }
 
 /// Like [`await_replicas`], but waits longer if Tanist's status shows an open request.
-async fn await_failback(testbed: &Testbed, before: &Replicas) {
+async fn await_failback(testbed: &AutoTestbed, before: &Replicas) {
     let open_request = testbed.await_status("the failback or an open request", |status| {
         let incidents = &status.incidents;
         incidents.iter().any(|open| !open.open_requests.is_empty())
@@ -140,7 +140,7 @@ async fn await_failback(testbed: &Testbed, before: &Replicas) {
 
 /// Kills the leader of most partitions three times. Each time, the others must show thousands of
 /// changes while they have little CPU time.
-pub(crate) async fn three_crashes_in_a_row_keep_all_replicas(testbed: &Testbed) {
+pub(crate) async fn three_crashes_in_a_row_keep_all_replicas(testbed: &AutoTestbed) {
     let plan = TopicPlan::led_by("many", VICTIM, MANY_PARTITIONS, &testbed.cluster.brokers());
     testbed.cluster.create_topic(&plan).await.unwrap();
     testbed.await_calm().await;
@@ -197,7 +197,7 @@ pub(crate) async fn three_crashes_in_a_row_keep_all_replicas(testbed: &Testbed) 
 
 /// Two or three random faults at a time, of brokers, Kafka's controllers and Tanist's nodes, under
 /// load.
-pub(crate) async fn random_faults_leave_nothing_behind(testbed: &Testbed) {
+pub(crate) async fn random_faults_leave_nothing_behind(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("random").await;
     let before = replicas(&testbed.cluster.topics().await.unwrap());
     for round in 1..=ROUNDS {
@@ -256,7 +256,7 @@ pub(crate) async fn random_faults_leave_nothing_behind(testbed: &Testbed) {
     testbed.end(loaded).await;
 }
 
-fn draw_fault(testbed: &Testbed, rng: &mut SimRng) -> Fault {
+fn draw_fault(testbed: &AutoTestbed, rng: &mut SimRng) -> Fault {
     let BrokerId(broker) = *rng.choose(&testbed.cluster.brokers()).unwrap();
     let controller = rng
         .choose(&testbed.cluster.controller_ids())

@@ -8,9 +8,9 @@ use tanist_lab::{Acks, Fault, FaultKind};
 use tanist_model::finding::FindingKind;
 use tanist_model::record::Body;
 
-use crate::testbed::{PATIENCE, Testbed, VICTIM, intents, until};
+use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, intents, until};
 
-pub(crate) async fn controlled_shutdown_is_left_to_kafka(testbed: &Testbed) {
+pub(crate) async fn controlled_shutdown_is_left_to_kafka(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("terminate").await;
     let fault = Fault::at(FaultKind::Terminate, VICTIM);
     let at = testbed.cluster.inject(&fault).unwrap();
@@ -68,7 +68,7 @@ pub(crate) async fn controlled_shutdown_is_left_to_kafka(testbed: &Testbed) {
 
 /// The gate for rolling restarts, `tanist restart-check`, must be closed until all replicas are in
 /// sync again.
-pub(crate) async fn next_restart_waits_until_the_last_broker_is_in_sync(testbed: &Testbed) {
+pub(crate) async fn next_restart_waits_until_the_last_broker_is_in_sync(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("next-restart").await;
     let ask =
         async |node, arguments: &[&str]| testbed.trio.run_command(node, arguments).await.unwrap();
@@ -112,7 +112,7 @@ pub(crate) async fn next_restart_waits_until_the_last_broker_is_in_sync(testbed:
 
 /// Tanist may take the broker out of the ISR just before or after its restart. It must keep its
 /// place and its data.
-pub(crate) async fn restarted_broker_keeps_its_replicas(testbed: &Testbed) {
+pub(crate) async fn restarted_broker_keeps_its_replicas(testbed: &AutoTestbed) {
     for pause in [200, 1_500, 3_000].map(Duration::from_millis) {
         let loaded = testbed
             .load_topic(&format!("reborn-{}", pause.as_millis()))

@@ -10,12 +10,12 @@ use tanist_lab::client::SteadyLoad;
 use tanist_lab::{BrokerId, ClusterOptions, ControllerId, Fault, FaultKind, KraftMode, TopicPlan};
 use tokio::process::{Child, Command};
 
-use crate::testbed::{PATIENCE, Testbed, VICTIM, cluster, mode_auto, until};
+use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, cluster, mode_auto, until};
 
 /// Stands in for `ssh`: the command creates a file with the ID, and ends when the test has
 /// restarted that process.
 struct Machines<'a> {
-    testbed: &'a Testbed,
+    testbed: &'a AutoTestbed,
     folder: tempfile::TempDir,
     /// The IDs of the restarted processes, in order.
     restarted: Vec<i32>,
@@ -23,7 +23,7 @@ struct Machines<'a> {
 }
 
 impl<'a> Machines<'a> {
-    fn new(testbed: &'a Testbed) -> Self {
+    fn new(testbed: &'a AutoTestbed) -> Self {
         Self {
             testbed,
             folder: tempfile::tempdir().unwrap(),
@@ -114,11 +114,11 @@ fn recommended() -> ClusterOptions {
 }
 
 /// Stops the load, and checks that each write has succeeded and can be read.
-async fn no_write_failed(testbed: &Testbed, topic: &str, load: SteadyLoad) {
+async fn no_write_failed(testbed: &AutoTestbed, topic: &str, load: SteadyLoad) {
     assert_eq!(testbed.nothing_is_lost(topic, load).await.failed, 0);
 }
 
-pub(crate) async fn demoted_broker_leads_nothing_until_it_is_promoted(testbed: &Testbed) {
+pub(crate) async fn demoted_broker_leads_nothing_until_it_is_promoted(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("demote").await;
     let leads = async || {
         let topic = testbed.cluster.topic("demote").await.unwrap();
@@ -185,7 +185,7 @@ pub(crate) async fn six_brokers_are_restarted_without_a_failed_write() {
         ..recommended()
     })
     .await;
-    let testbed = Testbed::start(&six, mode_auto()).await;
+    let testbed = AutoTestbed::start(&six, mode_auto()).await;
     for (topic, arguments) in [
         ("one-by-one", "--all"),
         ("by-racks", "b1 b2 b3 b4 b5 b6 --at-once 2"),
@@ -250,7 +250,7 @@ pub(crate) async fn restart_goes_on_after_its_call_and_a_node_have_died() {
         ..recommended()
     })
     .await;
-    let testbed = Testbed::start(&combined, mode_auto()).await;
+    let testbed = AutoTestbed::start(&combined, mode_auto()).await;
     demoted_broker_leads_nothing_until_it_is_promoted(&testbed).await;
     let loaded = testbed.load_topic("resumed").await;
     loaded.load.reset_stats();

@@ -14,9 +14,9 @@ use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 
 use crate::alone;
-use crate::testbed::Testbed;
+use crate::testbed::AutoTestbed;
 
-type CaseFunction = for<'a> fn(&'a Testbed) -> LocalBoxFuture<'a, ()>;
+type CaseFunction = for<'a> fn(&'a AutoTestbed) -> LocalBoxFuture<'a, ()>;
 
 pub(crate) struct Case {
     name: &'static str,
@@ -51,7 +51,7 @@ pub(crate) struct Group {
 }
 
 /// The healthy testbed that the last case has left, with the name of its group.
-type KeptTestbed = Option<(&'static str, Testbed)>;
+type KeptTestbed = Option<(&'static str, AutoTestbed)>;
 
 pub(crate) struct Runner {
     arguments: Arguments,
@@ -164,7 +164,7 @@ async fn play(group: Group, case: &Case, kept: &mut KeptTestbed) -> Result<Compl
                 Err(LabError::Skipped(reason)) => return Ok(Completion::ignored_with(reason)),
                 started => Arc::new(started.unwrap()),
             };
-            Testbed::start(&cluster, (group.trio)(&cluster)).await
+            AutoTestbed::start(&cluster, (group.trio)(&cluster)).await
         }
     };
 
@@ -182,7 +182,7 @@ async fn play(group: Group, case: &Case, kept: &mut KeptTestbed) -> Result<Compl
 
 /// If `step` panics, prints the logs and the state of the trio.
 async fn attempt(
-    testbed: &Testbed,
+    testbed: &AutoTestbed,
     what: &str,
     step: impl Future<Output = ()>,
 ) -> Result<(), Failed> {

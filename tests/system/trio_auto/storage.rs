@@ -9,7 +9,7 @@ use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use tanist::adapters::clock;
 use tanist_lab::{ClusterOptions, Fault, TopicPlan};
 
-use crate::testbed::{PATIENCE, Testbed, VICTIM, until};
+use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, until};
 
 const ARCHIVE: &str = "archive";
 
@@ -39,7 +39,7 @@ pub(crate) fn tiered_cluster() -> ClusterOptions {
     }
 }
 
-pub(crate) async fn only_the_local_retention_keeps_remote_records(testbed: &Testbed) {
+pub(crate) async fn only_the_local_retention_keeps_remote_records(testbed: &AutoTestbed) {
     let cluster = &testbed.cluster;
     let mut plan = TopicPlan::led_by(ARCHIVE, VICTIM, 1, &cluster.brokers());
     for (name, value) in [
@@ -92,7 +92,7 @@ pub(crate) async fn only_the_local_retention_keeps_remote_records(testbed: &Test
         .await;
 }
 
-pub(crate) async fn full_disk_is_named_before_and_after_the_crash(testbed: &Testbed) {
+pub(crate) async fn full_disk_is_named_before_and_after_the_crash(testbed: &AutoTestbed) {
     let cluster = &testbed.cluster;
     let plan = TopicPlan::led_by("filled", VICTIM, 3, &cluster.brokers());
     cluster.create_topic(&plan).await.unwrap();
@@ -130,7 +130,7 @@ pub(crate) async fn full_disk_is_named_before_and_after_the_crash(testbed: &Test
 }
 
 /// Kafka lists each old disk for five minutes, which is longer than this case waits.
-pub(crate) async fn broker_with_an_empty_disk_is_healthy_once_in_sync(testbed: &Testbed) {
+pub(crate) async fn broker_with_an_empty_disk_is_healthy_once_in_sync(testbed: &AutoTestbed) {
     let cluster = &testbed.cluster;
     let loaded = testbed.load_topic("emptied").await;
     let dir = log_dir(testbed);
@@ -167,7 +167,7 @@ pub(crate) async fn broker_with_an_empty_disk_is_healthy_once_in_sync(testbed: &
     testbed.nothing_is_lost("emptied", loaded.load).await;
 }
 
-fn log_dir(testbed: &Testbed) -> PathBuf {
+fn log_dir(testbed: &AutoTestbed) -> PathBuf {
     testbed
         .cluster
         .folder()

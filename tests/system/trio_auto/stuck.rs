@@ -9,10 +9,10 @@ use tanist_model::observation::LOG_END_INTERVAL;
 use tanist_model::record::{Body, WriteOutage};
 
 use crate::gray::{cut_off_followers, inject, spread_load};
-use crate::testbed::{LoadedTopic, PATIENCE, Testbed, VICTIM, intents};
+use crate::testbed::{AutoTestbed, LoadedTopic, PATIENCE, VICTIM, intents};
 use crate::throttle::{await_forecast, set_throttle};
 
-pub(crate) async fn forgotten_throttle_hides_no_failure(testbed: &Testbed) {
+pub(crate) async fn forgotten_throttle_hides_no_failure(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "forgotten").await;
     set_throttle(testbed, &["forgotten"], Some("1000000000")).await;
     await_forecast(testbed, "B/s").await;
@@ -27,7 +27,7 @@ pub(crate) async fn forgotten_throttle_hides_no_failure(testbed: &Testbed) {
 
 /// A restart script elects the broker, which its followers cannot reach. Under load, Kafka then
 /// withholds the high watermarks (KIP-207).
-pub(crate) async fn leader_is_cut_off_after_its_restart(testbed: &Testbed) {
+pub(crate) async fn leader_is_cut_off_after_its_restart(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "restarted").await;
     let stop = Fault::at(FaultKind::Terminate, VICTIM);
     testbed.cluster.inject(&stop).unwrap();
@@ -49,7 +49,7 @@ pub(crate) async fn leader_is_cut_off_after_its_restart(testbed: &Testbed) {
 }
 
 /// Only one pair of brokers is left, so no diagnosis can tell which of the two has failed.
-pub(crate) async fn needed_follower_that_cannot_fetch_is_elected(testbed: &Testbed) {
+pub(crate) async fn needed_follower_that_cannot_fetch_is_elected(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "needed").await;
     let (stop, at) = inject(testbed, "terminate b3");
     testbed.cluster.await_exit(BrokerId(3)).await.unwrap();
@@ -62,7 +62,7 @@ pub(crate) async fn needed_follower_that_cannot_fetch_is_elected(testbed: &Testb
 }
 
 /// Checks that a plan for this finding ends the outage, and that Tanist reports its true length.
-async fn is_cured(testbed: &Testbed, loaded: &LoadedTopic, at: Instant, kind: FindingKind) {
+async fn is_cured(testbed: &AutoTestbed, loaded: &LoadedTopic, at: Instant, kind: FindingKind) {
     testbed
         .await_records(1, loaded, "a plan for the finding", |records| {
             intents(records)
@@ -87,7 +87,7 @@ async fn is_cured(testbed: &Testbed, loaded: &LoadedTopic, at: Instant, kind: Fi
     assert!(reported.recorded().abs_diff(took) < error_max);
 }
 
-async fn end(testbed: &Testbed, loaded: LoadedTopic, faults: &[Fault]) {
+async fn end(testbed: &AutoTestbed, loaded: LoadedTopic, faults: &[Fault]) {
     for fault in faults {
         testbed.cluster.heal(fault).unwrap();
     }

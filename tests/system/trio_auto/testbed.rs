@@ -51,7 +51,7 @@ pub(crate) async fn cluster(options: ClusterOptions) -> Arc<Cluster> {
 }
 
 /// A cluster, and a trio whose nodes can reach all brokers.
-pub(crate) struct Testbed {
+pub(crate) struct AutoTestbed {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) trio: Trio,
     /// The last field, so that it is removed after the processes that write to it.
@@ -66,7 +66,7 @@ pub(crate) struct LoadedTopic {
     since: u64,
 }
 
-impl Testbed {
+impl AutoTestbed {
     pub(crate) async fn start(cluster: &Arc<Cluster>, options: TrioOptions) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let began = clock::now();

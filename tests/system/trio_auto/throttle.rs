@@ -5,7 +5,7 @@ use tanist::adapters::kafka::wire::Configured;
 use tanist_lab::{Acks, BrokerId, TopicPlan};
 use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 
-use crate::testbed::{Testbed, VICTIM, until};
+use crate::testbed::{AutoTestbed, VICTIM, until};
 
 const MOVED: &str = "moved";
 
@@ -14,7 +14,7 @@ const STAYS: &str = "stays";
 
 /// The override shows that the guard is right, and that Kafka does what
 /// `simulations/scenarios/throttles/person-overrides-a-throttle.scn` shows.
-pub(crate) async fn demotion_waits_for_a_throttle_below_the_traffic(testbed: &Testbed) {
+pub(crate) async fn demotion_waits_for_a_throttle_below_the_traffic(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic(MOVED).await;
     let stays = TopicPlan {
         replicas: [[2, 3, 1], [3, 2, 1]]
@@ -79,7 +79,7 @@ pub(crate) async fn demotion_waits_for_a_throttle_below_the_traffic(testbed: &Te
 }
 
 /// Waits until the leader's forecast for a crash of the victim contains a word.
-pub(crate) async fn await_forecast(testbed: &Testbed, word: &str) {
+pub(crate) async fn await_forecast(testbed: &AutoTestbed, word: &str) {
     until(&format!("a forecast with \"{word}\""), async || {
         let leader = u8::try_from(testbed.status(1).await?.leader?.0).unwrap();
         let forecast = testbed
@@ -92,7 +92,11 @@ pub(crate) async fn await_forecast(testbed: &Testbed, word: &str) {
     .await;
 }
 
-pub(crate) async fn set_throttle(testbed: &Testbed, topics: &[&str], bytes_per_s: Option<&str>) {
+pub(crate) async fn set_throttle(
+    testbed: &AutoTestbed,
+    topics: &[&str],
+    bytes_per_s: Option<&str>,
+) {
     let admin = testbed.cluster.admin_client().await.unwrap();
     for broker in testbed.cluster.brokers() {
         let owner = Configured::Broker(broker.0);

@@ -12,7 +12,7 @@ use tanist_lab::trio::{CommandOutput, NODE_IDS};
 use crate::assistant;
 use crate::missing::missing;
 use crate::test_trio::{TestTrio, options};
-use crate::testbed::{PATIENCE, Testbed, VICTIM, until, with_testbed};
+use crate::testbed::{PATIENCE, PeopleTestbed, VICTIM, until, with_testbed};
 
 /// Copying takes a few seconds, because the topics are small.
 const CHANGED_WITHIN: Duration = Duration::from_secs(60);
@@ -80,7 +80,7 @@ fn is_restored(before: &[Shown], now: &Shown) -> bool {
 }
 
 impl Shown {
-    async fn read(testbed: &Testbed, topic: &str) -> Self {
+    async fn read(testbed: &PeopleTestbed, topic: &str) -> Self {
         let view = testbed.cluster.topic(topic).await.unwrap();
         let address = testbed
             .cluster
@@ -190,7 +190,7 @@ async fn change_by(
 /// Requests all changes in one of the ways, and checks their effects in Kafka.
 async fn make_all_changes(
     way: Way,
-    testbed: &Testbed,
+    testbed: &PeopleTestbed,
     nodes: &TestTrio,
     id: u8,
 ) -> Result<(), String> {
@@ -245,7 +245,7 @@ async fn same_sentence_gives_the_same_plan(nodes: &TestTrio, sentence: &str) {
     assert_eq!(plans.len(), 1, "{plans:#?}");
 }
 
-async fn replicas_and_partitions(testbed: &Testbed, topic: &str) -> (Vec<usize>, usize) {
+async fn replicas_and_partitions(testbed: &PeopleTestbed, topic: &str) -> (Vec<usize>, usize) {
     let found = testbed.cluster.topic(topic).await.unwrap();
     let replicas = found
         .partitions

@@ -1,9 +1,9 @@
 //! `tanist failover` and `tanist failback` on a real cluster, while clients write and read.
 
 use crate::test_trio::{TestTrio, is_done, options};
-use crate::testbed::{PATIENCE, Testbed, VICTIM, until, with_testbed};
+use crate::testbed::{PATIENCE, PeopleTestbed, VICTIM, until, with_testbed};
 
-async fn await_victim_leads(testbed: &Testbed, topic: &str, wanted: usize) {
+async fn await_victim_leads(testbed: &PeopleTestbed, topic: &str, wanted: usize) {
     until(
         &format!("{VICTIM} to lead {wanted} partitions"),
         PATIENCE,

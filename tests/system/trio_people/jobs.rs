@@ -8,7 +8,7 @@ use crate::assistant::use_tools;
 use crate::groups::{commit_as, groups};
 use crate::missing::missing;
 use crate::test_trio::{TestTrio, options};
-use crate::testbed::{PATIENCE, Testbed, followers_cut_off, until, with_testbed};
+use crate::testbed::{PATIENCE, PeopleTestbed, followers_cut_off, until, with_testbed};
 
 /// A question, the tool that answers the same, and what both answers contain.
 type Job<'a> = (String, (&'a str, Value), &'a [&'a str]);
@@ -155,7 +155,7 @@ async fn ask_while_healthy(nodes: &TestTrio, follower: u8, name: &str) {
 
 /// While no follower can copy from b1, which leads all partitions of the topic.
 async fn ask_while_followers_are_cut_off(
-    testbed: &Testbed,
+    testbed: &PeopleTestbed,
     nodes: &TestTrio,
     follower: u8,
     name: &str,
@@ -227,7 +227,7 @@ async fn ask_while_followers_are_cut_off(
 }
 
 /// After b1 was killed.
-async fn ask_after_a_crash(testbed: &Testbed, nodes: &TestTrio, follower: u8, name: &str) {
+async fn ask_after_a_crash(testbed: &PeopleTestbed, nodes: &TestTrio, follower: u8, name: &str) {
     let ask = |question: &str| question.replace("TOPIC", name);
     until("the group billing", PATIENCE, async || {
         groups(nodes, follower)

@@ -6,13 +6,13 @@ use serde_json::Value;
 
 use crate::mock::{Manner, Mock, said};
 use crate::test_trio::{TestTrio, is_done, kind, options, verdict};
-use crate::testbed::{BEFORE_KAFKA, Testbed, with_testbed};
+use crate::testbed::{BEFORE_KAFKA, PeopleTestbed, with_testbed};
 
 const WAITS: Duration = Duration::from_secs(2);
 const WORDS: &str = "The broker is gone, and its followers are complete.";
 
 /// Lets a leader hang, and returns the trio and its records after the failover.
-async fn fail_over(testbed: &Testbed, model: &Mock) -> (TestTrio, Vec<Value>) {
+async fn fail_over(testbed: &PeopleTestbed, model: &Mock) -> (TestTrio, Vec<Value>) {
     let topic = testbed.topic().await;
     let options = options("auto")
         .with_setting("llm.url", &format!("{:?}", model.base_url))

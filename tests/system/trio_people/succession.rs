@@ -10,7 +10,7 @@ use tanist_lab::link::Gate;
 use tanist_lab::trio::NODE_IDS;
 
 use crate::test_trio::{TestTrio, kind, options, verdict};
-use crate::testbed::{BEFORE_KAFKA, PATIENCE, Testbed, VICTIM, until, with_testbed};
+use crate::testbed::{BEFORE_KAFKA, PATIENCE, PeopleTestbed, VICTIM, until, with_testbed};
 
 const ANOTHER_LEADS_WITHIN: Duration = Duration::from_secs(3);
 const NOTHING_OPEN_WITHIN: Duration = Duration::from_secs(15);
@@ -53,7 +53,7 @@ impl InitialState {
     /// at that time.
     async fn await_moment(
         &self,
-        testbed: &Testbed,
+        testbed: &PeopleTestbed,
         nodes: &TestTrio,
         moment: Moment,
         fault: Instant,
@@ -163,7 +163,12 @@ fn closed_once_by(records: &[Value], digest: &Value, next: u8) -> Value {
 
 /// Kills the broker and then the trio's leader. Another node must become leader and finish all
 /// plans.
-async fn lose_the_leader(testbed: &Testbed, nodes: &TestTrio, topic: TopicView, moment: Moment) {
+async fn lose_the_leader(
+    testbed: &PeopleTestbed,
+    nodes: &TestTrio,
+    topic: TopicView,
+    moment: Moment,
+) {
     let (leader, other) = nodes.await_ready().await;
     let index = nodes
         .records(other)
@@ -243,7 +248,7 @@ async fn lose_the_leader(testbed: &Testbed, nodes: &TestTrio, topic: TopicView, 
 
 /// Checks that the leader of each partition has changed exactly once, so that no request was
 /// repeated.
-async fn moved_once(testbed: &Testbed, before: &TopicView) {
+async fn moved_once(testbed: &PeopleTestbed, before: &TopicView) {
     let current = testbed.cluster.topic(&before.name).await.unwrap();
     for (old, new) in before.partitions.iter().zip(&current.partitions) {
         assert_ne!(new.leader, Some(VICTIM.0), "partition {}", new.index);

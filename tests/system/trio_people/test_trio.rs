@@ -7,7 +7,7 @@ use tanist::adapters::clock;
 use tanist_lab::trio::{CommandOutput, NODE_IDS, Trio, TrioOptions};
 use tempfile::TempDir;
 
-use crate::testbed::{PATIENCE, Testbed, VICTIM, until};
+use crate::testbed::{PATIENCE, PeopleTestbed, VICTIM, until};
 
 /// Long, because three unoptimised nodes and six JVMs share two cores.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
@@ -25,7 +25,7 @@ pub(crate) fn options(mode: &str) -> TrioOptions {
 }
 
 impl TestTrio {
-    pub(crate) async fn open(testbed: &Testbed, options: TrioOptions) -> Self {
+    pub(crate) async fn open(testbed: &PeopleTestbed, options: TrioOptions) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let trio = Trio::start(&testbed.cluster, folder.path(), options)
             .await
@@ -38,7 +38,7 @@ impl TestTrio {
 
     /// Starts a trio whose third node has one more line in its settings.
     pub(crate) async fn open_with_third(
-        testbed: &Testbed,
+        testbed: &PeopleTestbed,
         options: TrioOptions,
         line: &str,
     ) -> Self {

@@ -28,7 +28,7 @@ const RECORDS_PER_S: u32 = 50;
 /// Records that must be acknowledged before a test begins.
 const FLOWING: usize = 20;
 
-pub(crate) struct Testbed {
+pub(crate) struct PeopleTestbed {
     runtime: Runtime,
     pub(crate) cluster: Cluster,
     topics: Mutex<u32>,
@@ -39,7 +39,7 @@ pub(crate) struct Testbed {
 
 /// Lives as long as the process. The brokers die with the process, and the next lab removes the
 /// folder.
-static TESTBED: LazyLock<Mutex<Testbed>> = LazyLock::new(|| {
+static TESTBED: LazyLock<Mutex<PeopleTestbed>> = LazyLock::new(|| {
     let turn = alone();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -56,7 +56,7 @@ static TESTBED: LazyLock<Mutex<Testbed>> = LazyLock::new(|| {
         began.elapsed()
     );
 
-    Mutex::new(Testbed {
+    Mutex::new(PeopleTestbed {
         runtime,
         cluster,
         topics: Mutex::new(0),
@@ -66,7 +66,7 @@ static TESTBED: LazyLock<Mutex<Testbed>> = LazyLock::new(|| {
 });
 
 /// Runs one test at a time, on a healthy cluster.
-pub(crate) fn with_testbed(case: impl AsyncFnOnce(&Testbed)) {
+pub(crate) fn with_testbed(case: impl AsyncFnOnce(&PeopleTestbed)) {
     // A failed test can leave dead brokers. They are started again below.
     let testbed = TESTBED.lock().unwrap_or_else(PoisonError::into_inner);
     let began = clock::now();
@@ -81,7 +81,7 @@ pub(crate) fn with_testbed(case: impl AsyncFnOnce(&Testbed)) {
     println!("test finished after {:?}", began.elapsed());
 }
 
-impl Testbed {
+impl PeopleTestbed {
     pub(crate) async fn heal(&self) {
         for broker in self.cluster.brokers() {
             if self.cluster.broker_pid(broker).is_none() {

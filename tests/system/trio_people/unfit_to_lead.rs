@@ -5,11 +5,11 @@ use tanist_lab::Fault;
 use tanist_lab::trio::NODE_IDS;
 
 use crate::test_trio::{TestTrio, is_done, kind, options};
-use crate::testbed::{BEFORE_KAFKA, Testbed, with_testbed};
+use crate::testbed::{BEFORE_KAFKA, PeopleTestbed, with_testbed};
 
 /// Cuts the leader off from Kafka. Another node must become leader for this `reason`, and handle
 /// the next failure.
-async fn leadership_is_transferred(testbed: &Testbed, fault: &str, reason: &str) {
+async fn leadership_is_transferred(testbed: &PeopleTestbed, fault: &str, reason: &str) {
     let topic = testbed.topic().await;
     let nodes = TestTrio::open(testbed, options("auto")).await;
     let (old_leader, other) = nodes.await_ready().await;

@@ -27,7 +27,7 @@ use measurement::{Measurement, runs_of};
 use plan::{BrokerFault, PlannedRun, Row};
 use report::Overview;
 use tanist::adapters::clock;
-use testbed::Testbed;
+use testbed::BenchTestbed;
 
 const NAME: &str = "clients";
 
@@ -149,7 +149,7 @@ async fn measure_missing(
 /// Measures on the `last` cluster if it fits, and leaves the used one there unless the run fails.
 async fn measure(
     run: PlannedRun,
-    last: &mut Option<Testbed>,
+    last: &mut Option<BenchTestbed>,
     environment: &BenchEnvironment,
 ) -> Result<Measurement, LabError> {
     let mut reused = last.take().filter(|testbed| testbed.is_reusable_for(run));
@@ -162,7 +162,7 @@ async fn measure(
 
     let mut testbed = match reused {
         Some(testbed) => testbed,
-        None => Testbed::start(run.cluster_kind(), environment).await?,
+        None => BenchTestbed::start(run.cluster_kind(), environment).await?,
     };
     let measured = testbed.measure(run, environment).await?;
     *last = Some(testbed);

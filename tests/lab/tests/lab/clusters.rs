@@ -18,14 +18,14 @@ const VICTIM: BrokerId = BrokerId(1);
 const PARTITIONS: i32 = 6;
 
 /// A cluster with one topic whose partitions are all led by the victim.
-struct Testbed {
+struct TopicTestbed {
     cluster: Cluster,
     topic: TopicView,
     /// The last field, so that the next test starts after this cluster has stopped.
     _turn: File,
 }
 
-impl Testbed {
+impl TopicTestbed {
     async fn start(options: ClusterOptions) -> Self {
         let turn = alone();
         let began = clock::now();
@@ -141,7 +141,7 @@ fn check_recovery(name: &str, recovery: &Recovery, seconds: std::ops::RangeInclu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
-    let mut testbed = Testbed::start(ClusterOptions::default()).await;
+    let mut testbed = TopicTestbed::start(ClusterOptions::default()).await;
     let steady = SteadyLoad::start(&LoadOptions {
         brokers: testbed.cluster.bootstrap(Listener::Clients),
         topic: testbed.topic.name.clone(),
@@ -295,7 +295,7 @@ async fn lost_records_are_detected(cluster: &Cluster, topic: &str, report: LoadR
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 async fn short_timeouts_speed_up_recovery_from_a_kill() {
-    let mut testbed = Testbed::start(ClusterOptions::tuned()).await;
+    let mut testbed = TopicTestbed::start(ClusterOptions::tuned()).await;
     paths::network_faults_take_effect_and_heal(&testbed.cluster, &testbed.topic).await;
     // Other brokers lead the old topic after the network faults.
     testbed.topic = create(&testbed.cluster, "kill").await;

@@ -58,7 +58,7 @@ const LAB_BUILD: &str = if cfg!(debug_assertions) {
 };
 
 #[derive(Debug)]
-pub(super) struct Testbed {
+pub(super) struct BenchTestbed {
     kind: ClusterKind,
     cluster: Cluster,
     /// The original state of the topics.
@@ -68,7 +68,7 @@ pub(super) struct Testbed {
     to_heal: Option<Fault>,
 }
 
-impl Testbed {
+impl BenchTestbed {
     pub(super) async fn start(
         kind: ClusterKind,
         environment: &BenchEnvironment,
