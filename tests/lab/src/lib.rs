@@ -4,6 +4,7 @@
 //! A [`Cluster`](cluster::Cluster) runs Kafka processes on this machine. Most of their connections
 //! go through proxies that can cut, freeze, delay or limit them. A [`Fault`] describes what to
 //! break, and [`client`] measures what clients notice. A cluster can also run on [`hosts`].
+//! A [`Testbed`] has the steps that most tests on a cluster need.
 //!
 //! # Example
 //!
@@ -48,6 +49,7 @@ mod model_server;
 mod process;
 mod reserved_port;
 mod settings;
+mod testbed;
 mod wait;
 
 pub use admin::{AdminClient, TopicPlan};
@@ -65,3 +67,4 @@ pub use tanist_sim::kafka::fault::{
     AffectedListeners, Direction, Fault, FaultKind, FaultTarget, Listener, TANIST_NODES,
 };
 pub use tanist_sim::kafka::protocol::Acks;
+pub use testbed::Testbed;

@@ -12,7 +12,7 @@ use tanist::adapters::kafka::{KafkaActuator, KafkaOptions, KafkaProbe};
 use tanist_core::control::event::NodeRole;
 use tanist_core::kafka::ApplyError;
 use tanist_lab::{
-    Acks, BrokerId, Cluster, ClusterOptions, KraftMode, LabRequests, Listener, NodeId,
+    Acks, BrokerId, ClusterOptions, KraftMode, LabRequests, Listener, NodeId, Testbed,
 };
 use tanist_model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner, TopicToCreate};
 use tanist_model::ids::{PartitionId, Term, TopicId};
@@ -38,7 +38,7 @@ const THROTTLED: [&str; 2] = [
 ];
 
 struct ActuatorTestbed {
-    cluster: Cluster,
+    lab: Testbed,
     actuator: std::sync::Arc<KafkaActuator>,
     _probe: KafkaProbe,
     _role: watch::Sender<NodeRole>,
@@ -50,12 +50,13 @@ impl ActuatorTestbed {
             kraft_mode: KraftMode::Combined,
             ..ClusterOptions::default()
         };
-        let cluster = Cluster::start(options).await.unwrap();
+        let lab = Testbed::start(options).await.unwrap();
         let (sender, role) = watch::channel(NodeRole::Leader(TERM));
         let endpoint =
             |address: std::net::SocketAddr| Endpoint::new(address.ip().to_string(), address.port());
         let listener = Listener::Tanist(NodeId(1));
-        let bootstrap = cluster
+        let bootstrap = lab
+            .cluster
             .bootstrap(listener)
             .into_iter()
             .map(endpoint)
@@ -67,7 +68,7 @@ impl ActuatorTestbed {
         });
         probe.client.find_brokers().await.unwrap();
         Self {
-            cluster,
+            lab,
             actuator: probe.start_actuator(),
             _probe: probe,
             _role: sender,
@@ -131,7 +132,14 @@ impl ActuatorTestbed {
                     .any(|partition| partition.index == id.number)
             })
         };
-        while !self.cluster.topic_views(TOPIC).await.iter().all(knows_all) {
+        while !self
+            .lab
+            .cluster
+            .topic_views(TOPIC)
+            .await
+            .iter()
+            .all(knows_all)
+        {
             assert!(
                 clock::now() < deadline,
                 "a broker does not know {partitions:?}"
@@ -139,7 +147,11 @@ impl ActuatorTestbed {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
 
-        self.cluster.await_in_sync(TOPIC, PATIENCE).await.unwrap();
+        self.lab
+            .cluster
+            .await_in_sync(TOPIC, PATIENCE)
+            .await
+            .unwrap();
     }
 
     async fn refusal(&self, change: ChangeStep) -> (StepRefusal, String) {
@@ -151,6 +163,7 @@ impl ActuatorTestbed {
 
     async fn broker(&self, id: i32) -> Connection {
         let address = self
+            .lab
             .cluster
             .broker_address(BrokerId(id), Listener::Clients)
             .unwrap();
@@ -193,7 +206,12 @@ impl ActuatorTestbed {
     async fn await_replicas(&self, wanted: &[i32]) {
         let deadline = clock::now() + PATIENCE;
         loop {
-            let view: TopicView = self.cluster.await_in_sync(TOPIC, PATIENCE).await.unwrap();
+            let view: TopicView = self
+                .lab
+                .cluster
+                .await_in_sync(TOPIC, PATIENCE)
+                .await
+                .unwrap();
             if view.partitions[0].replicas == wanted {
                 return;
             }
@@ -276,6 +294,7 @@ async fn topic_is_created(testbed: &ActuatorTestbed) -> TopicId {
     };
 
     let view = testbed
+        .lab
         .cluster
         .await_in_sync(TOPIC, PATIENCE)
         .await
@@ -313,7 +332,7 @@ async fn partitions_are_added(testbed: &ActuatorTestbed, topic: TopicId) {
     );
 
     testbed.apply(add(1), 1).await;
-    let view = testbed.cluster.topic(TOPIC).await.unwrap();
+    let view = testbed.lab.cluster.topic(TOPIC).await.unwrap();
     let mut replicas: Vec<_> = view
         .partitions
         .into_iter()

@@ -7,10 +7,12 @@ use std::time::Instant;
 
 use tanist::adapters::clock;
 use tanist_lab::client::SteadyLoad;
-use tanist_lab::{BrokerId, ClusterOptions, ControllerId, Fault, FaultKind, KraftMode, TopicPlan};
+use tanist_lab::{
+    BrokerId, ClusterOptions, ControllerId, Fault, FaultKind, KraftMode, Testbed, TopicPlan,
+};
 use tokio::process::{Child, Command};
 
-use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, cluster, mode_auto, until};
+use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, mode_auto, until};
 
 /// Stands in for `ssh`: the command creates a file with the ID, and ends when the test has
 /// restarted that process.
@@ -180,12 +182,13 @@ pub(crate) async fn demoted_broker_leads_nothing_until_it_is_promoted(testbed: &
 }
 
 pub(crate) async fn six_brokers_are_restarted_without_a_failed_write() {
-    let six = cluster(ClusterOptions {
+    let six = Testbed::start(ClusterOptions {
         brokers: 6,
         ..recommended()
     })
-    .await;
-    let testbed = AutoTestbed::start(&six, mode_auto()).await;
+    .await
+    .unwrap();
+    let testbed = AutoTestbed::start(six, mode_auto()).await;
     for (topic, arguments) in [
         ("one-by-one", "--all"),
         ("by-racks", "b1 b2 b3 b4 b5 b6 --at-once 2"),
@@ -203,7 +206,7 @@ pub(crate) async fn six_brokers_are_restarted_without_a_failed_write() {
             settings: Vec::new(),
         };
 
-        let load = testbed.load(&six.create_topic(&plan).await.unwrap());
+        let load = testbed.load(&testbed.cluster.create_topic(&plan).await.unwrap());
         until("the load to start", async || {
             (load.acknowledged_count() > 100).then_some(())
         })
@@ -235,7 +238,11 @@ pub(crate) async fn six_brokers_are_restarted_without_a_failed_write() {
             );
         }
 
-        let after = six.await_in_sync(topic, PATIENCE).await.unwrap();
+        let after = testbed
+            .cluster
+            .await_in_sync(topic, PATIENCE)
+            .await
+            .unwrap();
         for (partition, replicas) in after.partitions.iter().zip(&plan.replicas) {
             assert_eq!(partition.leader, Some(replicas[0].0), "{after:?}");
         }
@@ -245,12 +252,13 @@ pub(crate) async fn six_brokers_are_restarted_without_a_failed_write() {
 }
 
 pub(crate) async fn restart_goes_on_after_its_call_and_a_node_have_died() {
-    let combined = cluster(ClusterOptions {
+    let combined = Testbed::start(ClusterOptions {
         kraft_mode: KraftMode::Combined,
         ..recommended()
     })
-    .await;
-    let testbed = AutoTestbed::start(&combined, mode_auto()).await;
+    .await
+    .unwrap();
+    let testbed = AutoTestbed::start(combined, mode_auto()).await;
     demoted_broker_leads_nothing_until_it_is_promoted(&testbed).await;
     let loaded = testbed.load_topic("resumed").await;
     loaded.load.reset_stats();

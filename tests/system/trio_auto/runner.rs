@@ -9,7 +9,7 @@ use futures::future::LocalBoxFuture;
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use tanist::adapters::clock;
 use tanist_lab::trio::TrioOptions;
-use tanist_lab::{Cluster, ClusterOptions, LabError, NetworkKind, Site};
+use tanist_lab::{Cluster, ClusterOptions, LabError, NetworkKind, Site, Testbed};
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 
@@ -160,11 +160,12 @@ async fn play(group: Group, case: &Case, kept: &mut KeptTestbed) -> Result<Compl
         Some((_, testbed)) => testbed,
         None => {
             stop(kept).await;
-            let cluster = match Cluster::start((group.cluster)()).await {
+            let lab = match Testbed::start((group.cluster)()).await {
                 Err(LabError::Skipped(reason)) => return Ok(Completion::ignored_with(reason)),
-                started => Arc::new(started.unwrap()),
+                started => started.unwrap(),
             };
-            AutoTestbed::start(&cluster, (group.trio)(&cluster)).await
+            let options = (group.trio)(&lab.cluster);
+            AutoTestbed::start(lab, options).await
         }
     };
 

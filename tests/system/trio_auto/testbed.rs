@@ -2,17 +2,14 @@
 //! victim.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::ops::Deref;
 use std::time::{Duration, Instant};
 
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicView;
-use tanist_lab::client::{LoadOptions, LoadReport, Probe, SteadyLoad, final_read};
+use tanist_lab::client::{LoadReport, SteadyLoad};
 use tanist_lab::trio::{NODE_IDS, Trio, TrioOptions};
-use tanist_lab::{
-    Acks, BrokerId, Cluster, ClusterOptions, Fault, FaultKind, Host, Listener, NetworkKind,
-    TopicPlan,
-};
+use tanist_lab::{Acks, BrokerId, Testbed, TopicPlan};
 use tanist_model::ids::{IncidentId, NodeId};
 use tanist_model::observation::Reachability;
 use tanist_model::operator::AuditEntry;
@@ -39,20 +36,9 @@ pub(crate) fn slow_copies() -> TrioOptions {
     mode_auto().with_setting("change.throttle", "\"10MB\"")
 }
 
-pub(crate) async fn cluster(options: ClusterOptions) -> Arc<Cluster> {
-    let began = clock::now();
-    let cluster = Cluster::start(options).await.unwrap();
-    println!(
-        "cluster {} ready after {:?}",
-        cluster.cluster_id(),
-        began.elapsed()
-    );
-    Arc::new(cluster)
-}
-
 /// A cluster, and a trio whose nodes can reach all brokers.
 pub(crate) struct AutoTestbed {
-    pub(crate) cluster: Arc<Cluster>,
+    lab: Testbed,
     pub(crate) trio: Trio,
     /// The last field, so that it is removed after the processes that write to it.
     _folder: tempfile::TempDir,
@@ -66,15 +52,25 @@ pub(crate) struct LoadedTopic {
     since: u64,
 }
 
+impl Deref for AutoTestbed {
+    type Target = Testbed;
+
+    fn deref(&self) -> &Testbed {
+        &self.lab
+    }
+}
+
 impl AutoTestbed {
-    pub(crate) async fn start(cluster: &Arc<Cluster>, options: TrioOptions) -> Self {
+    pub(crate) async fn start(lab: Testbed, options: TrioOptions) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let began = clock::now();
-        let trio = Trio::start(cluster, folder.path(), options).await.unwrap();
+        let trio = Trio::start(&lab.cluster, folder.path(), options)
+            .await
+            .unwrap();
         let leader = trio.await_leader(PATIENCE).await.unwrap();
         println!("trio led by n{leader} after {:?}", began.elapsed());
         let testbed = Self {
-            cluster: Arc::clone(cluster),
+            lab,
             trio,
             _folder: folder,
         };
@@ -96,16 +92,7 @@ impl AutoTestbed {
     }
 
     pub(crate) async fn load_topic_as_planned(&self, plan: TopicPlan) -> LoadedTopic {
-        let topic = self.cluster.create_topic(&plan).await.unwrap();
-        let planned = plan.replicas.iter().map(|replicas| Some(replicas[0].0));
-        assert!(
-            topic
-                .partitions
-                .iter()
-                .map(|partition| partition.leader)
-                .eq(planned),
-            "{topic:?}"
-        );
+        let topic = self.create_as_planned(&plan).await.unwrap();
 
         let led = u32::try_from(
             plan.replicas
@@ -140,36 +127,14 @@ impl AutoTestbed {
     }
 
     pub(crate) fn load(&self, topic: &TopicView) -> SteadyLoad {
-        let partitions = i32::try_from(topic.partitions.len()).unwrap();
-        SteadyLoad::start(&LoadOptions {
-            brokers: self.cluster.bootstrap(Listener::Clients),
-            topic: topic.name.clone(),
-            partitions,
-            records_per_s: RECORDS_PER_S,
-        })
-        .unwrap()
+        self.start_load(topic, RECORDS_PER_S).unwrap()
     }
 
     /// Waits until every partition accepts records again. Returns the time of the slowest one.
     pub(crate) async fn serves(&self, loaded: &LoadedTopic, acks: Acks, from: Instant) -> Duration {
-        let probe = Probe::new(
-            self.cluster.bootstrap(Listener::Clients),
-            &loaded.topic.name,
-            PARTITIONS,
-        );
-        let recovery = probe
-            .first_success(acks, from, Duration::from_secs(30))
-            .await;
-        println!(
-            "{}: {acks:?} recovered, worst {:?}, median {:?}",
-            loaded.topic.name,
-            recovery.worst(),
-            recovery.median()
-        );
-
-        recovery
-            .worst()
-            .unwrap_or_else(|| panic!("{}: not recovered: {recovery:?}", loaded.topic.name))
+        self.await_recovery(&loaded.topic, acks, from, Duration::from_secs(30))
+            .await
+            .unwrap()
     }
 
     /// Waits until the victim leads again, all replicas are in sync, and the replica lists are as
@@ -205,30 +170,8 @@ impl AutoTestbed {
 
     /// Stops the load and checks that all acknowledged records can be read.
     pub(crate) async fn nothing_is_lost(&self, name: &str, steady: SteadyLoad) -> LoadReport {
-        let report = tokio::task::spawn_blocking(|| steady.stop())
-            .await
-            .unwrap()
-            .unwrap();
-        println!(
-            "{name}: {} sent, {} acknowledged, {} failed, longest produce gap {:?}, consume gap \
-             {:?}",
-            report.sent,
-            report.acknowledged.len(),
-            report.failed,
-            report.worst_produce_gap(),
-            report.worst_consume_gap()
-        );
-
+        let report = self.stop_load_without_loss(name, steady).await.unwrap();
         assert!(report.acknowledged.len() > 100, "the load was too small");
-        let read = final_read(&self.cluster, name, &report.acknowledged)
-            .await
-            .unwrap();
-        assert_eq!(
-            read.lost,
-            Vec::<u64>::new(),
-            "{name}: lost acknowledged records:\n{}",
-            read.replica_report.join("\n")
-        );
 
         self.cluster.delete_topic(name).await.unwrap();
         report
@@ -428,36 +371,8 @@ impl AutoTestbed {
 
     /// Heals all faults that a case may have left, and waits until all brokers are healthy.
     pub(crate) async fn heal_all(&self) {
-        for broker in self.cluster.brokers() {
-            match self.cluster.options().network {
-                NetworkKind::Proxies => self.open_proxies(broker),
-                NetworkKind::Hosts => self.cluster.repair_host(Host::of_broker(broker)).unwrap(),
-            }
-
-            if self.cluster.broker_pid(broker).is_some() {
-                self.cluster.heal(&Fault::hang(broker)).unwrap();
-            }
-
-            self.cluster.restart(broker).await.unwrap();
-        }
-
-        self.cluster
-            .await_all_brokers_listed(PATIENCE)
-            .await
-            .unwrap();
+        self.heal_brokers(PATIENCE).await.unwrap();
         self.await_calm().await;
-    }
-
-    fn open_proxies(&self, broker: BrokerId) {
-        let cut_from_followers = format!("replication-freeze {broker}").parse().unwrap();
-        let others =
-            [FaultKind::ControllerCut, FaultKind::FetchFreeze].map(|kind| Fault::at(kind, broker));
-        for fault in [Fault::client_cut(broker), cut_from_followers]
-            .into_iter()
-            .chain(others)
-        {
-            self.cluster.heal(&fault).unwrap();
-        }
     }
 
     pub(crate) async fn print_diagnosis(&self) {

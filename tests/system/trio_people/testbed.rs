@@ -2,13 +2,14 @@
 //! checks that no acknowledged record was lost.
 
 use std::fs::File;
+use std::ops::Deref;
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicView;
-use tanist_lab::client::{LoadOptions, Probe, SteadyLoad, final_read};
-use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, Listener, TopicPlan};
+use tanist_lab::client::SteadyLoad;
+use tanist_lab::{Acks, BrokerId, ClusterOptions, Fault, Testbed, TopicPlan};
 use tokio::runtime::Runtime;
 
 use crate::alone::alone;
@@ -30,7 +31,7 @@ const FLOWING: usize = 20;
 
 pub(crate) struct PeopleTestbed {
     runtime: Runtime,
-    pub(crate) cluster: Cluster,
+    lab: Testbed,
     topics: Mutex<u32>,
     /// The current topic, and the clients that use it.
     load: Mutex<Option<(String, SteadyLoad)>>,
@@ -46,19 +47,13 @@ static TESTBED: LazyLock<Mutex<PeopleTestbed>> = LazyLock::new(|| {
         .enable_all()
         .build()
         .unwrap();
-    let began = clock::now();
-    let cluster = runtime
-        .block_on(Cluster::start(ClusterOptions::default()))
+    let lab = runtime
+        .block_on(Testbed::start(ClusterOptions::default()))
         .unwrap();
-    println!(
-        "cluster {} ready after {:?}",
-        cluster.cluster_id(),
-        began.elapsed()
-    );
 
     Mutex::new(PeopleTestbed {
         runtime,
-        cluster,
+        lab,
         topics: Mutex::new(0),
         load: Mutex::new(None),
         _turn: turn,
@@ -81,20 +76,17 @@ pub(crate) fn with_testbed(case: impl AsyncFnOnce(&PeopleTestbed)) {
     println!("test finished after {:?}", began.elapsed());
 }
 
+impl Deref for PeopleTestbed {
+    type Target = Testbed;
+
+    fn deref(&self) -> &Testbed {
+        &self.lab
+    }
+}
+
 impl PeopleTestbed {
     pub(crate) async fn heal(&self) {
-        for broker in self.cluster.brokers() {
-            if self.cluster.broker_pid(broker).is_none() {
-                self.cluster.heal(&Fault::kill(broker)).unwrap();
-                self.cluster.await_ready(broker).await.unwrap();
-            }
-        }
-        self.cluster.heal(&Fault::hang(VICTIM)).unwrap();
-        self.cluster.heal(&followers_cut_off()).unwrap();
-        self.cluster
-            .await_all_brokers_listed(PATIENCE)
-            .await
-            .unwrap();
+        self.heal_brokers(PATIENCE).await.unwrap();
     }
 
     /// Creates a topic that the victim leads, and starts a load on it. Checks and deletes the
@@ -120,13 +112,7 @@ impl PeopleTestbed {
             &self.cluster.brokers(),
         );
         let topic = self.cluster.create_topic(&plan).await.unwrap();
-        let load = SteadyLoad::start(&LoadOptions {
-            brokers: self.cluster.bootstrap(Listener::Clients),
-            topic: topic.name.clone(),
-            partitions: i32::try_from(PARTITIONS).unwrap(),
-            records_per_s: RECORDS_PER_S,
-        })
-        .unwrap();
+        let load = self.start_load(&topic, RECORDS_PER_S).unwrap();
 
         until("the load to start", PATIENCE, async || {
             (load.acknowledged_count() >= FLOWING).then_some(())
@@ -152,25 +138,7 @@ impl PeopleTestbed {
 
         self.heal().await;
         self.cluster.await_in_sync(&topic, PATIENCE).await.unwrap();
-        let report = tokio::task::spawn_blocking(|| load.stop())
-            .await
-            .unwrap()
-            .unwrap();
-        let read = final_read(&self.cluster, &topic, &report.acknowledged)
-            .await
-            .unwrap();
-
-        println!(
-            "{topic}: {} acknowledged, {} read, {} lost",
-            report.acknowledged.len(),
-            read.read,
-            read.lost.len()
-        );
-        assert_eq!(
-            read.lost,
-            Vec::<u64>::new(),
-            "{topic}: lost acknowledged records"
-        );
+        self.stop_load_without_loss(&topic, load).await.unwrap();
     }
 
     pub(crate) fn kill_victim(&self) -> Instant {
@@ -185,16 +153,9 @@ impl PeopleTestbed {
 
     /// Returns how long after the fault every partition has accepted a record with acks=all.
     pub(crate) async fn recovered(&self, topic: &TopicView, fault: Instant) -> Duration {
-        let partitions = i32::try_from(topic.partitions.len()).unwrap();
-        let probe = Probe::new(
-            self.cluster.bootstrap(Listener::Clients),
-            &topic.name,
-            partitions,
-        );
-        let recovery = probe.first_success(Acks::All, fault, PATIENCE).await;
-        recovery
-            .worst()
-            .unwrap_or_else(|| panic!("{} never recovered: {recovery:?}", topic.name))
+        self.await_recovery(topic, Acks::All, fault, PATIENCE)
+            .await
+            .unwrap()
     }
 }
 

@@ -6,20 +6,20 @@ use std::time::Duration;
 
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{Connection, Endpoint, Options, Rights, TopicView};
-use tanist_lab::client::{
-    LoadOptions, LoadReport, Probe, RecordLocation, Recovery, SteadyLoad, final_read,
+use tanist_lab::client::{LoadReport, Probe, RecordLocation, Recovery, SteadyLoad, final_read};
+use tanist_lab::{
+    Acks, BrokerId, Cluster, ClusterOptions, Fault, Listener, NodeId, Testbed, TopicPlan,
 };
-use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, Listener, NodeId, TopicPlan};
 
 use crate::alone::alone;
 use crate::paths;
 
 const VICTIM: BrokerId = BrokerId(1);
-const PARTITIONS: i32 = 6;
+const PARTITIONS: usize = 6;
 
 /// A cluster with one topic whose partitions are all led by the victim.
 struct TopicTestbed {
-    cluster: Cluster,
+    lab: Testbed,
     topic: TopicView,
     /// The last field, so that the next test starts after this cluster has stopped.
     _turn: File,
@@ -28,38 +28,29 @@ struct TopicTestbed {
 impl TopicTestbed {
     async fn start(options: ClusterOptions) -> Self {
         let turn = alone();
-        let began = clock::now();
-        let cluster = Cluster::start(options).await.unwrap();
-        println!(
-            "cluster {} ready after {:?}",
-            cluster.cluster_id(),
-            began.elapsed()
-        );
-        let topic = create(&cluster, "orders").await;
+        let lab = Testbed::start(options).await.unwrap();
+        let topic = create(&lab, "orders").await;
         Self {
-            cluster,
+            lab,
             topic,
             _turn: turn,
         }
     }
 
     fn probe(&self) -> Probe {
-        Probe::new(
-            self.cluster.bootstrap(Listener::Clients),
-            &self.topic.name,
-            PARTITIONS,
-        )
+        self.lab.probe(&self.topic)
     }
 
     /// Heals the fault, waits until all replicas are in sync, and creates a new topic.
     async fn recover(&mut self, fault: &Fault, name: &str) {
-        self.cluster.heal(fault).unwrap();
-        self.cluster.await_ready(VICTIM).await.unwrap();
-        self.cluster
+        self.lab.cluster.heal(fault).unwrap();
+        self.lab.cluster.await_ready(VICTIM).await.unwrap();
+        self.lab
+            .cluster
             .await_in_sync(&self.topic.name, Duration::from_secs(60))
             .await
             .unwrap();
-        self.topic = create(&self.cluster, name).await;
+        self.topic = create(&self.lab, name).await;
     }
 }
 
@@ -107,23 +98,9 @@ async fn fault_hits_one_listener_only(cluster: &Cluster) {
     }
 }
 
-async fn create(cluster: &Cluster, name: &str) -> TopicView {
-    let plan = TopicPlan::led_by(
-        name,
-        VICTIM,
-        usize::try_from(PARTITIONS).unwrap(),
-        &cluster.brokers(),
-    );
-    let topic = cluster.create_topic(&plan).await.unwrap();
-    assert!(
-        topic
-            .partitions
-            .iter()
-            .all(|partition| partition.leader == Some(VICTIM.0)),
-        "{topic:?}"
-    );
-
-    topic
+async fn create(lab: &Testbed, name: &str) -> TopicView {
+    let plan = TopicPlan::led_by(name, VICTIM, PARTITIONS, &lab.cluster.brokers());
+    lab.create_as_planned(&plan).await.unwrap()
 }
 
 fn check_recovery(name: &str, recovery: &Recovery, seconds: std::ops::RangeInclusive<f64>) {
@@ -142,13 +119,7 @@ fn check_recovery(name: &str, recovery: &Recovery, seconds: std::ops::RangeInclu
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
     let mut testbed = TopicTestbed::start(ClusterOptions::default()).await;
-    let steady = SteadyLoad::start(&LoadOptions {
-        brokers: testbed.cluster.bootstrap(Listener::Clients),
-        topic: testbed.topic.name.clone(),
-        partitions: PARTITIONS,
-        records_per_s: 200,
-    })
-    .unwrap();
+    let steady = testbed.lab.start_load(&testbed.topic, 200).unwrap();
 
     let loaded = testbed.topic.name.clone();
     let deadline = clock::now() + Duration::from_secs(30);
@@ -157,10 +128,10 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 
-    fault_hits_one_listener_only(&testbed.cluster).await;
+    fault_hits_one_listener_only(&testbed.lab.cluster).await;
 
     let kill = Fault::kill(VICTIM);
-    let at = testbed.cluster.inject(&kill).unwrap();
+    let at = testbed.lab.cluster.inject(&kill).unwrap();
     let (acks_all, acks_one) = testbed
         .probe()
         .measure_both_acks(at, Duration::from_secs(30))
@@ -170,8 +141,8 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
     testbed.recover(&kill, "cut").await;
 
     let cut = Fault::client_cut(VICTIM);
-    let admin = testbed.cluster.admin_client().await.unwrap();
-    let at = testbed.cluster.inject(&cut).unwrap();
+    let admin = testbed.lab.cluster.admin_client().await.unwrap();
+    let at = testbed.lab.cluster.inject(&cut).unwrap();
     let recovery = testbed
         .probe()
         .first_success(Acks::All, at, Duration::from_secs(12))
@@ -196,9 +167,9 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
     testbed.recover(&cut, "stop").await;
 
     let stop = Fault::hang(VICTIM);
-    let epoch = testbed.cluster.broker_epoch(VICTIM).unwrap();
-    let admin = testbed.cluster.admin_client().await.unwrap();
-    let at = testbed.cluster.inject(&stop).unwrap();
+    let epoch = testbed.lab.cluster.broker_epoch(VICTIM).unwrap();
+    let admin = testbed.lab.cluster.admin_client().await.unwrap();
+    let at = testbed.lab.cluster.inject(&stop).unwrap();
     let probe = testbed.probe();
     let (acks_all, fenced) = tokio::join!(
         probe.first_success(Acks::All, at, Duration::from_secs(20)),
@@ -210,30 +181,20 @@ async fn kafka_recovers_from_a_kill_but_not_from_cut_clients() {
 
     fenced.unwrap();
     check_recovery("stop, acks=all after fence at 1 s", &acks_all, 1.0..=4.0);
-    testbed.cluster.heal(&stop).unwrap();
+    testbed.lab.cluster.heal(&stop).unwrap();
     testbed
+        .lab
         .cluster
         .await_in_sync(&testbed.topic.name, Duration::from_secs(60))
         .await
         .unwrap();
 
-    load_has_lost_no_records(&testbed.cluster, &loaded, steady).await;
+    load_has_lost_no_records(&testbed.lab, &loaded, steady).await;
 }
 
 /// Stops the load, and checks that it has noticed the kill but lost no acknowledged record.
-async fn load_has_lost_no_records(cluster: &Cluster, topic: &str, steady: SteadyLoad) {
-    let report = tokio::task::spawn_blocking(|| steady.stop())
-        .await
-        .unwrap()
-        .unwrap();
-    println!(
-        "steady: {} sent, {} acknowledged, {} failed, longest produce gap {:?}, consume gap {:?}",
-        report.sent,
-        report.acknowledged.len(),
-        report.failed,
-        report.worst_produce_gap(),
-        report.worst_consume_gap()
-    );
+async fn load_has_lost_no_records(lab: &Testbed, topic: &str, steady: SteadyLoad) {
+    let report = lab.stop_load_without_loss(topic, steady).await.unwrap();
 
     let gap = report.worst_produce_gap();
     assert!(
@@ -241,22 +202,7 @@ async fn load_has_lost_no_records(cluster: &Cluster, topic: &str, steady: Steady
         "clients must notice the kill for more than 6 s, not {gap:?}"
     );
     assert!(report.acknowledged.len() > 1_000, "the load was too small");
-    let read = final_read(cluster, topic, &report.acknowledged)
-        .await
-        .unwrap();
-    println!(
-        "final read: {} records, {} lost",
-        read.read,
-        read.lost.len()
-    );
-
-    assert_eq!(
-        read.lost,
-        Vec::<u64>::new(),
-        "{}",
-        read.replica_report.join("\n")
-    );
-    lost_records_are_detected(cluster, topic, report).await;
+    lost_records_are_detected(&lab.cluster, topic, report).await;
 }
 
 /// Checks that `final_read` reports a record that was never written, and one that is not at its
@@ -296,10 +242,10 @@ async fn lost_records_are_detected(cluster: &Cluster, topic: &str, report: LoadR
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 async fn short_timeouts_speed_up_recovery_from_a_kill() {
     let mut testbed = TopicTestbed::start(ClusterOptions::tuned()).await;
-    paths::network_faults_take_effect_and_heal(&testbed.cluster, &testbed.topic).await;
+    paths::network_faults_take_effect_and_heal(&testbed.lab.cluster, &testbed.topic).await;
     // Other brokers lead the old topic after the network faults.
-    testbed.topic = create(&testbed.cluster, "kill").await;
-    let at = testbed.cluster.inject(&Fault::kill(VICTIM)).unwrap();
+    testbed.topic = create(&testbed.lab, "kill").await;
+    let at = testbed.lab.cluster.inject(&Fault::kill(VICTIM)).unwrap();
     let acks_all = testbed
         .probe()
         .first_success(Acks::All, at, Duration::from_secs(20))

@@ -16,13 +16,13 @@ use super::plan::{BrokerFault, ClusterKind, PlannedRun, Row};
 use crate::admin::is_fully_in_sync;
 use crate::bench::environment::{BenchEnvironment, WARM_UP_TIMEOUT};
 use crate::bench::other_work::CpuTicks;
-use crate::client::{BatchLoad, Probe, RawProducer, Traffic};
+use crate::client::{BatchLoad, RawProducer, Traffic};
 use crate::folder::Folder;
 use crate::trio::Trio;
 use crate::wait::Wait;
 use crate::{
-    BrokerId, Cluster, ClusterOptions, DiskKind, Fault, Host, KafkaTimeouts, KraftMode, LabError,
-    Listener, NetworkKind, TopicPlan, audit_records,
+    BrokerId, ClusterOptions, DiskKind, Fault, Host, KafkaTimeouts, KraftMode, LabError, Listener,
+    NetworkKind, Testbed, TopicPlan, audit_records,
 };
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{TopicPartition, TopicView};
@@ -60,7 +60,7 @@ const LAB_BUILD: &str = if cfg!(debug_assertions) {
 #[derive(Debug)]
 pub(super) struct BenchTestbed {
     kind: ClusterKind,
-    cluster: Cluster,
+    lab: Testbed,
     /// The original state of the topics.
     topics: Vec<TopicView>,
     runs: u32,
@@ -73,8 +73,8 @@ impl BenchTestbed {
         kind: ClusterKind,
         environment: &BenchEnvironment,
     ) -> Result<Self, LabError> {
-        let cluster = Cluster::start(cluster_options(kind, environment)).await?;
-        let brokers = cluster.brokers();
+        let lab = Testbed::start(cluster_options(kind, environment)).await?;
+        let brokers = lab.cluster.brokers();
 
         let mut plans = Vec::new();
         for name in [LIBRDKAFKA_TOPIC, JAVA_TOPIC] {
@@ -97,12 +97,12 @@ impl BenchTestbed {
 
         let mut topics = Vec::new();
         for plan in &plans {
-            topics.push(cluster.create_topic(plan).await?);
+            topics.push(lab.cluster.create_topic(plan).await?);
         }
 
         Ok(Self {
             kind,
-            cluster,
+            lab,
             topics,
             runs: 0,
             to_heal: None,
@@ -116,11 +116,11 @@ impl BenchTestbed {
     /// Heals the broker, and restores the replica orders and the leaders.
     pub(super) async fn restore(&mut self) -> Result<(), LabError> {
         if let Some(fault) = self.to_heal.take() {
-            self.cluster.heal(&fault)?;
+            self.lab.cluster.heal(&fault)?;
         }
-        self.cluster.await_ready(VICTIM).await?;
+        self.lab.cluster.await_ready(VICTIM).await?;
 
-        let admin = self.cluster.admin_client().await?;
+        let admin = self.lab.cluster.admin_client().await?;
         for topic in &self.topics {
             admin.assign_replicas(topic).await?;
         }
@@ -133,15 +133,18 @@ impl BenchTestbed {
                 .await?;
         }
 
-        self.cluster.await_all_brokers_listed(RESTORE_TIMEOUT).await
+        self.lab
+            .cluster
+            .await_all_brokers_listed(RESTORE_TIMEOUT)
+            .await
     }
 
     /// Returns a topic that some broker does not report in its original state.
     async fn changed_topic(&self) -> Option<&TopicView> {
         for original in &self.topics {
-            let views = self.cluster.topic_views(&original.name).await;
+            let views = self.lab.cluster.topic_views(&original.name).await;
             let unchanged = views.iter().filter(|view| is_unchanged(view, original));
-            if unchanged.count() < self.cluster.brokers().len() {
+            if unchanged.count() < self.lab.cluster.brokers().len() {
                 return Some(original);
             }
         }
@@ -167,7 +170,7 @@ impl BenchTestbed {
         let _crowd = self.start_crowd(run.fault);
         let batch_load = self.start_batch_load(run.fault).await?;
         let (mut applications, trio) = futures::future::try_join(
-            Applications::start(&self.cluster, run),
+            Applications::start(&self.lab.cluster, run),
             self.start_trio(run, &folder, environment),
         )
         .await?;
@@ -196,7 +199,7 @@ impl BenchTestbed {
         let ticks = CpuTicks::read()?;
         applications.reset();
         if let Some(load) = &batch_load {
-            load.kill_leader_ahead_of(&self.cluster, run.slow_follower())
+            load.kill_leader_ahead_of(&self.lab.cluster, run.slow_follower())
                 .await?;
             self.to_heal = Some(Fault::kill(BatchLoad::LEADER));
         } else {
@@ -219,7 +222,7 @@ impl BenchTestbed {
         };
         let loss = match batch_load {
             Some(load) => Some(Loss::of(
-                &load.finish(&self.cluster).await?,
+                &load.finish(&self.lab.cluster).await?,
                 run.slow_follower(),
             )),
             None => None,
@@ -252,12 +255,7 @@ impl BenchTestbed {
             .topics
             .iter()
             .find(|topic| topic.name == PROBED_TOPIC)?;
-        let partitions = i32::try_from(topic.partitions.len()).ok()?;
-        let probe = Probe::new(
-            self.cluster.bootstrap(Listener::Clients),
-            PROBED_TOPIC,
-            partitions,
-        );
+        let probe = self.lab.probe(topic);
         let (acks_all, acks_one) = probe.measure_both_acks(since, limit).await;
         Some(NewConnections {
             acks_all: acks_all.into(),
@@ -270,7 +268,7 @@ impl BenchTestbed {
             return Ok(VICTIM);
         }
 
-        let mut host = Host::of_controller(self.cluster.active_controller().await?);
+        let mut host = Host::of_controller(self.lab.cluster.active_controller().await?);
         if fault == BrokerFault::HostLost {
             host = next_host(host);
         }
@@ -282,7 +280,7 @@ impl BenchTestbed {
             // This ends the use of the cluster. After a repair, TCP would deliver old requests
             // during the next run.
             BrokerFault::HostLost | BrokerFault::ControllerHostLost => {
-                return self.cluster.lose_host(host).map(|_| ());
+                return self.lab.cluster.lose_host(host).map(|_| ());
             }
             BrokerFault::Kill
             | BrokerFault::KillLarge
@@ -299,7 +297,7 @@ impl BenchTestbed {
         let fault: Fault = text
             .parse()
             .map_err(|error| LabError::Usage(format!("{text}: {error}")))?;
-        self.cluster.inject(&fault)?;
+        self.lab.cluster.inject(&fault)?;
 
         // The command may kill the broker, which healing the fault does not undo.
         self.to_heal = (run.row != Row::Isolate).then_some(fault);
@@ -313,7 +311,7 @@ impl BenchTestbed {
         }
 
         let topic = format!("acks-1-run-{}", self.runs);
-        BatchLoad::start(&self.cluster, &topic, Traffic::FOR_LAG)
+        BatchLoad::start(&self.lab.cluster, &topic, Traffic::FOR_LAG)
             .await
             .map(Some)
     }
@@ -321,7 +319,7 @@ impl BenchTestbed {
     fn start_crowd(&self, fault: BrokerFault) -> JoinSet<()> {
         let mut crowd = JoinSet::new();
         if fault == BrokerFault::DiskFreezeCrowded
-            && let Some(address) = self.cluster.broker_address(VICTIM, Listener::Clients)
+            && let Some(address) = self.lab.cluster.broker_address(VICTIM, Listener::Clients)
         {
             for _ in 0..16 {
                 crowd.spawn(RawProducer::LIGHT.run(address, TopicPartition::new(JAVA_TOPIC, 0)));
@@ -346,14 +344,14 @@ impl BenchTestbed {
             options = options.with_setting("isolate.command", &self.isolate_command()?);
         }
 
-        let trio = Trio::start(&self.cluster, folder.path(), options).await?;
+        let trio = Trio::start(&self.lab.cluster, folder.path(), options).await?;
         trio.await_leader(TRIO_TIMEOUT).await?;
         if run.fault == BrokerFault::ControllerHostLost {
             let host = Host::of_broker(self.victim(run.fault).await?);
             make_leader(&trio, host.0).await?;
         }
 
-        trio.await_ready(self.cluster.brokers().len(), TRIO_TIMEOUT)
+        trio.await_ready(self.lab.cluster.brokers().len(), TRIO_TIMEOUT)
             .await?;
         Ok(Some(trio))
     }
@@ -362,9 +360,10 @@ impl BenchTestbed {
     /// them too.
     fn isolate_command(&self) -> Result<String, LabError> {
         let address = self
+            .lab
             .cluster
             .direct_broker_address(VICTIM, Listener::Clients);
-        let Some((pid, address)) = self.cluster.broker_pid(VICTIM).zip(address) else {
+        let Some((pid, address)) = self.lab.cluster.broker_pid(VICTIM).zip(address) else {
             return Err(LabError::Usage(format!("{VICTIM} does not run")));
         };
 
