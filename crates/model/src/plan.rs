@@ -82,13 +82,7 @@ impl Plan {
     /// Returns the records that only the broker on trial had, if this plan takes its partition back.
     /// `None` if there were none.
     pub fn trial_loss(&self) -> Option<&RecordsAtRisk> {
-        if !matches!(
-            self.origin,
-            Origin::Undo {
-                by: Actor::Tanist,
-                ..
-            }
-        ) {
+        if !matches!(self.origin, Origin::FailedTrial { .. }) {
             return None;
         }
         self.records_at_risk
@@ -128,7 +122,15 @@ pub enum Origin {
     /// Restores the original replica order because an operator asked for it.
     Undo {
         incident: IncidentId,
-        by: Actor,
+        by: Person,
+    },
+    /// Takes the partition of a failed trial back from the broker on trial.
+    FailedTrial {
+        incident: IncidentId,
+    },
+    /// Cancels the removal of replicas that a request of a fast failover has started.
+    UnwantedRemoval {
+        incident: IncidentId,
     },
     /// Isolates a failed broker because an operator asked for it.
     Isolation {
@@ -359,9 +361,12 @@ impl Origin {
     /// Returns the person who has asked for this very plan. Tanist plans the steps of a change.
     pub fn requester(&self) -> Option<&Person> {
         match self {
-            Self::Undo { by, .. } => by.person(),
-            Self::Isolation { by, .. } => Some(by),
-            Self::Finding { .. } | Self::Failback { .. } | Self::Change { .. } => None,
+            Self::Undo { by, .. } | Self::Isolation { by, .. } => Some(by),
+            Self::Finding { .. }
+            | Self::Failback { .. }
+            | Self::FailedTrial { .. }
+            | Self::UnwantedRemoval { .. }
+            | Self::Change { .. } => None,
         }
     }
 }

@@ -8,7 +8,7 @@ use tanist_core::control::event::CommittedRecord;
 use tanist_core::control::state::State;
 use tanist_model::broker_record::Transition;
 use tanist_model::chain::ChainHead;
-use tanist_model::ids::{Actor, BrokerId, NodeId, PartitionId};
+use tanist_model::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::plan::{ExpectedState, Origin, Plan};
 use tanist_model::record::{
     Body, DecidedAction, FailoverStage, Outcome, OutcomeStatus, Record, Resolution, StepStatus,
@@ -264,10 +264,9 @@ impl Checks {
         }
 
         let gives_back = match &plan.origin {
-            Origin::Failback { .. } => true,
-            // Tanist's own undo cancels a removal, or takes a failback back. The original order is
-            // still to be restored.
-            Origin::Undo { by, .. } => *by != Actor::Tanist,
+            Origin::Failback { .. } | Origin::Undo { .. } => true,
+            // The original order is still to be restored.
+            Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => false,
             Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
         };
         for (id, step) in done_partitions(outcome, &plan) {

@@ -8,7 +8,7 @@ use tanist_core::control::event::PeerReport;
 use tanist_core::decide::policy::{Mode, Policy};
 use tanist_core::decide::replay::{ReplayResult, replay};
 use tanist_model::finding::FindingKind;
-use tanist_model::ids::{Actor, BrokerId, IncidentId, NodeId};
+use tanist_model::ids::{BrokerId, IncidentId, NodeId};
 use tanist_model::observation::BrokerObservation;
 use tanist_model::plan::{ExpectedState, Origin, Plan, Risk};
 use tanist_model::record::{DecidedAction, Decision, Record};
@@ -248,14 +248,18 @@ impl Checks {
 
         let digest = decision.plan_digest.unwrap_or_default();
         let have = self.approvals.get(&digest).map_or(0, BTreeSet::len);
-        let asked_for = matches!(
+        let needs_no_approval = matches!(
             plan.origin,
-            Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. }
+            Origin::Undo { .. }
+                | Origin::FailedTrial { .. }
+                | Origin::UnwantedRemoval { .. }
+                | Origin::Isolation { .. }
+                | Origin::Change { .. }
         );
         let allowed = match &decision.ruling {
             // The check for invariant 11 covers observe mode.
             Some(GuardRuling::Allowed) => {
-                !matches!(self.mode(scene), Mode::Approve) || have > 0 || asked_for
+                !matches!(self.mode(scene), Mode::Approve) || have > 0 || needs_no_approval
             }
             Some(GuardRuling::NeedsApproval {
                 approvals_needed: people,
@@ -280,7 +284,7 @@ impl Checks {
                 .any(|answer| has_verdict(answer, verdict))
         };
         let invalid = match decision.review {
-            Some(ReviewOutcome::Hold(_)) => have == 0 && !asked_for,
+            Some(ReviewOutcome::Hold(_)) => have == 0 && !needs_no_approval,
             Some(ReviewOutcome::Proceed(ProceedReason::Approved)) => {
                 not_given(review::ReviewVerdict::Approve)
             }
@@ -304,10 +308,7 @@ impl Checks {
             Some(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)) => {
                 let takes_back_own_step = matches!(
                     &plan.origin,
-                    Origin::Undo {
-                        by: Actor::Tanist,
-                        ..
-                    }
+                    Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. }
                 );
                 plan.risk > Risk::Reversible && !takes_back_own_step
             }

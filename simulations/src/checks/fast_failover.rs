@@ -8,7 +8,7 @@ use crate::kafka::protocol::{CallId, Request};
 use crate::kafka::truth::RemovedReplica;
 use tanist_model::change::ChangeStep;
 use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover};
-use tanist_model::ids::{Actor, NodeId, PartitionId};
+use tanist_model::ids::{NodeId, PartitionId};
 use tanist_model::plan::{Action, Origin};
 
 use super::kafka_requests::SentRequest;
@@ -170,7 +170,8 @@ fn is_allowed(scene: Scene<'_>, node: NodeId) -> bool {
 fn partitions_that_must_wait(scene: Scene<'_>, sent: SentRequest<'_>) -> Vec<PartitionId> {
     let can_wait = match &sent.permit.plan.origin {
         Origin::Finding { .. } => false,
-        Origin::Undo { by, .. } => *by != Actor::Tanist,
+        Origin::Undo { .. } => true,
+        Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => false,
         Origin::Isolation { .. } => false,
         Origin::Failback { .. } => true,
         Origin::Change { .. } => !sent

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::node::ISOLATE_AFTER;
 use tanist_core::decide::policy::PLAN_VALID_FOR;
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId};
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::plan::{Origin, Plan, PlanDigest};
 use tanist_model::record::{Body, Record};
 use tanist_model::time::Timestamp;
@@ -421,9 +421,7 @@ impl Checks {
         let (count, most) = match origin {
             Origin::Finding { .. } => (&mut moved.away, MOVES_MAX),
             Origin::Failback { .. } => (&mut moved.back, FAILBACKS_MAX),
-            Origin::Undo {
-                by: Actor::Tanist, ..
-            } => {
+            Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => {
                 moved.was_taken_back = true;
                 return Ok(());
             }

@@ -8,7 +8,7 @@ use super::{AFTEREFFECTS_MAX, Checks, FaultHistory, Scene, Violation, gray_deadl
 use crate::kafka::fault::FaultKind;
 use tanist_core::decide::policy::PLAN_VALID_FOR;
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{Actor, BrokerId, PartitionId};
+use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Action, Origin, PlanDigest, Step};
 use tanist_model::time::Timestamp;
 
@@ -61,7 +61,8 @@ impl Checks {
         let is_approved = self.approvals.contains_key(&digest);
         let returns_leadership = match &plan.origin {
             Origin::Failback { .. } => true,
-            Origin::Undo { by, .. } => *by != Actor::Tanist,
+            Origin::Undo { .. } => true,
+            Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => false,
             Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
         };
 

@@ -23,7 +23,7 @@ use tanist_model::broker_record::Suspicion;
 use tanist_model::change::ChangeStep;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{Actor, BrokerId, PartitionId};
+use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::ClientTraffic;
 use tanist_model::plan::{Action, Origin, Plan, Precondition, Risk, Step};
 use tanist_model::ruling::{GuardRuling, Objection};
@@ -158,9 +158,9 @@ fn approvals_needed(plan: &Plan, risk: Risk, context: &GuardContext<'_>) -> u8 {
         // People approve a change as a whole, before its first step.
         Origin::Change { .. } => return 0,
         // It only takes back an approved failback that has stopped writes.
-        Origin::Undo {
-            by: Actor::Tanist, ..
-        } => return 0,
+        Origin::FailedTrial { .. } => return 0,
+        // It only keeps replicas, which Kafka would delete before a person could answer.
+        Origin::UnwantedRemoval { .. } => return 0,
         _ => {}
     }
     if risk == Risk::DataLoss {
@@ -254,7 +254,11 @@ fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
             }
         }),
         Origin::Failback { broker, .. } => is_trial_doubtful(plan, broker, context),
-        Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
+        Origin::Undo { .. }
+        | Origin::FailedTrial { .. }
+        | Origin::UnwantedRemoval { .. }
+        | Origin::Isolation { .. }
+        | Origin::Change { .. } => false,
     }
 }
 
@@ -426,9 +430,11 @@ fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut
 /// Returns whether a plan must wait for an open request that names the partitions in `open`.
 fn conflicts_with(plan: &Plan, open: &PartitionSet, context: &GuardContext<'_>) -> bool {
     let can_wait = match &plan.origin {
-        Origin::Finding { .. } | Origin::Isolation { .. } => false,
-        Origin::Undo { by, .. } => *by != Actor::Tanist,
-        Origin::Failback { .. } | Origin::Change { .. } => true,
+        Origin::Finding { .. }
+        | Origin::Isolation { .. }
+        | Origin::FailedTrial { .. }
+        | Origin::UnwantedRemoval { .. } => false,
+        Origin::Failback { .. } | Origin::Undo { .. } | Origin::Change { .. } => true,
     };
 
     plan.steps.iter().any(|step| match &step.action {
@@ -471,6 +477,8 @@ fn check_origin(
         }
         // Only hold what is impossible or harmful, because the operator sees the cluster.
         Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => {}
+        // These end harm that an earlier plan has caused.
+        Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => {}
     }
 }
 

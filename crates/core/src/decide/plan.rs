@@ -23,7 +23,7 @@ use self::steps::{PartitionMove, StepBuilder, original_orders};
 use super::policy::{Policy, digest_of};
 pub use super::votes::healthy_for;
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId};
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
 use tanist_model::plan::{
     Action, Origin, OriginalAssignment, Plan, PlanDigest, Precondition, Risk, Step, StepCondition,
 };
@@ -547,7 +547,7 @@ pub fn plan_failback(
 /// for it. Returns the same errors as [`plan_failback`].
 pub fn plan_undo(
     incident: IncidentId,
-    by: &Actor,
+    by: &Person,
     undo: &[OriginalAssignment],
     snapshot: &Snapshot,
     policy: &Policy,

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use serde_json::Value as Json;
 
 use super::evaluate::{PlanningResult, apply_guard, evaluate_broker, summarize};
-use super::plan::{plan_digest, plan_failback, plan_undo};
+use super::plan::{plan_digest, plan_failback, plan_leader_moves, plan_undo};
 use super::policy::Policy;
 use tanist_model::finding::Finding;
 use tanist_model::ids::{BrokerId, Digest, PartitionId};
@@ -19,7 +19,7 @@ use tanist_model::operator::dry_run::{
     ReplayRefusal, ReplayView, ReplayedDecision, TriedSetting,
 };
 use tanist_model::operator::{AuditEntry, OperatorResponse, RequestRefusal};
-use tanist_model::plan::{Action, Origin, Plan, PlanDigest};
+use tanist_model::plan::{Origin, Plan, PlanDigest};
 use tanist_model::record::{Body, DecidedAction, Decision, Inaction, NoPlan};
 use tanist_model::snapshot::Snapshot;
 
@@ -306,14 +306,13 @@ fn inaction_again(
 
 /// The plan of a failback or undo contains the original replica order, so it can be made again.
 fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> PlanningResult {
-    let is_change = recorded
-        .steps
-        .iter()
-        .any(|step| matches!(step.action, Action::Change(_)));
     let planned = match &recorded.origin {
         // The snapshot does not say which replicas a reassignment removes. Only the guard decides
         // again.
-        Origin::Undo { .. } if is_change => Ok(recorded.clone()),
+        Origin::UnwantedRemoval { .. } => Ok(recorded.clone()),
+        Origin::FailedTrial { .. } => {
+            plan_leader_moves(recorded.origin.clone(), &recorded.undo, snapshot, policy)
+        }
         Origin::Failback { broker, incident } => {
             plan_failback(*broker, *incident, &recorded.undo, snapshot, policy)
         }

@@ -486,7 +486,10 @@ impl PlanView {
             Origin::Finding { broker, .. }
             | Origin::Failback { broker, .. }
             | Origin::Isolation { broker, .. } => Some(*broker),
-            Origin::Undo { .. } | Origin::Change { .. } => None,
+            Origin::Undo { .. }
+            | Origin::FailedTrial { .. }
+            | Origin::UnwantedRemoval { .. }
+            | Origin::Change { .. } => None,
         }
     }
 }

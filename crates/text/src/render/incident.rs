@@ -301,7 +301,13 @@ pub(super) fn interventions_text(report: &IncidentReport) -> Option<String> {
             Some(Origin::Failback { .. }) => "the failback",
             Some(Origin::Undo { .. }) => "the undo",
             Some(Origin::Isolation { .. }) => "the isolation",
-            Some(Origin::Finding { .. } | Origin::Change { .. }) | None => "Tanist's plan",
+            Some(
+                Origin::Finding { .. }
+                | Origin::FailedTrial { .. }
+                | Origin::UnwantedRemoval { .. }
+                | Origin::Change { .. },
+            )
+            | None => "Tanist's plan",
         };
         let reason = reason_suffix(intervention.reason.as_ref());
         format!("{} {verb} {plan}{reason}", escape(&intervention.by.0))

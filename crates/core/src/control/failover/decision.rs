@@ -574,7 +574,11 @@ fn has_no_attempts_left(state: &State, plan: &Plan) -> bool {
         // A failback has its own attempts.
         Origin::Failback { broker, .. } => (broker, 2 * ATTEMPTS_MAX),
         // Tanist never gives up taking back a trial, or cancelling a removal.
-        Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => return false,
+        Origin::Undo { .. }
+        | Origin::FailedTrial { .. }
+        | Origin::UnwantedRemoval { .. }
+        | Origin::Isolation { .. }
+        | Origin::Change { .. } => return false,
     };
     state
         .outage(broker)

@@ -127,9 +127,15 @@ impl IncidentMemory {
 
         let origin = &plan.origin;
         let is_failback = matches!(origin, Origin::Failback { .. });
-        let is_change_or_undo = matches!(origin, Origin::Change { .. } | Origin::Undo { .. });
-        let has_progressed = !outcome.changed_nothing()
-            && (outcome.status == OutcomeStatus::Done || !is_change_or_undo);
+        let must_complete = matches!(
+            origin,
+            Origin::Change { .. }
+                | Origin::Undo { .. }
+                | Origin::FailedTrial { .. }
+                | Origin::UnwantedRemoval { .. }
+        );
+        let has_progressed =
+            !outcome.changed_nothing() && (outcome.status == OutcomeStatus::Done || !must_complete);
 
         let (min, max) = if is_failback && is_attempt(plan, outcome) {
             BACKOFF_FAILBACK

@@ -17,7 +17,7 @@ use crate::decide::detect::{reaches_controller, seems_dead};
 use crate::kafka::timing::OPEN_REQUEST_MAX;
 use tanist_model::change::ChangeStep;
 use tanist_model::fast_failover::{OpenRequest, RequestEnd};
-use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId};
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::observation::ProbeRequest;
 use tanist_model::plan::Origin;
 use tanist_model::record::{Body, Outcome};
@@ -257,10 +257,7 @@ fn cancel(incident: IncidentId, removals: &[PartitionId], round: &mut DecisionCo
         return;
     }
 
-    let origin = Origin::Undo {
-        incident,
-        by: Actor::Tanist,
-    };
+    let origin = Origin::UnwantedRemoval { incident };
     let plan = single_step(origin, ChangeStep::CancelReassignments { partitions });
     let proposal = Proposal::guarded(plan, snapshot, &round.step.options.policy);
 

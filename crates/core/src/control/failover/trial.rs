@@ -14,14 +14,14 @@ use crate::control::event::Effect;
 use crate::control::execution::VERIFY_INTERVAL;
 use crate::control::records::IncidentRef;
 use crate::decide::detect::{has_lost_followers, is_reachable};
-use crate::decide::plan::plan_undo;
+use crate::decide::plan::plan_leader_moves;
 use crate::decide::readings::{IDLE_AFTER, Readings};
 use crate::decide::score::ineligible_broker;
 use crate::decide::timing::{COPIED_WITHIN, ROUND_INTERVAL, STILL_MIN, TRIAL_TIMEOUT};
 use tanist_model::broker_record::{BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial};
-use tanist_model::ids::{Actor, BrokerId, IncidentId, Offset, PartitionId};
+use tanist_model::ids::{BrokerId, IncidentId, Offset, PartitionId};
 use tanist_model::observation::ProbeRequest;
-use tanist_model::plan::OriginalAssignment;
+use tanist_model::plan::{Origin, OriginalAssignment};
 use tanist_model::record::Body;
 use tanist_model::time::Timestamp;
 use tanist_model::timeouts::FETCH_BACKOFF;
@@ -338,7 +338,8 @@ fn take_back(
 
     // Without a plan, the failback records that the broker must not lead, and people have its
     // alert.
-    if let Ok(plan) = plan_undo(incident, &Actor::Tanist, &[before], snapshot, policy) {
+    let origin = Origin::FailedTrial { incident };
+    if let Ok(plan) = plan_leader_moves(origin, &[before], snapshot, policy) {
         round.decide(
             IncidentRef::Open(incident),
             &Proposal::guarded(plan, snapshot, policy),

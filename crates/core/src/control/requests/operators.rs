@@ -294,14 +294,7 @@ impl<'b> RequestContext<'_, 'b> {
             return refused(RequestRefusal::AlreadyApproved { by: by.clone() });
         }
 
-        let is_own = match &pending.plan.origin {
-            Origin::Undo {
-                by: Actor::Person(requester),
-                ..
-            }
-            | Origin::Isolation { by: requester, .. } => requester == by,
-            _ => false,
-        };
+        let is_own = pending.plan.origin.requester() == Some(by);
         if policy.approval.second_person && is_own {
             return refused(RequestRefusal::OwnRequest { by: by.clone() });
         }
@@ -377,6 +370,8 @@ impl<'b> RequestContext<'_, 'b> {
             }
             // A change is approved as a whole, before its first step.
             Origin::Change { .. } => return None,
+            // These never wait for an approval.
+            Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => return None,
         };
 
         plan.ok()
@@ -415,7 +410,7 @@ impl<'b> RequestContext<'_, 'b> {
         let original = broker
             .map(|broker| self.step.state.original_orders_of(broker))
             .unwrap_or_default();
-        let planned = plan_undo(id, &self.actor(), &original, &snapshot, policy);
+        let planned = plan_undo(id, &self.request.by, &original, &snapshot, policy);
 
         if let Some(broker) = broker
             && snapshot.may_lead(broker).is_suspected()

@@ -14,7 +14,7 @@ use tanist_model::broker_record::{
 use tanist_model::change::ChangeRequest;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId};
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan};
 use tanist_model::record::{Decision, Outcome, Resolution, StepStatus};
 use tanist_model::snapshot::Snapshot;
@@ -461,14 +461,9 @@ fn suspect(record: &mut BrokerRecord, finding: &Finding, at: LogTime) {
         .extend(Suspicion::of(finding).map(|suspicion| (suspicion, at)));
 }
 
-/// Tanist's own undo takes a trial back or cancels a removal. The original orders are still to be
-/// restored.
+/// Returns whether a plan of this origin restores the original replica orders.
 pub(in crate::control) fn returns_leadership(origin: &Origin) -> bool {
-    match origin {
-        Origin::Failback { .. } => true,
-        Origin::Undo { by, .. } => *by != Actor::Tanist,
-        Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
-    }
+    matches!(origin, Origin::Failback { .. } | Origin::Undo { .. })
 }
 
 /// Returns whether a plan counts towards the limit of attempts (decision 6).
@@ -478,7 +473,11 @@ pub(in crate::control) fn is_attempt(plan: &Plan, outcome: &Outcome) -> bool {
         Origin::Finding { .. } => true,
         // A failback that restored something has not failed, even if it needs another plan.
         Origin::Failback { .. } => !outcome.changed_something(),
-        Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
+        Origin::Undo { .. }
+        | Origin::FailedTrial { .. }
+        | Origin::UnwantedRemoval { .. }
+        | Origin::Isolation { .. }
+        | Origin::Change { .. } => false,
     }
 }
 

@@ -11,9 +11,7 @@ use tanist_model::copying::BlockingFollowers;
 use tanist_model::cost::CostMeter;
 
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{
-    Actor, BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordIndex, Term,
-};
+use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordIndex, Term};
 use tanist_model::plan::{Origin, Plan, PlanDigest};
 use tanist_model::record::{Inaction, Outcome, OutcomeStatus, RECORD_VERSION, Record, Withdrawal};
 use tanist_model::review::{HoldReason, Review};
@@ -219,9 +217,7 @@ impl Incident {
                 self.has_failed_over |= outcome.verified_after().is_some();
             }
             Origin::Failback { .. } if outcome.has_worked() => self.restored = Restored::ByFailback,
-            Origin::Undo { by, .. } if outcome.has_worked() && *by != Actor::Tanist => {
-                self.restored = Restored::ByOperator
-            }
+            Origin::Undo { .. } if outcome.has_worked() => self.restored = Restored::ByOperator,
             _ => {}
         }
     }

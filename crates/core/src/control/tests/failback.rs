@@ -6,7 +6,7 @@ use super::fixtures::{UNSTABLE, approve, failed_over, quick_failback};
 use super::world::{VICTIM, World};
 use crate::decide::policy::{ApprovalPolicy, Mode, Policy};
 use tanist_model::broker_record::Suspicion;
-use tanist_model::ids::{Actor, BrokerId, IncidentId, Person};
+use tanist_model::ids::{BrokerId, IncidentId, Person};
 use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::plan::Origin;
 use tanist_model::record::{Body, DecidedAction, Inaction, NoPlan, Resolution};
@@ -111,10 +111,7 @@ fn failback_is_taken_back_if_followers_do_not_copy() {
         broker: VICTIM,
         incident,
     };
-    let take_back = Origin::Undo {
-        incident,
-        by: Actor::Tanist,
-    };
+    let take_back = Origin::FailedTrial { incident };
     assert_eq!(origins, [failback, take_back], "there is one attempt");
 
     let moved = |origin: usize| {

@@ -17,7 +17,7 @@ use super::context::GuardContext;
 use tanist_model::change::ChangeStep;
 use tanist_model::copying::{BlockingFollowers, CopyCheck, CopyObstacle};
 use tanist_model::finding::FindingKind;
-use tanist_model::ids::{Actor, BrokerId, PartitionId};
+use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Action, Origin, Plan, Step};
 use tanist_model::ruling::Objection;
 
@@ -31,7 +31,11 @@ pub(super) fn objection(
         Origin::Failback { .. } => blocking_followers(steps, plan, context).next(),
         Origin::Change { despite, .. } => blocking_followers(steps, plan, context)
             .find(|followers| !despite.contains(&followers.cause)),
-        Origin::Finding { .. } | Origin::Undo { .. } | Origin::Isolation { .. } => None,
+        Origin::Finding { .. }
+        | Origin::Undo { .. }
+        | Origin::FailedTrial { .. }
+        | Origin::UnwantedRemoval { .. }
+        | Origin::Isolation { .. } => None,
     };
     followers.map(Objection::CannotCopy)
 }
@@ -39,12 +43,10 @@ pub(super) fn objection(
 /// Returns the followers because of which a person decides about the plan.
 pub(super) fn left_to_person(plan: &Plan, context: &GuardContext<'_>) -> Option<BlockingFollowers> {
     match &plan.origin {
-        Origin::Undo {
-            by: Actor::Person(_),
-            ..
-        } => blocking_followers(&plan.steps, plan, context).next(),
+        Origin::Undo { .. } => blocking_followers(&plan.steps, plan, context).next(),
         Origin::Finding { .. } => blocking_old_leaders(plan, context),
-        Origin::Undo { .. }
+        Origin::FailedTrial { .. }
+        | Origin::UnwantedRemoval { .. }
         | Origin::Failback { .. }
         | Origin::Isolation { .. }
         | Origin::Change { .. } => None,

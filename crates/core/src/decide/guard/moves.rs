@@ -7,7 +7,7 @@ use super::{Objections, check_maintenance, check_named_brokers, object_to};
 use tanist_model::copying::Cure;
 use tanist_model::fast_failover::FastFailover;
 use tanist_model::finding::FindingKind;
-use tanist_model::ids::{Actor, BrokerId, PartitionId, TopicId};
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::plan::{Action, CandidateResult, Move, Origin, Plan, Precondition, Step};
 use tanist_model::ruling::Objection;
 use tanist_model::topology::Partition;
@@ -84,17 +84,15 @@ fn may_elect_suspected(elected: BrokerId, plan: &Plan, context: &GuardContext<'_
                 matches!(candidate.result, CandidateResult::Ineligible(_))
                     || context.is_suspected(candidate.broker)
             }),
-        // It takes back the partition of a trial that has just failed.
-        Origin::Undo {
-            by: Actor::Tanist, ..
-        } => true,
+        // The partition takes no writes under its present leader.
+        Origin::FailedTrial { .. } => true,
         Origin::Failback { incident, .. } | Origin::Undo { incident, .. } => {
             let begins_with_trial = all_moves(plan)
                 .next()
                 .is_some_and(|first| first.new_leader == elected && first.leader != Some(elected));
             begins_with_trial && context.snapshot.broker_of(*incident) == Some(elected)
         }
-        Origin::Isolation { .. } | Origin::Change { .. } => false,
+        Origin::UnwantedRemoval { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
     }
 }
 
@@ -158,6 +156,8 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
         Origin::Failback { .. } => true,
         Origin::Finding { .. }
         | Origin::Undo { .. }
+        | Origin::FailedTrial { .. }
+        | Origin::UnwantedRemoval { .. }
         | Origin::Isolation { .. }
         | Origin::Change { .. } => return,
     };

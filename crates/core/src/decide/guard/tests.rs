@@ -6,12 +6,12 @@ use super::{guard, recheck};
 use crate::decide::detect::detect;
 use crate::decide::fixture::{crashed, parse, partition, refused};
 use crate::decide::plan::plan_isolation;
-use crate::decide::plan::{plan_failback, plan_for, plan_leader_moves, plan_undo};
+use crate::decide::plan::{plan_failback, plan_for, plan_leader_moves};
 use crate::decide::policy::{Mode, Policy};
 use tanist_model::change::{ChangeId, ChangeStage, ChangeStep, ReplicaChange};
 use tanist_model::copying::{BlockingFollowers, CopyObstacle, ExhaustedThrottle};
 use tanist_model::finding::Finding;
-use tanist_model::ids::{Actor, BrokerId, IncidentId, Person};
+use tanist_model::ids::{BrokerId, IncidentId, Person};
 use tanist_model::observation::ClientTraffic;
 use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan, Risk};
 use tanist_model::ruling::{GuardRuling, Objection};
@@ -931,15 +931,20 @@ fn leader_that_alone_waits_for_a_follower_may_be_replaced() {
 #[test]
 fn throttle_delays_an_undo_but_not_the_end_of_a_trial() {
     let (snapshot, policy) = throttled(3, true);
-    let ruling = |by: Actor| {
-        let plan = plan_undo(IncidentId(5), &by, &p0_to_b1(), &snapshot, &policy).unwrap();
+    let incident = IncidentId(5);
+    let by = Person("ann".to_owned());
+    let ruling = |origin: Origin| {
+        let plan = plan_leader_moves(origin, &p0_to_b1(), &snapshot, &policy).unwrap();
         guard(&plan, None, &snapshot, &policy)
     };
 
     assert!(
-        ruling(Person("ann".to_owned()).into())
+        ruling(Origin::Undo { incident, by })
             .blocking_followers()
             .is_some()
     );
-    assert_eq!(ruling(Actor::Tanist), GuardRuling::Allowed);
+    assert_eq!(
+        ruling(Origin::FailedTrial { incident }),
+        GuardRuling::Allowed
+    );
 }

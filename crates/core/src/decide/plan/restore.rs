@@ -13,7 +13,7 @@ use crate::decide::detect::keeps_pausing;
 use crate::decide::policy::Policy;
 use crate::decide::votes;
 use crate::decide::votes::healthy_for;
-use tanist_model::ids::{Actor, BrokerId, PartitionId};
+use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{
     LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, Risk, StepCondition,
 };
@@ -138,8 +138,13 @@ pub fn write_rate(id: &PartitionId, leader: Option<BrokerId>, snapshot: &Snapsho
 fn recovered_broker(origin: &Origin, snapshot: &Snapshot) -> Option<BrokerId> {
     match origin {
         Origin::Failback { broker, .. } => Some(*broker),
-        Origin::Undo { incident, .. } => snapshot.broker_of(*incident),
-        Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => None,
+        Origin::Undo { incident, .. } | Origin::FailedTrial { incident } => {
+            snapshot.broker_of(*incident)
+        }
+        Origin::Finding { .. }
+        | Origin::Isolation { .. }
+        | Origin::UnwantedRemoval { .. }
+        | Origin::Change { .. } => None,
     }
 }
 
@@ -288,8 +293,12 @@ fn may_lead_again(
                 && !votes::is_lagging(leader, snapshot, policy)
                 && (leader == *broker || is_stable(leader, snapshot, policy))
         }
-        Origin::Undo { by, .. } => !lacks_trial || *by == Actor::Tanist,
-        Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => true,
+        Origin::Undo { .. } => !lacks_trial,
+        Origin::Finding { .. }
+        | Origin::FailedTrial { .. }
+        | Origin::UnwantedRemoval { .. }
+        | Origin::Isolation { .. }
+        | Origin::Change { .. } => true,
     }
 }
 

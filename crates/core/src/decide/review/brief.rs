@@ -19,7 +19,7 @@ use super::rules::plan_rule_check;
 use crate::decide::policy::Policy;
 use tanist_model::cost::WriteStop;
 use tanist_model::finding::Finding;
-use tanist_model::ids::{Actor, BrokerId, PartitionId};
+use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Action, Origin, Plan};
 use tanist_model::record::{Decision, OutcomeStatus};
 use tanist_model::review::{PlanStage, ReviewBrief};
@@ -126,7 +126,9 @@ fn subjects(plan: &Plan, snapshot: &Snapshot) -> BTreeSet<BrokerId> {
         Origin::Finding { broker, .. }
         | Origin::Failback { broker, .. }
         | Origin::Isolation { broker, .. } => Some(broker),
-        Origin::Undo { incident, .. } => snapshot.broker_of(incident),
+        Origin::Undo { incident, .. }
+        | Origin::FailedTrial { incident }
+        | Origin::UnwantedRemoval { incident } => snapshot.broker_of(incident),
         Origin::Change { .. } => None,
     };
     plan.also_failed.keys().copied().chain(first).collect()
@@ -150,15 +152,16 @@ fn reasons(
     for broker in subjects(plan, snapshot).into_iter().take(BROKERS_NAMED_MAX) {
         match &plan.origin {
             _ if finding.is_some_and(|finding| finding.broker == broker) => {}
-            Origin::Undo {
-                by: Actor::Tanist, ..
-            } => {
+            Origin::FailedTrial { .. } => {
                 statements.extend(about_failed_trial(broker, snapshot));
             }
             Origin::Failback { .. } | Origin::Undo { .. } => {
                 statements.extend(about_recovery(broker, plan, snapshot, policy));
             }
-            Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => {
+            Origin::Finding { .. }
+            | Origin::UnwantedRemoval { .. }
+            | Origin::Isolation { .. }
+            | Origin::Change { .. } => {
                 statements.push(format!(
                     "{} {}",
                     diagnosis(broker, snapshot, policy),

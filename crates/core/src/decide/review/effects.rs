@@ -7,7 +7,7 @@ use crate::decide::detect::detect;
 use crate::decide::plan::{FailoverKind, failover_kind};
 use crate::decide::policy::Policy;
 use tanist_model::finding::FindingKind;
-use tanist_model::ids::{Actor, BrokerId, PartitionId};
+use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Action, Origin, Plan};
 use tanist_model::snapshot::Snapshot;
 use tanist_text::render::fast_failover;
@@ -31,9 +31,7 @@ pub(super) fn cost_of_waiting(plan: &Plan, snapshot: &Snapshot) -> Option<String
                 kafka_alone(kind)
             )
         }
-        Origin::Undo {
-            by: Actor::Tanist, ..
-        } => {
+        Origin::FailedTrial { .. } => {
             format!("the partition takes no acks=all writes. {ISR_SHRINKS_TO_LEADER}")
         }
         Origin::Failback { .. } | Origin::Undo { .. } => {
@@ -46,7 +44,9 @@ pub(super) fn cost_of_waiting(plan: &Plan, snapshot: &Snapshot) -> Option<String
                 partitions_with_traffic(&moved, snapshot)
             )
         }
-        Origin::Isolation { .. } | Origin::Change { .. } => return None,
+        Origin::UnwantedRemoval { .. } | Origin::Isolation { .. } | Origin::Change { .. } => {
+            return None;
+        }
     };
     Some(format!("Cost of waiting: {cost}"))
 }

@@ -27,7 +27,11 @@ pub fn plan_checked_as(plan: &Plan, policy: &Policy) -> Option<CheckedPlan> {
     match plan.origin {
         Origin::Finding { .. } => Some(CheckedPlan::Failover),
         Origin::Failback { .. } => Some(CheckedPlan::Restore),
-        Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => None,
+        Origin::Undo { .. }
+        | Origin::FailedTrial { .. }
+        | Origin::UnwantedRemoval { .. }
+        | Origin::Isolation { .. }
+        | Origin::Change { .. } => None,
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tanist_model::change::ChangeStep;
-use tanist_model::ids::{Actor, BrokerId, PartitionId};
+use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Action, Origin, Plan, Risk, StepCondition};
 
 use super::findings::problem;
@@ -13,14 +13,14 @@ pub(in crate::render) fn origin(origin: &Origin) -> String {
     match origin {
         Origin::Finding { kind, broker } => problem(*kind, *broker),
         Origin::Failback { broker, incident } => format!("{broker} has recovered from {incident}"),
-        Origin::Undo {
-            incident,
-            by: Actor::Tanist,
-        } => {
-            format!("a step of {incident} has gone wrong, so Tanist takes it back")
+        Origin::FailedTrial { incident } => {
+            format!("the trial in {incident} has failed, so Tanist takes its partition back")
+        }
+        Origin::UnwantedRemoval { incident } => {
+            format!("the failover of {incident} has begun to remove replicas")
         }
         Origin::Isolation { broker, by } => format!("{} asked to isolate {broker}", escape(&by.0)),
-        Origin::Undo { incident, by } => format!("{} asked to undo {incident}", escape(by.name())),
+        Origin::Undo { incident, by } => format!("{} asked to undo {incident}", escape(&by.0)),
         Origin::Change { change, by, .. } => format!("{} requested {change}", escape(by.name())),
     }
 }
@@ -152,7 +152,9 @@ pub(in crate::render) fn plan_in_short(plan: &Plan, names: &TopicNames) -> Strin
 
     let purpose = match plan.origin {
         Origin::Failback { .. } => " (failback)",
-        Origin::Undo { .. } => " (undo)",
+        Origin::Undo { .. } | Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => {
+            " (undo)"
+        }
         _ => "",
     };
     parts.join("; ") + purpose

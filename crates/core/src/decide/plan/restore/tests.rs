@@ -76,7 +76,7 @@ fn undo_needs_only_the_original_leader_in_sync() {
     let (snapshot, policy) = parse(&UNDONE.replace("isr 1,2,3", "isr 1,2"));
     let plan = plan_undo(
         IncidentId(5),
-        &Person("ann".to_owned()).into(),
+        &Person("ann".to_owned()),
         &undo(),
         &snapshot,
         &policy,
@@ -203,7 +203,7 @@ fn failback_waits_until_the_first_replica_is_stable() {
     assert!(
         plan_undo(
             IncidentId(5),
-            &Person("ann".to_owned()).into(),
+            &Person("ann".to_owned()),
             &[original],
             &snapshot,
             &policy
