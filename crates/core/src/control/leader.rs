@@ -67,7 +67,7 @@ const REPORT_REPEATED_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct Leader {
     pub(super) records: RecordWriter,
-    incidents: IncidentMemories,
+    memories: IncidentMemories,
     transient_findings: TransientFindings,
     execution: Option<PlanExecution>,
     /// When the last plan of this leader ended. An older topology does not show what the plan
@@ -120,7 +120,7 @@ impl Leader {
         let state = context.state;
         let mut leader = Self {
             records: RecordWriter::new(term, now, state.last_record_at),
-            incidents: BTreeMap::new(),
+            memories: BTreeMap::new(),
             transient_findings: BTreeMap::new(),
             execution: None,
             plan_ended_at: None,
@@ -189,7 +189,7 @@ impl Leader {
                 .waiting_operator_count()
                 .saturating_add(self.requests.len()),
             reviews: self
-                .incidents
+                .memories
                 .values()
                 .map(|memory| memory.reviews.len())
                 .max()
@@ -377,7 +377,7 @@ impl Leader {
                 .note_verified(execution.suspected_at.plus(after));
         }
 
-        let memory = self.incidents.entry(id).or_default();
+        let memory = self.memories.entry(id).or_default();
         memory.back_off_after(context.now.at, &execution.plan, &outcome);
         self.write_outcome(context, id, outcome);
     }
@@ -494,7 +494,7 @@ impl Leader {
         review: Review,
     ) -> Changed {
         let request = self
-            .incidents
+            .memories
             .get_mut(&incident)
             .and_then(|memory| memory.reviews.get_mut(&plan));
         let Some(request) = request.filter(|request| request.review.is_none()) else {
@@ -543,11 +543,11 @@ impl Leader {
 
             let queue_len = self.records.queue_len();
             let records = &mut self.records;
-            let incidents = &self.incidents;
+            let memories = &self.memories;
             let answer = RequestContext {
                 step: context,
                 records,
-                incidents,
+                memories,
                 sender,
                 request,
                 plan: waiting.plan,
@@ -623,7 +623,7 @@ impl Leader {
             step: context,
             snapshot,
             records: &mut self.records,
-            incidents: &mut self.incidents,
+            memories: &mut self.memories,
             transient_findings: &mut self.transient_findings,
             plan_ended_at: self.plan_ended_at,
         };
@@ -661,7 +661,7 @@ impl Leader {
             });
         }
 
-        request_due_reviews(context, &mut self.incidents, snapshot);
+        request_due_reviews(context, &mut self.memories, snapshot);
         self.forget_ended(context, &found);
         if !has_waiting_failover {
             self.outages.write(context, &mut self.records);
@@ -721,7 +721,7 @@ impl Leader {
             .retain(|broker, _| found.contains(broker));
 
         let state = context.state;
-        self.incidents.retain(|id, memory| {
+        self.memories.retain(|id, memory| {
             state.incidents.contains_key(id)
                 || is_running_change(*id, state)
                 || memory.awaits_review()

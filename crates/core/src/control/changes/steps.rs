@@ -130,7 +130,7 @@ fn stop_outdated_recovery(round: &mut DecisionContext<'_, '_>) -> bool {
 
 fn is_backing_off(round: &DecisionContext<'_, '_>, id: ChangeId) -> bool {
     round
-        .incidents
+        .memories
         .get(&id.0)
         .is_some_and(|memory| memory.is_backing_off(round.step.now.at))
 }
@@ -634,7 +634,7 @@ struct Copies {
 fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) -> Copies {
     let now = round.step.now.at;
     let topology = &round.snapshot.topology;
-    let memory = round.incidents.entry(id.0).or_default();
+    let memory = round.memories.entry(id.0).or_default();
     let copies_now = change.has_begun() && change.status == ChangeStatus::Running;
     let planned = match change.plan.preview.throttle_bytes_per_s {
         Some(planned) if copies_now => planned,
@@ -765,7 +765,7 @@ fn review_before_start(
 ) -> Option<ReviewOutcome> {
     let rules_apply =
         change.began.is_none() && change_checked_as(change, &round.step.options.policy).is_some();
-    if rules_apply && let Some(memory) = round.incidents.get_mut(&id.0) {
+    if rules_apply && let Some(memory) = round.memories.get_mut(&id.0) {
         let now = round.step.now.at;
         memory
             .reviews
@@ -773,7 +773,7 @@ fn review_before_start(
     }
 
     let Some(approved_at) = change.approved_at else {
-        return awaited_outcome(round.step, round.incidents, subject);
+        return awaited_outcome(round.step, round.memories, subject);
     };
     let proceed = ReviewOutcome::Proceed(ProceedReason::RequestedByPerson);
     let checked_at = change.reviewed_at.unwrap_or(approved_at);
@@ -790,11 +790,11 @@ fn review_before_start(
         change: Some(&unreviewed),
         ..subject
     };
-    let outcome = awaited_outcome(round.step, round.incidents, subject)?;
+    let outcome = awaited_outcome(round.step, round.memories, subject)?;
 
     let holds = match outcome {
         ReviewOutcome::Hold(HoldReason::BreaksRule) => {
-            let request = round.incidents.get(&id.0)?.reviews.get(&subject.digest)?;
+            let request = round.memories.get(&id.0)?.reviews.get(&subject.digest)?;
             let review = request.review.as_ref()?;
             review
                 .broken()
@@ -883,5 +883,5 @@ fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: 
         snapshot,
         change: Some(change),
     };
-    request_review_once(round.step, round.incidents, subject);
+    request_review_once(round.step, round.memories, subject);
 }

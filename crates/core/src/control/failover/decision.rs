@@ -144,7 +144,7 @@ pub(crate) struct DecisionContext<'a, 'b> {
     pub(crate) step: &'a mut StepContext<'b>,
     pub(crate) snapshot: &'a Snapshot,
     pub(crate) records: &'a mut RecordWriter,
-    pub(crate) incidents: &'a mut IncidentMemories,
+    pub(crate) memories: &'a mut IncidentMemories,
     pub(crate) transient_findings: &'a mut TransientFindings,
     /// When the last plan of this leader ended.
     pub(crate) plan_ended_at: Option<Timestamp>,
@@ -328,7 +328,7 @@ impl DecisionContext<'_, '_> {
                     return None;
                 }
 
-                let outcome = review_outcome(self.step, self.incidents, subject);
+                let outcome = review_outcome(self.step, self.memories, subject);
                 Some((DecidedAction::WouldAct, Some(outcome)))
             }
             GuardRuling::NeedsApproval {
@@ -341,7 +341,7 @@ impl DecisionContext<'_, '_> {
                 }
 
                 let action = self.approval_verdict(subject, *approvals_needed, *expires_in)?;
-                let outcome = review_outcome(self.step, self.incidents, subject);
+                let outcome = review_outcome(self.step, self.memories, subject);
                 Some((action, Some(outcome)))
             }
             GuardRuling::Allowed => self.allowed_verdict(subject),
@@ -365,7 +365,7 @@ impl DecisionContext<'_, '_> {
             return None;
         }
 
-        let memory = subject.incident.and_then(|id| self.incidents.get(&id));
+        let memory = subject.incident.and_then(|id| self.memories.get(&id));
         if memory.is_some_and(|memory| memory.delays(&subject.plan.origin, self.step.now.at)) {
             return None;
         }
@@ -377,9 +377,9 @@ impl DecisionContext<'_, '_> {
 
         let can_wait = isolates || matches!(subject.plan.origin, Origin::Failback { .. });
         let outcome = if can_wait {
-            awaited_outcome(self.step, self.incidents, subject)?
+            awaited_outcome(self.step, self.memories, subject)?
         } else {
-            match urgent_plan_wait(self.step, self.incidents, subject) {
+            match urgent_plan_wait(self.step, self.memories, subject) {
                 ReviewWait::Begins => {
                     return Some((DecidedAction::DoNothing(Inaction::AwaitsReview), None));
                 }
@@ -402,7 +402,7 @@ impl DecisionContext<'_, '_> {
 
     /// Returns whether this plan would repeat the last one of its incident or change too soon.
     pub(crate) fn has_just_run(&self, id: IncidentId, plan: PlanDigest) -> bool {
-        self.incidents
+        self.memories
             .get(&id)
             .is_some_and(|memory| memory.has_just_run(plan, self.step.now.at))
     }
@@ -441,7 +441,7 @@ impl DecisionContext<'_, '_> {
         let Some(id) = incident else { return true };
 
         let now = self.step.now.at;
-        let last = &mut self.incidents.entry(id).or_default().would_act_at;
+        let last = &mut self.memories.entry(id).or_default().would_act_at;
         if last.is_some_and(|last| now.since(last) < WOULD_ACT_INTERVAL) {
             return false;
         }
@@ -483,7 +483,7 @@ impl DecisionContext<'_, '_> {
             return;
         }
 
-        let inaction = &mut self.incidents.entry(id).or_default().inaction;
+        let inaction = &mut self.memories.entry(id).or_default().inaction;
         if open.inaction.is_none() {
             // Tanist has acted since, so the same reason is new again.
             *inaction = None;
@@ -546,7 +546,7 @@ impl DecisionContext<'_, '_> {
 
         let incident = IncidentRef::Open(id);
         let inaction = self
-            .incidents
+            .memories
             .get_mut(&id)
             .and_then(|memory| memory.inaction.take());
         if let Some(body) = inaction.and_then(InactionLog::last_record) {
@@ -736,7 +736,7 @@ pub(crate) fn record_waiting(round: &mut DecisionContext<'_, '_>, id: IncidentId
     let incident_ref = IncidentRef::Open(id);
     round.records.withdraw_superseded(state, incident_ref, None);
 
-    let memory = round.incidents.entry(id).or_default();
+    let memory = round.memories.entry(id).or_default();
     let log = memory
         .inaction
         .get_or_insert_with(|| InactionLog::new(now, &why));

@@ -63,10 +63,10 @@ pub(super) enum ReviewWait {
 /// Asks for a review of a plan that has not begun, unless this leader has asked already.
 pub(crate) fn request_review_once(
     context: &mut StepContext<'_>,
-    incidents: &mut IncidentMemories,
+    memories: &mut IncidentMemories,
     subject: PlanContext<'_>,
 ) {
-    if !needs_request(context, incidents, subject) {
+    if !needs_request(context, memories, subject) {
         return;
     }
 
@@ -80,13 +80,13 @@ pub(crate) fn request_review_once(
         ),
         None => plan_brief(context, subject, PlanStage::CanWait, context.now.wall_ms),
     };
-    request_review(context, incidents, subject, brief);
+    request_review(context, memories, subject, brief);
 }
 
 /// Asks about the recorded plans that have not waited for a review, also those of earlier leaders.
 pub(crate) fn request_due_reviews(
     context: &mut StepContext<'_>,
-    incidents: &mut IncidentMemories,
+    memories: &mut IncidentMemories,
 
     now: &Snapshot,
 ) {
@@ -94,7 +94,7 @@ pub(crate) fn request_due_reviews(
     for unreviewed in &mut plans {
         if !unreviewed.is_asked && is_due(context, unreviewed) {
             unreviewed.is_asked = true;
-            request_recorded(context, incidents, unreviewed, now);
+            request_recorded(context, memories, unreviewed, now);
         }
     }
     context.observations.unreviewed.plans = plans;
@@ -129,7 +129,7 @@ fn write_stop(context: &StepContext<'_>, incident: IncidentId) -> WriteStop {
 
 fn request_recorded(
     context: &mut StepContext<'_>,
-    incidents: &mut IncidentMemories,
+    memories: &mut IncidentMemories,
     unreviewed: &UnreviewedPlan,
     now: &Snapshot,
 ) {
@@ -145,7 +145,7 @@ fn request_recorded(
         snapshot: &decision.snapshot,
         change: None,
     };
-    if !needs_request(context, incidents, subject) {
+    if !needs_request(context, memories, subject) {
         return;
     }
 
@@ -155,12 +155,12 @@ fn request_recorded(
         let policy = &context.options.policy;
         brief.hindsight = hindsight(decision, unreviewed.outcome, writes, now, policy);
     }
-    request_review(context, incidents, subject, brief);
+    request_review(context, memories, subject, brief);
 }
 
 fn needs_request(
     context: &StepContext<'_>,
-    incidents: &IncidentMemories,
+    memories: &IncidentMemories,
     subject: PlanContext<'_>,
 ) -> bool {
     // The cancel of a removal has nothing that a model could judge.
@@ -173,7 +173,7 @@ fn needs_request(
 
     context.options.llm_review != LlmReview::Off
         && !only_cancels
-        && request_for(context, incidents, subject).is_none()
+        && request_for(context, memories, subject).is_none()
 }
 
 fn plan_brief(
@@ -195,7 +195,7 @@ fn plan_brief(
 
 fn request_review(
     context: &mut StepContext<'_>,
-    incidents: &mut IncidentMemories,
+    memories: &mut IncidentMemories,
     subject: PlanContext<'_>,
     brief: ReviewBrief,
 ) {
@@ -203,7 +203,7 @@ fn request_review(
         return;
     };
 
-    let reviews = &mut incidents.entry(incident).or_default().reviews;
+    let reviews = &mut memories.entry(incident).or_default().reviews;
     if reviews.len() >= REVIEWS_MAX
         && let Some(oldest) = reviews
             .iter()
@@ -271,10 +271,10 @@ fn failover_choice(context: &StepContext<'_>, subject: PlanContext<'_>) -> Optio
 
 fn request_for<'a>(
     context: &StepContext<'_>,
-    incidents: &'a IncidentMemories,
+    memories: &'a IncidentMemories,
     subject: PlanContext<'_>,
 ) -> Option<&'a ReviewRequest> {
-    let reviews = &incidents.get(&subject.incident?)?.reviews;
+    let reviews = &memories.get(&subject.incident?)?.reviews;
     match failover_choice(context, subject) {
         Some(failover) => reviews
             .values()
@@ -285,23 +285,23 @@ fn request_for<'a>(
 
 fn arrived_review<'a>(
     context: &StepContext<'_>,
-    incidents: &'a IncidentMemories,
+    memories: &'a IncidentMemories,
     subject: PlanContext<'_>,
 ) -> Option<&'a Review> {
-    request_for(context, incidents, subject)?.review.as_ref()
+    request_for(context, memories, subject)?.review.as_ref()
 }
 
 /// Returns what the review says about a plan, if it has arrived.
 pub(crate) fn review_outcome(
     context: &StepContext<'_>,
-    incidents: &IncidentMemories,
+    memories: &IncidentMemories,
     subject: PlanContext<'_>,
 ) -> ReviewOutcome {
     if context.options.llm_review == LlmReview::Off {
         return without_answer(context, subject, NoReview::Off);
     }
 
-    match arrived_review(context, incidents, subject) {
+    match arrived_review(context, memories, subject) {
         Some(review) => review.outcome(),
         None => ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview),
     }
@@ -312,19 +312,19 @@ pub(crate) fn review_outcome(
 /// too: after a doubtful failover, a person decides about the failback.
 pub(crate) fn awaited_outcome(
     context: &mut StepContext<'_>,
-    incidents: &mut IncidentMemories,
+    memories: &mut IncidentMemories,
     subject: PlanContext<'_>,
 ) -> Option<ReviewOutcome> {
     let (LlmReview::On { timeout }, Some(incident)) =
         (context.options.llm_review, subject.incident)
     else {
-        return Some(review_outcome(context, incidents, subject));
+        return Some(review_outcome(context, memories, subject));
     };
 
-    request_review_once(context, incidents, subject);
+    request_review_once(context, memories, subject);
 
     let of_change = subject.change.and_then(|change| change.review.as_deref());
-    let of_plan = arrived_review(context, incidents, subject);
+    let of_plan = arrived_review(context, memories, subject);
     for review in [of_change, of_plan].into_iter().flatten() {
         let outcome = review.outcome();
         if outcome.holds() {
@@ -339,7 +339,7 @@ pub(crate) fn awaited_outcome(
 
     // If the plan was not possible for a while, it waits again.
     let now = context.now.at;
-    let memory = incidents.entry(incident).or_default();
+    let memory = memories.entry(incident).or_default();
     let since = match memory.awaits_review {
         Some((since, last)) if now.since(last) < WAIT_GAP_MAX => since,
         _ => now,
@@ -352,7 +352,7 @@ pub(crate) fn awaited_outcome(
             request.review.is_none() && (*plan == subject.digest || request.failover.is_some())
         });
     if !waits {
-        Some(review_outcome(context, incidents, subject))
+        Some(review_outcome(context, memories, subject))
     } else if now.since(since) >= timeout {
         Some(without_answer(context, subject, NoReview::Deadline))
     } else {
@@ -380,7 +380,7 @@ pub(super) fn failovers_wait(context: &StepContext<'_>) -> bool {
 /// not depend on the model (invariant 4). A doubt holds back the failback instead.
 pub(super) fn urgent_plan_wait(
     context: &mut StepContext<'_>,
-    incidents: &mut IncidentMemories,
+    memories: &mut IncidentMemories,
     subject: PlanContext<'_>,
 ) -> ReviewWait {
     let state = context.state;
@@ -391,7 +391,7 @@ pub(super) fn urgent_plan_wait(
         .collect();
     let is_being_opened = subject.incident.is_none();
     if !failovers_wait(context) || (waiting.is_empty() && !is_being_opened) {
-        return ReviewWait::Ended(match review_outcome(context, incidents, subject) {
+        return ReviewWait::Ended(match review_outcome(context, memories, subject) {
             ReviewOutcome::Hold(_) => ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview),
             proceed @ ReviewOutcome::Proceed(_) => proceed,
         });
@@ -413,8 +413,8 @@ pub(super) fn urgent_plan_wait(
         );
     }
 
-    request_review_once(context, incidents, subject);
-    if let Some(review) = arrived_review(context, incidents, subject) {
+    request_review_once(context, memories, subject);
+    if let Some(review) = arrived_review(context, memories, subject) {
         return ReviewWait::Ended(review.outcome());
     }
 

@@ -36,7 +36,7 @@ pub(crate) fn judge_brokers(round: &mut DecisionContext<'_, '_>, failing: &[Brok
         };
 
         if !matches!(outage.phase, Phase::OnTrial(_))
-            && let Some(memory) = round.incidents.get_mut(&outage.incident)
+            && let Some(memory) = round.memories.get_mut(&outage.incident)
         {
             memory.trial_watched_since = None;
             memory.trial_uncopied = None;
@@ -115,7 +115,7 @@ fn judge_trial(
     };
 
     let now = round.step.now.at;
-    let memory = round.incidents.entry(incident).or_default();
+    let memory = round.memories.entry(incident).or_default();
     let since = *memory.trial_watched_since.get_or_insert(now);
 
     let readings = round.step.observations.tracker.readings();

@@ -38,7 +38,7 @@ use tanist_model::snapshot::Snapshot;
 pub(crate) struct RequestContext<'a, 'b> {
     pub(crate) step: &'a mut StepContext<'b>,
     pub(crate) records: &'a mut RecordWriter,
-    pub(crate) incidents: &'a IncidentMemories,
+    pub(crate) memories: &'a IncidentMemories,
     pub(crate) sender: RequestSender,
     pub(crate) request: &'a OperatorRequest,
     /// The plan of a requested change, once it is made.
@@ -553,7 +553,7 @@ impl<'b> RequestContext<'_, 'b> {
                 snapshot,
                 change: None,
             };
-            review = Some(match review_outcome(self.step, self.incidents, subject) {
+            review = Some(match review_outcome(self.step, self.memories, subject) {
                 // Such a plan would wait for its review, but the person was faster.
                 ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)
                     if plan.risk > Risk::Reversible =>
