@@ -448,7 +448,8 @@ impl Demo {
             for (id, incident) in &state.incidents {
                 lines.push(format!(
                     "open incident {id}: {} {}",
-                    incident.finding.kind, incident.finding.broker
+                    state.cause_of(incident),
+                    incident.broker
                 ));
             }
             if state.operator_pause.is_some() {

@@ -84,6 +84,46 @@ const EXCEPTIONS: &[(&str, &[&str], &str)] = &[
     ),
 ];
 
+/// The files and folders of the controller that tell people about incidents, or keep them.
+const TELL_OF_INCIDENTS: &[&str] = &[
+    "alerts/",
+    "failover/story.rs",
+    "outages",
+    "requests/status.rs",
+    "state/incidents.rs",
+    "tests/",
+];
+
+#[test]
+fn decisions_read_no_incident() {
+    let folder = source(CONTROL);
+    for file in rust_files(&folder) {
+        let name = file.strip_prefix(&folder).unwrap().display().to_string();
+        let tells = TELL_OF_INCIDENTS.iter().any(|path| name.starts_with(path));
+        assert!(
+            tells || !reads_incidents(&std::fs::read_to_string(&file).unwrap()),
+            "control/{name} reads an incident: put the fact into `BrokerRecord`"
+        );
+    }
+}
+
+#[test]
+fn reads_of_incidents_are_found() {
+    assert!(reads_incidents("state\n    .incidents\n    .values()"));
+    assert!(reads_incidents("let State { incidents, .. } = state;"));
+    assert!(reads_incidents("state.incident_of(broker)"));
+    assert!(!reads_incidents("outage.incident // one of the incidents"));
+}
+
+/// Declarations of the field and of its module do not count.
+fn reads_incidents(text: &str) -> bool {
+    let declarations = ["mod incidents;", "pub use incidents::", "pub incidents:"];
+    without_comments_and_strings(text)
+        .lines()
+        .filter(|line| !declarations.iter().any(|start| line.contains(start)))
+        .any(|line| contains_word(line, "incidents") || contains_word(line, "incident_of"))
+}
+
 #[test]
 fn modules_use_only_lower_layers() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));

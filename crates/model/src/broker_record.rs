@@ -4,7 +4,7 @@
 //! incident tells people the story of a failure, but decisions read this record. `ARCHITECTURE.md`
 //! shows the phases in a diagram.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -14,8 +14,10 @@ use crate::fast_failover::OpenRequest;
 use crate::finding::{Finding, FindingKind};
 use crate::ids::{BrokerId, IncidentId, PartitionId, Person};
 use crate::json::is_default;
-use crate::plan::RecordsAtRisk;
-use crate::time::LogTime;
+use crate::plan::{PlanDigest, RecordsAtRisk};
+use crate::review::HoldReason;
+use crate::ruling::Objection;
+use crate::time::{LogTime, Millis};
 use crate::topology::PartitionSet;
 
 /// How many earlier outages of a broker are remembered.
@@ -34,6 +36,12 @@ pub struct BrokerRecord {
     /// A new failure replaces the whole value. All other fields survive it.
     #[serde(skip_serializing_if = "is_default")]
     pub outage: Option<BrokerOutage>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub repair: Repair,
+    /// How often it has failed before the present outage, by kind. The count ends when the broker
+    /// has neither an outage nor an alert.
+    #[serde(skip_serializing_if = "is_default")]
+    pub earlier_failures: BTreeMap<FindingKind, u16>,
     /// With the time of the last finding for each. Only a [`Proof`] ends them.
     #[serde(skip_serializing_if = "is_default")]
     pub suspicions: BTreeMap<Suspicion, LogTime>,
@@ -60,7 +68,14 @@ pub struct BrokerRecord {
 pub struct BrokerOutage {
     pub incident: IncidentId,
     pub cause: FindingKind,
+    /// Why the broker was down, while `cause` says that it is starting.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restarts_after: Option<FindingKind>,
     pub failed_at: LogTime,
+    /// For how long the failure had lasted when Tanist found its cause.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(with = "Millis", rename = "found_after_ms")]
+    pub found_after: Duration,
     pub phase: Phase,
     /// How many plans it has had. Plans that changed nothing do not count, nor do failbacks that
     /// restored something.
@@ -75,6 +90,51 @@ pub struct BrokerOutage {
     /// because an answer counts only for the same plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proposed_trial: Option<PartitionId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reviews: OutageReviews,
+    /// The guard's objections in the last decision, if all of them are open requests.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub held_by_requests: Vec<Objection>,
+}
+
+/// What has happened since a broker's first failure. It survives new failures, and ends with the
+/// last outage.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Repair {
+    pub began_at: LogTime,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restored: Restored,
+    /// Plans that an operator rejected. They do not ask for approval again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rejected_plans: BTreeSet<PlanDigest>,
+    /// Whether a fast failover has removed replicas although Kafka answered it in time. This
+    /// cluster then treats the request in another way than the tested ones.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub removed_replicas_at_once: bool,
+}
+
+/// Whether and how the changes of a failover were undone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Restored {
+    /// They were not, or there were none.
+    #[default]
+    No,
+    ByFailback,
+    /// By an operator's `undo`.
+    ByOperator,
+}
+
+/// What follows from the language model's reviews of the plans for one outage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct OutageReviews {
+    /// When the failover began to wait for its review. A new Raft leader does not wait anew.
+    pub awaited_since: Option<LogTime>,
+    /// Why the model doubts one of the plans. A person then decides about the failback.
+    pub doubt: Option<HoldReason>,
+    /// Whether a house rule holds the failover back. It does not hold the failback, which takes
+    /// back what the failover has done.
+    pub rule_holds_failover: bool,
 }
 
 /// How far Tanist is with a failed broker, from the confirmed failure to the failback.
@@ -196,6 +256,21 @@ impl BrokerRecord {
         }
     }
 
+    /// Returns how often the broker has failed, by kind, including its present outage. A broker
+    /// that somebody has shut down no longer keeps failing.
+    pub fn failures(&self) -> BTreeMap<FindingKind, u16> {
+        let mut failures = self.earlier_failures.clone();
+        match self.outage.as_ref().map(BrokerOutage::counts_as) {
+            Some(FindingKind::BrokerShutDown) => failures.clear(),
+            Some(kind) => {
+                let count = failures.entry(kind).or_default();
+                *count = count.saturating_add(1);
+            }
+            None => {}
+        }
+        failures
+    }
+
     /// Returns the phase of the broker's outage, or `None` if it has no outage.
     pub fn phase(&self) -> Option<&Phase> {
         self.outage.as_ref().map(|outage| &outage.phase)
@@ -253,19 +328,40 @@ impl BrokerOutage {
         Self {
             incident,
             cause,
+            restarts_after: None,
             failed_at,
+            found_after: Duration::ZERO,
             phase: Phase::Confirmed,
             attempts: 0,
             failed_trials: 0,
             removed_from_isr: PartitionSet::default(),
             has_unanswered_failover: false,
             proposed_trial: None,
+            reviews: OutageReviews::default(),
+            held_by_requests: Vec::new(),
         }
+    }
+
+    /// Returns the kind as which the failure counts. A broker that starts again has still crashed.
+    pub fn counts_as(&self) -> FindingKind {
+        self.restarts_after.unwrap_or(self.cause)
     }
 
     /// Returns whether the outage is past [`Phase::Confirmed`].
     pub fn has_had_plan(&self) -> bool {
         self.phase != Phase::Confirmed
+    }
+}
+
+impl OutageReviews {
+    /// Returns why a failover that has waited for its review is left to a person.
+    pub fn failover_doubt(&self) -> Option<HoldReason> {
+        self.awaited_since?;
+        if self.rule_holds_failover {
+            Some(HoldReason::BreaksRule)
+        } else {
+            self.doubt
+        }
     }
 }
 

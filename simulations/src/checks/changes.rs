@@ -292,7 +292,7 @@ fn loses_last_replica(scene: Scene<'_>, node: NodeId, id: PartitionId) -> bool {
         !truth.is_operational(*broker)
             && incidents
                 .values()
-                .any(|incident| incident.finding.broker == *broker)
+                .any(|incident| incident.broker == *broker)
     };
     let (new, old): (Vec<BrokerId>, Vec<BrokerId>) = partition
         .isr

@@ -489,11 +489,12 @@ impl Checks {
         let mut open = state
             .incidents
             .iter()
-            .filter(|(_, incident)| !needs_unclean_election(scene, incident.finding.broker));
+            .filter(|(_, incident)| !needs_unclean_election(scene, incident.broker));
         let incident = open.next().and_then(|(id, incident)| {
             let what = format!(
                 "incident {id} ({} of {}) stays open",
-                incident.finding.kind, incident.finding.broker
+                state.cause_of(incident),
+                incident.broker
             );
             scene.violation("L3", what)
         });

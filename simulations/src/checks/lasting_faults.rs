@@ -131,7 +131,7 @@ impl Checks {
             .fault_history
             .is_quiet_for(broker, scene.now, AFTEREFFECTS_MAX)
             && !self.maintenance.contains_key(&broker)
-            && !incidents.any(|incident| incident.finding.broker == broker)
+            && !incidents.any(|incident| incident.broker == broker)
     }
 
     /// Checks L10. Unlike L7, it asks whether writes work, whatever Kafka's metadata shows.

@@ -516,7 +516,7 @@ impl Player {
                 add_leadership(
                     &mut explanation,
                     &view,
-                    &incidents.map(|incident| incident.finding.broker).collect(),
+                    &incidents.map(|incident| incident.broker).collect(),
                 );
             }
 
@@ -772,7 +772,10 @@ fn repeat_failed_failback(world: &mut World) {
         .incidents
         .iter()
         .filter(|(_, incident)| {
-            is_suspected(incident.finding.broker) || !incident.rejected_plans.is_empty()
+            is_suspected(incident.broker)
+                || state
+                    .repair(incident.broker)
+                    .is_some_and(|repair| !repair.rejected_plans.is_empty())
         })
         .map(|(id, _)| *id)
         .min();

@@ -181,7 +181,7 @@ impl World {
             !state
                 .incidents
                 .values()
-                .any(|incident| incident.finding.broker == broker)
+                .any(|incident| incident.broker == broker)
         })
     }
 

@@ -124,7 +124,7 @@ impl World {
             .incidents
             .values()
             .filter(has_alert)
-            .map(|incident| incident.finding.broker);
+            .map(|incident| incident.broker);
         reported
             .filter(|broker| truth.is_operational(*broker) && truth.registration(*broker).is_none())
             .collect()

@@ -6,4 +6,5 @@ pub(super) mod incident;
 pub(super) mod open_requests;
 pub(super) mod probe_requests;
 pub(super) mod review;
+pub(super) mod story;
 pub(super) mod trial;

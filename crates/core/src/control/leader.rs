@@ -408,7 +408,7 @@ impl Leader {
 
         let mut notes = Vec::new();
         for &broker in plan.also_failed.keys() {
-            let Some((id, _)) = context.state.incident_of(broker) else {
+            let Some(outage) = context.state.outage(broker) else {
                 continue;
             };
             let is_replaced = outcome
@@ -422,7 +422,7 @@ impl Leader {
                 incident,
                 new_leaders: outcome.successors_of(broker, plan),
             };
-            notes.push((id, note));
+            notes.push((outage.incident, note));
         }
 
         notes
@@ -722,7 +722,7 @@ impl Leader {
 
         let state = context.state;
         self.memories.retain(|id, memory| {
-            state.incidents.contains_key(id)
+            state.broker_of(*id).is_some()
                 || is_running_change(*id, state)
                 || memory.awaits_review()
         });

@@ -6,6 +6,7 @@
 mod brokers;
 mod changes;
 mod demotions;
+mod incidents;
 mod parts;
 mod recovery;
 mod restart;
@@ -39,7 +40,7 @@ use tanist_model::record::{
     RECORD_VERSION, Record, Resolution, Withdrawal, WriteOutage,
 };
 use tanist_model::restart::Restart;
-use tanist_model::review::{CheckedPlan, Review, ReviewOutcome};
+use tanist_model::review::{CheckedPlan, Review};
 use tanist_model::snapshot::{ActiveConstraints, Snapshot};
 use tanist_model::tanist_setting::ChangedSettings;
 use tanist_model::time::LogTime;
@@ -47,9 +48,9 @@ use tanist_model::topology::{PartitionSet, Topology};
 
 use super::event::CommittedRecord;
 pub(super) use brokers::{is_attempt, returns_leadership};
+pub use incidents::{Incident, Symptoms};
 pub use parts::{
-    ClosedIncident, Incident, Intent, OperatorPause, OriginalPartitionOrder, PendingApproval,
-    Restored, UnappliedEntry, WithdrawnPlan,
+    Intent, OperatorPause, OriginalPartitionOrder, PendingApproval, UnappliedEntry, WithdrawnPlan,
 };
 
 /// How many operator requests are remembered to recognise a repeated one. A request is repeated
@@ -102,7 +103,7 @@ pub struct State {
     /// The data directory with which each node has last joined.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub member_stores: BTreeMap<NodeId, String>,
-    /// The open incidents.
+    /// What people are told about each outage. Decisions read `brokers` instead.
     pub incidents: BTreeMap<IncidentId, Incident>,
     /// Plans that wait for approval.
     pub pending_approvals: BTreeMap<PlanDigest, PendingApproval>,
@@ -118,8 +119,9 @@ pub struct State {
     pub write_outages: Vec<(Option<IncidentId>, LogTime, WriteOutage)>,
     /// The active alerts by their keys.
     pub alerts: BTreeMap<String, Notification>,
-    /// By broker, the last incident if it is closed and people still have its alert.
-    pub closed_incidents: BTreeMap<BrokerId, ClosedIncident>,
+    /// The alerts that people still have about brokers whose incident is closed. If such a broker
+    /// fails again, they get no new alert.
+    pub alerts_of_recovered: BTreeMap<BrokerId, IncidentId>,
     /// The nodes whose audit log was damaged, and when they rebuilt it.
     pub rebuilt_audit_logs: BTreeMap<NodeId, LogTime>,
     /// The ranges of records that the audit log does not store, oldest first.
@@ -306,7 +308,7 @@ impl State {
             .collect()
     }
 
-    /// Returns for each broker the partitions that had a replica on it before an open incident, and
+    /// Returns for each broker the partitions that had a replica on it before an outage, and
     /// have lost it.
     pub(super) fn lost_replicas(&self, topology: &Topology) -> BTreeMap<BrokerId, PartitionSet> {
         lost_replicas_by_broker(
@@ -317,7 +319,7 @@ impl State {
         )
     }
 
-    /// Returns whether a broker has lost a replica during an open incident, or is still copying it
+    /// Returns whether a broker has lost a replica during an outage, or is still copying it
     /// again.
     pub(super) fn lacks_replicas(&self, broker: BrokerId, topology: &Topology) -> bool {
         self.original_orders
@@ -332,14 +334,6 @@ impl State {
                             .all(|replica| order.replicas.contains(replica))
                 })
             })
-    }
-
-    /// Returns the open incident of a broker.
-    pub(super) fn incident_of(&self, broker: BrokerId) -> Option<(IncidentId, &Incident)> {
-        self.incidents
-            .iter()
-            .find(|(_, incident)| incident.finding.broker == broker)
-            .map(|(id, incident)| (*id, incident))
     }
 
     /// Returns whether a plan of this incident runs, or has no recorded outcome yet.
@@ -378,10 +372,12 @@ impl State {
                 self.policy = Some(record.policy);
                 self.mode = mode;
             }
-            Body::IncidentOpened(finding) => self.open_incident(record, finding),
+            Body::IncidentOpened(finding) => self.note_first_failure(record, finding),
             Body::FailedAgain(finding) => self.note_next_failure(record, finding),
             Body::IncidentReclassified { to, .. } => {
-                self.update_incident(record.incident, |incident| incident.reclassify(to));
+                self.update_incident(record.incident, |incident| {
+                    incident.symptoms = Symptoms::of(to)
+                });
                 self.reclassify_outage(to, record.at);
             }
             Body::BrokerChanged { broker, transition } => {
@@ -441,18 +437,14 @@ impl State {
             Body::Alert { alert } => {
                 self.alerts.insert(alert.key.clone(), alert.clone());
             }
-            Body::AlertEnded { key } => {
-                self.alerts.remove(key);
-                self.closed_incidents
-                    .retain(|_, closed| closed.alert.to_string() != *key);
-            }
+            Body::AlertEnded { key } => self.end_alert(key),
             Body::AuditGap { gap, .. } => self.apply_gap(record.at, *gap),
             Body::AuditLogRebuilt { node } => {
                 self.rebuilt_audit_logs.insert(*node, record.at);
             }
             Body::Review(review) => self.apply_review(record, review),
             Body::IncidentClosed { resolution } => {
-                self.close_incident(record.incident, *resolution)
+                self.note_resolution(record.incident, *resolution)
             }
             Body::InactionRepeated { why, .. } => self.hold_change(record.incident, Some(why)),
             Body::Change(change) => self.apply_change(record, change),
@@ -469,11 +461,32 @@ impl State {
         }
     }
 
-    fn note_next_failure(&mut self, record: &Record, finding: &Finding) {
-        if let Some(id) = record.incident.filter(|id| self.incidents.contains_key(id)) {
-            self.update_incident(Some(id), |incident| incident.fail_again(record, finding));
+    fn note_first_failure(&mut self, record: &Record, finding: &Finding) {
+        // The index of this record is the incident ID.
+        let id = IncidentId(self.head.index.0);
+        self.open_incident(id, record, finding);
+
+        // A part of a dropped batch can be committed before the batch that replaces it. The records
+        // of both belong to the first incident.
+        if self.outage(finding.broker).is_none() {
             self.begin_outage(id, finding, record.at);
         }
+    }
+
+    fn note_next_failure(&mut self, record: &Record, finding: &Finding) {
+        if let Some(id) = record.incident.filter(|id| self.broker_of(*id).is_some()) {
+            self.update_incident(Some(id), |incident| {
+                *incident = Incident::new(record, finding, incident.alert);
+            });
+            self.begin_outage(id, finding, record.at);
+        }
+    }
+
+    fn end_alert(&mut self, key: &str) {
+        self.alerts.remove(key);
+        self.alerts_of_recovered
+            .retain(|_, alert| alert.to_string() != key);
+        self.forget_settled_failures();
     }
 
     fn note_write_outage(&mut self, record: &Record, outage: &WriteOutage) {
@@ -512,65 +525,20 @@ impl State {
             }
         }
 
-        self.update_incident(incident, |incident| {
-            // A failback takes back what such a failover has done, so that is no reason to hold it.
-            if review.breaks_rule() && review.checked_as() == Some(CheckedPlan::Failover) {
+        let failover_breaks_rule =
+            review.breaks_rule() && review.checked_as() == Some(CheckedPlan::Failover);
+        self.note_review(incident, review.outcome(), failover_breaks_rule);
+        if failover_breaks_rule {
+            self.update_incident(incident, |incident| {
                 incident.broken_rule = Some(Box::new(review.clone()));
-            } else if let ReviewOutcome::Hold(doubt) = review.outcome() {
-                incident.doubt = Some(doubt);
-            }
-        });
-    }
-
-    fn open_incident(&mut self, record: &Record, finding: &Finding) {
-        // The index of this record is the incident ID.
-        let id = IncidentId(self.head.index.0);
-        let previous = self
-            .incidents
-            .values()
-            .rfind(|previous| previous.began_with(finding, record.at));
-
-        let last = self.closed_incidents.remove(&finding.broker);
-
-        // Failures that begin together share an alert, even if the broker still has one from an
-        // earlier failure.
-        let alert = match (previous, &last) {
-            (Some(previous), _) => previous.alert,
-            (None, Some(last)) if self.incidents.values().all(|open| open.alert != last.alert) => {
-                last.alert
-            }
-            (None, _) => id,
-        };
-
-        let earlier_failures = last.map(|last| last.failures).unwrap_or_default();
-        self.incidents
-            .insert(id, Incident::new(record, finding, alert, earlier_failures));
-        self.begin_outage(id, finding, record.at);
-    }
-
-    fn update_incident(&mut self, id: Option<IncidentId>, change: impl FnOnce(&mut Incident)) {
-        if let Some(incident) = id.and_then(|id| self.incidents.get_mut(&id)) {
-            change(incident);
-        }
-    }
-
-    /// Notes the wait of a failover, or the doubt that has ended it, for each of its brokers. Both
-    /// still count if these brokers later get separate plans.
-    fn note_review_wait(&mut self, decision: &Decision, at: LogTime) {
-        let Some(plan) = &decision.plan else { return };
-
-        for id in self.incidents_without_plan(plan) {
-            self.update_incident(Some(id), |incident| {
-                if decision.verdict == DecidedAction::DoNothing(Inaction::AwaitsReview) {
-                    incident.awaits_review_since.get_or_insert(at);
-                } else if let Some(ReviewOutcome::Hold(doubt)) = decision.review
-                    && incident.awaits_review_since.is_some()
-                    && incident.failover_doubt().is_none()
-                {
-                    incident.doubt = Some(doubt);
-                }
             });
         }
+    }
+
+    /// Notes why Tanist does not act. `None` if its last decision was a plan.
+    fn note_inaction(&mut self, id: Option<IncidentId>, why: Option<&Inaction>) {
+        self.note_objections(id, why);
+        self.update_incident(id, |incident| incident.inaction = why.cloned());
     }
 
     fn apply_decision(&mut self, record: &Record, decision: &Decision) {
@@ -623,15 +591,15 @@ impl State {
                 };
                 self.pending_approvals.insert(digest, pending);
                 self.note_proposed_trial(incident, plan, &decision.snapshot);
-                self.update_incident(Some(incident), |incident| incident.inaction = None);
+                self.note_inaction(Some(incident), None);
             }
-            DecidedAction::WouldAct => self.update_incident(record.incident, |incident| {
-                incident.would_act = decision.plan_digest;
-                incident.inaction = None;
-            }),
-            DecidedAction::DoNothing(why) => self.update_incident(record.incident, |incident| {
-                incident.inaction = Some(why.clone());
-            }),
+            DecidedAction::WouldAct => {
+                self.update_incident(record.incident, |incident| {
+                    incident.would_act = decision.plan_digest;
+                });
+                self.note_inaction(record.incident, None);
+            }
+            DecidedAction::DoNothing(why) => self.note_inaction(record.incident, Some(why)),
         }
     }
 
@@ -653,8 +621,8 @@ impl State {
                 self.update_incident(Some(id), |incident| {
                     incident.last_plan = Some((digest, None));
                     incident.has_plan_failed = false;
-                    incident.inaction = None;
                 });
+                self.note_inaction(Some(id), None);
             }
         }
 
@@ -681,26 +649,16 @@ impl State {
         }
     }
 
-    fn close_incident(&mut self, id: Option<IncidentId>, resolution: Resolution) {
-        let Some((id, incident)) = id.and_then(|id| self.incidents.remove_entry(&id)) else {
+    fn note_resolution(&mut self, id: Option<IncidentId>, resolution: Resolution) {
+        let Some(broker) = id.and_then(|id| self.broker_of(id)) else {
             return;
         };
 
-        let broker = incident.finding.broker;
-
-        if self.alerts.contains_key(&incident.alert.to_string()) {
-            self.closed_incidents.insert(
-                broker,
-                ClosedIncident {
-                    alert: incident.alert,
-                    failures: incident.failures(),
-                },
-            );
-        }
-
         self.pending_approvals
-            .retain(|_, pending| pending.incident != id);
+            .retain(|_, pending| Some(pending.incident) != id);
+        self.close_incident(broker);
         self.end_outage(broker, resolution);
+        self.forget_settled_failures();
     }
 
     /// Returns the plan that waits for an approval and answers an incident. It can be the plan for
@@ -735,9 +693,7 @@ impl State {
             }
         }
 
-        self.update_incident(record.incident, |incident| {
-            incident.rejected_plans.insert(digest);
-        });
+        self.note_rejection(record.incident, digest);
     }
 
     fn withdraw_plan(&mut self, digest: &PlanDigest, why: &Withdrawal) {

@@ -359,11 +359,10 @@ pub fn follows_metadata(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
 
 /// Returns `true` if Kafka has shrunk an ISR to a leader whose followers are cut off. The high
 /// watermarks then show nothing any more, so the broker has no finding, but its failure lasts.
-pub fn has_lost_followers(finding: &Finding, snapshot: &Snapshot) -> bool {
-    finding.kind.lacks_followers()
-        && led_alone(finding.broker, &snapshot.topology)
-            .next()
-            .is_some()
+pub fn has_lost_followers(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    let outage = snapshot.outage(broker);
+    outage.is_some_and(|outage| outage.cause.lacks_followers())
+        && led_alone(broker, &snapshot.topology).next().is_some()
 }
 
 /// Returns the partitions whose ISR is only this leader, although other replicas run.
@@ -381,10 +380,15 @@ pub fn led_alone(
 }
 
 /// Returns `true` if a majority sees the failure of a finding now.
-pub fn is_failing(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
-    match finding.kind {
-        kind if kind.is_gray() => broker_evidence(finding.broker, snapshot, policy).shows(kind),
-        _ => is_unreachable(finding.broker, snapshot, policy),
+pub fn is_failing(
+    broker: BrokerId,
+    kind: FindingKind,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
+    match kind {
+        kind if kind.is_gray() => broker_evidence(broker, snapshot, policy).shows(kind),
+        _ => is_unreachable(broker, snapshot, policy),
     }
 }
 

@@ -212,7 +212,7 @@ fn remedy_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Planni
     // broker that answers again. A plan would then take a recovering broker out of the ISRs. So
     // Tanist counts the votes of this snapshot, and acts only while a majority cannot reach the
     // broker and no node contradicts (decision 4), or while a majority sees its gray failure.
-    if !is_failing(finding, snapshot, policy) {
+    if !is_failing(finding.broker, finding.kind, snapshot, policy) {
         let votes = count_votes(finding.broker, snapshot, policy);
         let inaction = match abstention_objection(finding, snapshot, policy) {
             Some(objection) => Inaction::Held(vec![objection]),

@@ -302,7 +302,7 @@ fn failing_leaders(
     for finding in detect(snapshot, policy) {
         if let Some(confirmed) = failing.get_mut(&finding.broker)
             && needs_new_leaders(finding.kind)
-            && is_failing(&finding, snapshot, policy)
+            && is_failing(finding.broker, finding.kind, snapshot, policy)
         {
             *confirmed = Some(finding.kind);
         }

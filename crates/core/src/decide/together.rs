@@ -82,7 +82,7 @@ fn can_share_plan(
     if !is_needed
         || finding.kind == FindingKind::SlowFollower
         || snapshot.constraints.maintenance.contains(&broker)
-        || !is_failing(finding, snapshot, policy)
+        || !is_failing(finding.broker, finding.kind, snapshot, policy)
     {
         return false;
     }

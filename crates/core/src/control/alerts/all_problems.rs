@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::brokers::{
-    connection_problem, is_still_slow_follower, outage_problem, pause_problems, probe_errors,
-    recovered_problems, slow_answer_problem,
+    connection_problem, is_still_slow_follower, outage_problem, pause_problems, recovered_problems,
+    slow_answer_problem,
 };
 use super::changes::{
     broken_rules, harmful_changes, held_changes, stopped_changes, throttle_problem,
@@ -155,10 +155,11 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
 }
 
 fn slow_followers(situation: Situation<'_>) -> BTreeSet<BrokerId> {
-    let incidents = situation.state.incidents.values();
-    incidents
-        .filter(|incident| is_still_slow_follower(incident, &situation.snapshot.topology))
-        .map(|incident| incident.finding.broker)
+    situation
+        .state
+        .outages()
+        .map(|(broker, _)| broker)
+        .filter(|broker| is_still_slow_follower(*broker, situation.snapshot))
         .collect()
 }
 
@@ -166,7 +167,7 @@ fn outages_outside_maintenance(situation: Situation<'_>) -> Outages<'_> {
     let maintenance = &situation.snapshot.constraints.maintenance;
     let mut outages = Outages::new();
     for (id, incident) in &situation.state.incidents {
-        if !maintenance.contains(&incident.finding.broker) {
+        if !maintenance.contains(&incident.broker) {
             outages
                 .entry(incident.alert)
                 .or_default()
@@ -178,9 +179,11 @@ fn outages_outside_maintenance(situation: Situation<'_>) -> Outages<'_> {
 
 /// Returns whether the alert about logins covers all errors of an incident.
 fn is_explained_by_logins(incident: &Incident, situation: Situation<'_>) -> bool {
-    let mut errors = probe_errors(incident).peekable();
-    errors.peek().is_some()
-        && errors.all(|error| matches!(error, ProbeError::LoginFailed(_)))
+    let errors = &incident.symptoms.probe_errors;
+    !errors.is_empty()
+        && errors
+            .iter()
+            .all(|error| matches!(error, ProbeError::LoginFailed(_)))
         && has_login_failures(situation)
 }
 

@@ -68,9 +68,9 @@ pub(super) fn recovered_problems(
     outages: &Outages<'_>,
 ) -> Vec<AlertProblem> {
     let mut brokers: BTreeMap<IncidentId, Vec<BrokerId>> = BTreeMap::new();
-    for (broker, closed) in &state.closed_incidents {
-        if topology.brokers.contains_key(broker) && !outages.contains_key(&closed.alert) {
-            brokers.entry(closed.alert).or_default().push(*broker);
+    for (broker, alert) in &state.alerts_of_recovered {
+        if topology.brokers.contains_key(broker) && !outages.contains_key(alert) {
+            brokers.entry(*alert).or_default().push(*broker);
         }
     }
 
@@ -97,7 +97,7 @@ pub(super) fn outage_problem(
 ) -> AlertProblem {
     let snapshot = situation.snapshot;
     let mut incidents = incidents.to_vec();
-    incidents.sort_by_key(|(id, incident)| (incident.finding.broker, *id));
+    incidents.sort_by_key(|(id, incident)| (incident.broker, *id));
     let incidents = incidents.as_slice();
 
     let mut brokers: Vec<FailedBroker> = incidents
@@ -138,7 +138,7 @@ pub(super) fn outage_problem(
         .min();
     let errors = incidents
         .iter()
-        .flat_map(|(_, incident)| probe_errors(incident))
+        .flat_map(|(_, incident)| incident.symptoms.probe_errors.iter().copied())
         .collect();
 
     let report = Outage {
@@ -232,28 +232,29 @@ fn failed_broker<'a>(
         policy,
         ..
     } = situation;
-    let broker = incident.finding.broker;
+    let broker = incident.broker;
+    let cause = state.cause_of(incident);
     let keeps_pausing = keeps_pausing(broker, snapshot, policy);
     let found = detect_broker(broker, snapshot, policy);
 
     // Tanist waits until the broker is stable, but people should know at once that it answers.
-    let has_returned = incident.finding.kind.has_stopped()
+    let has_returned = cause.has_stopped()
         && (answers(broker, snapshot, policy)
             || found
                 .as_ref()
                 .is_some_and(|finding| is_still_back(finding, snapshot, policy)));
-    let kind = current_kind(broker, incident.finding.kind, snapshot, policy);
-    let unreplicated_records = has_lost_followers(&incident.finding, snapshot)
-        .then(|| unreplicated_records(broker, situation));
+    let kind = current_kind(broker, cause, snapshot, policy);
+    let unreplicated_records =
+        has_lost_followers(broker, snapshot).then(|| unreplicated_records(broker, situation));
 
     // What is not known must not count as repaired. A trial that has failed after a crash has a
     // text of its own.
     let record = state.brokers.get(&broker);
-    let has_only_failed_trial = !incident.finding.kind.is_gray()
-        && record.is_some_and(|record| record.failed_trial().is_some());
+    let has_only_failed_trial =
+        !cause.is_gray() && record.is_some_and(|record| record.failed_trial().is_some());
     let awaits_proof =
         found.is_none() && snapshot.may_lead(broker).is_suspected() && !has_only_failed_trial;
-    let still_lags = is_still_slow_follower(incident, &snapshot.topology);
+    let still_lags = is_still_slow_follower(broker, snapshot);
     let is_on_trial = snapshot
         .outage(broker)
         .is_some_and(|outage| matches!(outage.phase, Phase::OnTrial(_)));
@@ -281,7 +282,9 @@ fn failed_broker<'a>(
         kind,
         incident: id,
         response: response(id, incident, recovery, situation),
-        failures: incident.failures().get(&kind).copied().unwrap_or(1),
+        failures: record
+            .and_then(|record| record.failures().get(&kind).copied())
+            .unwrap_or(1),
         deadline_wall_ms: approval_deadline_wall_ms(id, incident, situation),
         gets_another_trial: policy.mode == Mode::Auto
             && record
@@ -362,9 +365,11 @@ fn answers_most_nodes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) ->
 
 /// Returns whether the broker of an incident has stopped copying, and has not caught up since. Its
 /// finding ends earlier, as soon as fewer than two leaders wait for it.
-pub(super) fn is_still_slow_follower(incident: &Incident, topology: &Topology) -> bool {
-    incident.finding.kind == FindingKind::SlowFollower
-        && !is_in_sync(incident.finding.broker, topology)
+pub(super) fn is_still_slow_follower(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    snapshot
+        .outage(broker)
+        .is_some_and(|outage| outage.cause == FindingKind::SlowFollower)
+        && !is_in_sync(broker, &snapshot.topology)
 }
 
 /// Returns whether a broker that has returned after a stop can still have this kind of problem.
@@ -470,21 +475,6 @@ fn move_waits_for(
         && !partition.isr.contains(&broker)
 }
 
-/// Returns why nodes cannot judge the broker.
-pub(super) fn probe_errors(incident: &Incident) -> impl Iterator<Item = ProbeError> {
-    let is_unknown = incident.finding.kind == FindingKind::Unknown;
-    incident
-        .finding
-        .votes
-        .values()
-        .filter_map(move |vote| match vote.ballot {
-            Ballot::Unavailable(error) if is_unknown && error != ProbeError::NotTried => {
-                Some(error)
-            }
-            _ => None,
-        })
-}
-
 /// Returns what Tanist does about one broker. What needs a person comes first.
 fn response<'a>(
     id: IncidentId,
@@ -498,7 +488,7 @@ fn response<'a>(
         policy,
         ..
     } = situation;
-    let broker = incident.finding.broker;
+    let broker = incident.broker;
     let is_down = recovery == Recovery::Down;
     let record = state.brokers.get(&broker);
     let has_open_requests = record.is_some_and(|record| !record.open_requests.is_empty());
@@ -509,17 +499,15 @@ fn response<'a>(
             Origin::Finding { kind, .. } if kind.lacks_followers()
         );
         let acks_one_records = if is_failover {
-            incident.finding.acks_one_records()
+            incident.symptoms.acks_one_records
         } else {
             0
         };
 
-        let is_first_plan = state
-            .outage(broker)
-            .is_some_and(|outage| !outage.has_had_plan());
-        if let Some(doubt) = incident.failover_doubt()
+        if let Some(outage) = state.outage(broker)
+            && let Some(doubt) = outage.reviews.failover_doubt()
             && is_down
-            && is_first_plan
+            && !outage.has_had_plan()
             && acks_one_records == 0
         {
             return Response::Doubted { plan: *plan, doubt };
@@ -676,7 +664,7 @@ fn outage_levels(
         .iter()
         .zip(brokers)
         .filter(|(_, broker)| broker.recovery == Recovery::Down)
-        .map(|((_, incident), _)| state.failed_at(incident.finding.broker))
+        .map(|((_, incident), _)| state.failed_at(incident.broker))
         .map(|failed_at| snapshot.taken_at.since(failed_at))
         .max();
     if let Some(down_for) = down_for {
@@ -785,10 +773,7 @@ fn was_shut_down(broker: &FailedBroker) -> bool {
 
 fn fails_often(broker: &FailedBroker, state: &State) -> bool {
     match broker.recovery {
-        Recovery::Down | Recovery::CatchingUp => state
-            .incidents
-            .get(&broker.incident)
-            .is_some_and(|incident| incident.failure_count() > FAILURES_MAX),
+        Recovery::Down | Recovery::CatchingUp => state.failure_count(broker.broker) > FAILURES_MAX,
         Recovery::Pausing => true,
         Recovery::OnTrial | Recovery::InSync => false,
     }

@@ -130,7 +130,7 @@ pub(super) fn broken_rules(situation: Situation<'_>) -> impl Iterator<Item = Ale
         .iter()
         .filter(|(_, incident)| incident.last_plan.is_some())
         .filter_map(|(id, incident)| {
-            let text = broken_rule(*id, incident.finding.broker, incident.broken_rule.as_ref()?);
+            let text = broken_rule(*id, incident.broker, incident.broken_rule.as_ref()?);
             Some(AlertProblem::ticket(
                 format!("rule-{id}"),
                 text,

@@ -91,7 +91,7 @@ pub(super) fn responsible_alert(
         .blame
         .leader
         .and_then(|leader| state.incident_of(leader))
-        && incident.finding.kind.lacks_followers()
+        && state.cause_of(incident).lacks_followers()
     {
         return Some(incident.alert);
     }
@@ -114,10 +114,10 @@ pub(super) fn responsible_alert(
     state
         .incidents
         .iter()
-        .filter(|(_, incident)| failed.contains(&incident.finding.broker))
+        .filter(|(_, incident)| failed.contains(&incident.broker))
         .max_by_key(|(id, incident)| {
             let is_awaited = partition.availability == Availability::NoLeader
-                && partition.blame.down.contains(&incident.finding.broker);
+                && partition.blame.down.contains(&incident.broker);
             (is_awaited, **id)
         })
         .map(|(_, incident)| incident.alert)
@@ -159,7 +159,7 @@ pub(super) fn stopped_in_other_alerts(
         };
         Some(incident.alert) != alert
             && matches!(
-                incident.finding.kind,
+                situation.state.cause_of(incident),
                 FindingKind::BrokerCrashed | FindingKind::BrokerShutDown
             )
             && !answers(*broker, situation.snapshot, situation.policy)
@@ -472,7 +472,9 @@ pub(super) fn broker_lost_replicas_problem(
             .iter()
             .filter(|id| has_one_replica(id, &snapshot.topology))
             .count(),
-        switched_off: incident.is_some_and(|(_, incident)| incident.removed_replicas_at_once),
+        switched_off: state
+            .repair(broker)
+            .is_some_and(|repair| repair.removed_replicas_at_once),
         mode: policy.mode,
     };
 

@@ -144,13 +144,12 @@ pub(super) fn start_own_change(
 
 /// Returns whether nothing but the change can be the reason for a difference.
 fn is_calm(round: &DecisionContext<'_, '_>) -> bool {
-    let has_incident = round
+    let has_outage = round
         .step
         .state
-        .incidents
-        .values()
-        .any(|incident| has_replicas(incident.finding.broker, round.snapshot));
-    !has_incident && is_idle(round)
+        .outages()
+        .any(|(broker, _)| has_replicas(broker, round.snapshot));
+    !has_outage && is_idle(round)
 }
 
 /// Returns whether all brokers with replicas are active, and neither a plan nor a reassignment

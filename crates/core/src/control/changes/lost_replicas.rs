@@ -1,6 +1,6 @@
 //! Requests the replicas that partitions have lost, as a person would with `tanist change`.
 //!
-//! If an open incident remembers where a replica was, it returns to that broker. Otherwise, only
+//! If an original order shows where a replica was, it returns to that broker. Otherwise, only
 //! the other partitions of its topic show that it is missing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,10 +48,13 @@ pub(crate) fn switch_off_fast_failover(
     records: &mut RecordWriter,
 ) -> bool {
     let state = context.state;
-    let harmed = state.incidents.iter().find(|(id, incident)| {
-        incident.removed_replicas_at_once && !is_switched_since(**id, state)
+    let harmed = state.outages().find(|(broker, outage)| {
+        state
+            .repair(*broker)
+            .is_some_and(|repair| repair.removed_replicas_at_once)
+            && !is_switched_since(outage.incident, state)
     });
-    let Some((incident, _)) = harmed else {
+    let Some(incident) = harmed.map(|(_, outage)| outage.incident) else {
         return false;
     };
 
@@ -139,13 +142,14 @@ impl LostReplicas {
             .collect();
 
         // A return after an earlier drain says nothing about this one.
-        let since = ChangeId(*state.incidents.keys().next()?);
+        let (_, oldest) = state.outages().next()?;
+        let since = ChangeId(oldest.incident);
         for (&broker, &lost_since) in &self.brokers {
             let is_healthy = snapshot.topology.is_active(broker)
                 && is_reachable(broker, snapshot, &round.step.options.policy)
                 && !found.contains(&broker)
                 && !snapshot.constraints.maintenance.contains(&broker);
-            let is_due = state.incident_of(broker).is_some() || now.since(lost_since) >= LOST_FOR;
+            let is_due = state.outage(broker).is_some() || now.since(lost_since) >= LOST_FOR;
 
             let request = ChangeRequest::Return { broker };
             if is_healthy && is_due && may_request(&request, since, RETURNS_MAX, round) {

@@ -16,7 +16,7 @@ use crate::control::failover::decision::record_waiting;
 use crate::control::failover::decision::{DecisionContext, Proposal, act_verdict, single_step};
 use crate::control::failover::review::{PlanContext, awaited_outcome, request_review_once};
 use crate::control::records::IncidentRef;
-use crate::control::state::{Incident, State};
+use crate::control::state::State;
 use crate::decide::change::{
     NextStep, ThrottleWatch, next_step, out_of_date, recovery_stop, set_throttle,
 };
@@ -284,13 +284,11 @@ fn just_failed(round: &DecisionContext<'_, '_>) -> BTreeSet<BrokerId> {
     round
         .step
         .state
-        .incidents
-        .values()
-        .map(|incident| &incident.finding)
-        .filter(|finding| {
-            finding.kind.needs_failover() && finding.kind != FindingKind::ClientWritesStopped
+        .outages()
+        .filter(|(_, outage)| {
+            outage.cause.needs_failover() && outage.cause != FindingKind::ClientWritesStopped
         })
-        .map(|finding| finding.broker)
+        .map(|(broker, _)| broker)
         .filter(|broker| failed_ago(round, *broker) < WAIT_AFTER_FAILURE)
         .collect()
 }
@@ -300,9 +298,8 @@ fn just_failed(round: &DecisionContext<'_, '_>) -> BTreeSet<BrokerId> {
 ///
 /// A broker that keeps failing does not count, or the change would never end.
 fn would_copies_stall_failover(round: &DecisionContext<'_, '_>) -> bool {
-    let failed = failures(round.step.state)
-        .filter(|incident| incident.failure_count() <= 1)
-        .map(|incident| incident.finding.broker)
+    let failed = failed_brokers(round.step.state)
+        .filter(|broker| round.step.state.failure_count(*broker) <= 1)
         .filter(|broker| failed_ago(round, *broker) < WAIT_AFTER_FAILURE)
         .collect();
 
@@ -361,7 +358,7 @@ fn reassign(
 
 /// Records that a change waits for a broker, or ends it if the broker has been down for too long.
 fn wait_for_broker(round: &mut DecisionContext<'_, '_>, id: ChangeId, broker: BrokerId) {
-    let has_failed = failures(round.step.state).any(|incident| incident.finding.broker == broker);
+    let has_failed = failed_brokers(round.step.state).any(|failed| failed == broker);
     if has_failed && failed_ago(round, broker) >= WAIT_FOR_BROKER {
         let why = ChangeRefusal::BrokerDown { broker };
         round
@@ -372,11 +369,11 @@ fn wait_for_broker(round: &mut DecisionContext<'_, '_>, id: ChangeId, broker: Br
     }
 }
 
-fn failures(state: &State) -> impl Iterator<Item = &Incident> {
+fn failed_brokers(state: &State) -> impl Iterator<Item = BrokerId> {
     state
-        .incidents
-        .values()
-        .filter(|incident| incident.finding.kind.is_failure())
+        .outages()
+        .filter(|(_, outage)| outage.cause.is_failure())
+        .map(|(broker, _)| broker)
 }
 
 /// Which running copies must stop.
@@ -555,8 +552,7 @@ fn next_part_of_stop(
     let snapshot = round.snapshot;
     let topology = &snapshot.topology;
     let just_failed = just_failed(round);
-    let dead: BTreeSet<BrokerId> = failures(round.step.state)
-        .map(|incident| incident.finding.broker)
+    let dead: BTreeSet<BrokerId> = failed_brokers(round.step.state)
         .chain(just_failed.iter().copied())
         .collect();
 
@@ -648,10 +644,9 @@ fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Chan
     let unstable: BTreeSet<BrokerId> = round
         .step
         .state
-        .incidents
-        .values()
-        .filter(|incident| incident.failure_count() > 1)
-        .map(|incident| incident.finding.broker)
+        .outages()
+        .map(|(broker, _)| broker)
+        .filter(|broker| round.step.state.failure_count(*broker) > 1)
         .collect();
     let watch = memory
         .throttle

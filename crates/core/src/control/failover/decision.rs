@@ -7,9 +7,10 @@ use super::incident::{InactionLog, InactionUpdate, IncidentMemories};
 use super::review::{
     PlanContext, ReviewWait, awaited_outcome, failovers_wait, review_outcome, urgent_plan_wait,
 };
+use super::story::{count_inaction, is_would_act_recorded, parent_plan};
 use crate::control::context::StepContext;
 use crate::control::records::{IncidentRef, RecordWriter};
-use crate::control::state::{Incident, State};
+use crate::control::state::State;
 use crate::decide::detect::{has_failed_again, unreachable_for};
 use crate::decide::evaluate::{EvaluatedFinding, GuardedPlan, prune, prune_to_plan};
 use crate::decide::guard::guard;
@@ -192,8 +193,8 @@ impl DecisionContext<'_, '_> {
             return;
         }
 
-        // After a plan, the broker looks different because of the plan, so the incident keeps its
-        // finding.
+        // After a plan, the broker looks different because of the plan, so the outage keeps its
+        // cause.
         let can_change = !outage.has_had_plan() || outage.cause == FindingKind::LeaderUnreachable;
         if outage.cause != finding.kind && can_change {
             let body = Body::IncidentReclassified {
@@ -321,9 +322,8 @@ impl DecisionContext<'_, '_> {
             GuardRuling::Allowed | GuardRuling::NeedsApproval { .. }
                 if policy.mode == Mode::Observe =>
             {
-                let is_recorded = self
-                    .recorded_incident(subject)
-                    .is_some_and(|incident| incident.would_act == Some(subject.digest));
+                let is_recorded =
+                    is_would_act_recorded(self.step.state, subject.incident, subject.digest);
                 if is_recorded || !self.may_record_would_act(subject.incident) {
                     return None;
                 }
@@ -407,14 +407,13 @@ impl DecisionContext<'_, '_> {
             .is_some_and(|memory| memory.has_just_run(plan, self.step.now.at))
     }
 
-    fn recorded_incident(&self, subject: PlanContext<'_>) -> Option<&Incident> {
-        self.step.state.incidents.get(&subject.incident?)
-    }
-
     /// Returns whether a person has rejected this plan.
     fn is_rejected(&self, subject: PlanContext<'_>) -> bool {
-        self.recorded_incident(subject)
-            .is_some_and(|incident| incident.rejected_plans.contains(&subject.digest))
+        let state = self.step.state;
+        subject
+            .incident
+            .and_then(|id| state.repair(state.broker_of(id)?))
+            .is_some_and(|repair| repair.rejected_plans.contains(&subject.digest))
     }
 
     /// Returns the verdict that asks for approval, unless the plan already waits for it or was
@@ -471,30 +470,20 @@ impl DecisionContext<'_, '_> {
         let Some(id) = incident.id() else {
             return self.write_inaction(incident, proposal, why);
         };
-        let Some(open) = state.incidents.get(&id) else {
+        let Some(broker) = state.broker_of(id) else {
             return self.write_inaction(incident, proposal, why);
         };
 
         // Each node forgets a removed broker when it reads the metadata, perhaps before the leader
         // does. The votes then end, but the record would say that Tanist waits for the broker.
         if matches!(&why, Inaction::NothingToDo(kind) if kind.is_failure())
-            && is_unlisted_and_silent(open.finding.broker, self.snapshot)
+            && is_unlisted_and_silent(broker, self.snapshot)
         {
             return;
         }
 
-        let inaction = &mut self.memories.entry(id).or_default().inaction;
-        if open.inaction.is_none() {
-            // Tanist has acted since, so the same reason is new again.
-            *inaction = None;
-        }
-
-        let is_recorded = open
-            .inaction
-            .as_ref()
-            .is_some_and(|recorded| recorded.same_kind(&why));
-        let log = inaction.get_or_insert_with(|| InactionLog::new(now, &why));
-        match log.record_round(now, &why, is_recorded) {
+        let memory = self.memories.entry(id).or_default();
+        match count_inaction(state, memory, id, &why, now) {
             InactionUpdate::New => self.write_inaction(incident, proposal, why),
             InactionUpdate::Ongoing { rounds, lasted } => {
                 let body = Body::InactionRepeated {
@@ -524,7 +513,7 @@ impl DecisionContext<'_, '_> {
     /// they were.
     ///
     /// The failed broker can be healthy again while another broker still holds the request of its
-    /// failover (decision 5). Without the incident, the leader would stop watching that request,
+    /// failover (decision 5). Without the outage, the leader would stop watching that request,
     /// and the guard would no longer hold back changes of its partitions. The incident can close
     /// once `open_requests.rs` has recorded the end of the request.
     pub(super) fn close_incident(
@@ -605,28 +594,6 @@ pub(crate) fn act_verdict(policy: &Policy, taken_at: LogTime) -> DecidedAction {
         valid_for: PLAN_VALID_FOR,
         cool_down_until: until,
     }
-}
-
-/// Returns the plan that a new plan of the same incident follows: the one that waits for approval,
-/// or the last that ran.
-pub(crate) fn parent_plan(
-    state: &State,
-    incident: Option<IncidentId>,
-    digest: PlanDigest,
-) -> Option<PlanDigest> {
-    let incident = incident?;
-
-    let newest_pending = state
-        .pending_approvals
-        .iter()
-        .filter(|(plan, pending)| pending.incident == incident && **plan != digest)
-        .max_by_key(|(plan, pending)| (pending.record, **plan));
-    if let Some((plan, _)) = newest_pending {
-        return Some(*plan);
-    }
-
-    let (last, _) = state.incidents.get(&incident)?.last_plan?;
-    (last != digest).then_some(last)
 }
 
 /// Returns whether a broker was removed: it is not registered, and no partition has a replica on

@@ -4,32 +4,30 @@ use std::time::Duration;
 
 use super::decision::{DecisionContext, Proposal, record_waiting};
 use crate::control::records::IncidentRef;
-use crate::control::state::{Incident, Restored};
 use crate::decide::detect::{has_lost_followers, keeps_pausing};
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::{healthy_for, is_all_restored, is_stable, plan_failback};
 use crate::decide::policy::Mode;
-use tanist_model::broker_record::{BrokerRecord, Phase};
+use tanist_model::broker_record::{BrokerOutage, BrokerRecord, Phase, Restored};
 use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::record::{Inaction, NoPlan, Resolution};
 use tanist_model::ruling::Objection;
 
 const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 
-/// Decides about the open incidents whose broker has no finding any more.
+/// Decides about the outages whose broker has no finding any more.
 pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId]) {
     let state = round.step.state;
-    for (id, incident) in &state.incidents {
-        let still_fails = found.contains(&incident.finding.broker)
-            || has_lost_followers(&incident.finding, round.snapshot);
-        if !still_fails && !state.has_intent(*id) {
-            restore_or_close(round, *id, incident);
+    for (broker, outage) in state.outages() {
+        let still_fails = found.contains(&broker) || has_lost_followers(broker, round.snapshot);
+        if !still_fails && !state.has_intent(outage.incident) {
+            restore_or_close(round, broker, outage);
         }
     }
 }
 
-fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, incident: &Incident) {
-    let broker = incident.finding.broker;
+fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outage: &BrokerOutage) {
+    let id = outage.incident;
     let snapshot = round.snapshot;
     let policy = &round.step.options.policy;
     let Some(record) = round.step.state.brokers.get(&broker) else {
@@ -40,27 +38,25 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
         && record
             .next_trial_at(policy.act.failback_after)
             .is_some_and(|at| snapshot.taken_at >= at);
-    match record.phase() {
-        Some(Phase::Confirmed | Phase::Recovering) => {}
-        Some(Phase::TrialFailed(_)) if is_next_trial_due => {}
-        Some(Phase::TrialFailed(_)) => {
+    match outage.phase {
+        Phase::Confirmed | Phase::Recovering => {}
+        Phase::TrialFailed(_) if is_next_trial_due => {}
+        Phase::TrialFailed(_) => {
             return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotCopied));
         }
         // `trial.rs` records the next phase.
-        Some(Phase::Evacuated | Phase::Isolated | Phase::OnTrial(_)) | None => return,
+        Phase::Evacuated | Phase::Isolated | Phase::OnTrial(_) => return,
     }
 
-    // An open request can last for 30 minutes, and the incident cannot close before it ends. A plan
+    // An open request can last for 30 minutes, and the outage cannot end before it does. A plan
     // for thousands of partitions in each round would only slow this node down.
-    if let Some(why) = &incident.inaction
-        && awaits_only_open_requests(why, record)
-        && is_stable(broker, snapshot, policy)
-    {
-        return record_waiting(round, id, why.clone());
+    if are_still_open(&outage.held_by_requests, record) && is_stable(broker, snapshot, policy) {
+        return record_waiting(round, id, Inaction::Held(outage.held_by_requests.clone()));
     }
 
     let original = round.step.state.original_orders_of(broker);
-    let resolution = match incident.restored {
+    let restored = record.repair.restored;
+    let resolution = match restored {
         Restored::No => Resolution::Recovered,
         Restored::ByFailback => Resolution::FailedBack,
         Restored::ByOperator => Resolution::Undone,
@@ -70,7 +66,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
     let is_in_sync = is_in_sync(broker, &snapshot.topology);
     // An operator's undo leaves out the partitions whose order is right already.
     if original.is_empty()
-        || (incident.restored == Restored::ByOperator && is_all_restored(&original, snapshot))
+        || (restored == Restored::ByOperator && is_all_restored(&original, snapshot))
     {
         // A broker that keeps pausing is not healthy yet.
         if is_in_sync && !keeps_pausing(broker, snapshot, policy) {
@@ -100,7 +96,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
                 .flat_map(|original| original.partitions.iter())
                 .any(|id| snapshot.topology.partitions.contains_key(&id));
             let is_failback =
-                incident.restored == Restored::No && exists && is_all_restored(&original, snapshot);
+                restored == Restored::No && exists && is_all_restored(&original, snapshot);
             let resolution = if is_failback {
                 Resolution::FailedBack
             } else {
@@ -113,11 +109,11 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
     }
 }
 
-/// Returns whether the guard has objected only to requests that are still open in this record.
-fn awaits_only_open_requests(why: &Inaction, record: &BrokerRecord) -> bool {
-    let Inaction::Held(objections) = why else {
+/// Returns whether the guard has objected to requests, and all of them are still open.
+fn are_still_open(objections: &[Objection], record: &BrokerRecord) -> bool {
+    if objections.is_empty() {
         return false;
-    };
+    }
 
     objections.iter().all(|objection| match objection {
         Objection::OpenRequest { partitions, .. } => record

@@ -4,14 +4,15 @@
 use std::time::Duration;
 
 use super::incident::{FailoverChoice, IncidentMemories, ReviewRequest};
+use super::story::write_stop;
 use crate::control::context::{LlmReview, StepContext};
 use crate::control::event::Effect;
-use crate::control::state::Incident;
 use crate::control::unreviewed::UnreviewedPlan;
 use crate::decide::review::{
     build_brief, build_change_brief, change_checked_as, hindsight, new_leaders, plan_checked_as,
 };
 use crate::decide::timing::ROUND_INTERVAL;
+use tanist_model::broker_record::BrokerOutage;
 use tanist_model::change::Change;
 use tanist_model::cost::WriteStop;
 use tanist_model::finding::Finding;
@@ -111,7 +112,7 @@ fn is_due(context: &StepContext<'_>, unreviewed: &UnreviewedPlan) -> bool {
 
     let lacks_result = unreviewed.outcome.is_none()
         || matches!(
-            write_stop(context, unreviewed.incident),
+            write_stop(context.state, unreviewed.incident),
             WriteStop::Ongoing(_)
         );
     let delay = if unreviewed.stage == PlanStage::HasRun && lacks_result {
@@ -120,11 +121,6 @@ fn is_due(context: &StepContext<'_>, unreviewed: &UnreviewedPlan) -> bool {
         HINDSIGHT_AFTER
     };
     context.log_time.since(decision.snapshot.taken_at) >= delay
-}
-
-fn write_stop(context: &StepContext<'_>, incident: IncidentId) -> WriteStop {
-    let open = context.state.incidents.get(&incident);
-    open.map_or(WriteStop::Unknown, |open| open.cost.writes())
 }
 
 fn request_recorded(
@@ -151,7 +147,7 @@ fn request_recorded(
 
     let mut brief = plan_brief(context, subject, unreviewed.stage, unreviewed.wall_ms);
     if now.taken_at.since(decision.snapshot.taken_at) >= HINDSIGHT_AFTER {
-        let writes = write_stop(context, unreviewed.incident);
+        let writes = write_stop(context.state, unreviewed.incident);
         let policy = &context.options.policy;
         brief.hindsight = hindsight(decision, unreviewed.outcome, writes, now, policy);
     }
@@ -332,8 +328,10 @@ pub(crate) fn awaited_outcome(
         }
     }
 
-    let open = context.state.incidents.get(&incident);
-    if let Some(doubt) = open.and_then(|open| open.doubt) {
+    if let Some(broker) = context.state.broker_of(incident)
+        && let Some(outage) = context.state.outage(broker)
+        && let Some(doubt) = outage.reviews.doubt
+    {
         return Some(ReviewOutcome::Hold(doubt).under(context.options.policy.llm.doubts));
     }
 
@@ -384,10 +382,11 @@ pub(super) fn urgent_plan_wait(
     subject: PlanContext<'_>,
 ) -> ReviewWait {
     let state = context.state;
-    let waiting: Vec<&Incident> = state
-        .incidents_without_plan(subject.plan)
-        .iter()
-        .filter_map(|id| state.incidents.get(id))
+    let waiting: Vec<&BrokerOutage> = subject
+        .plan
+        .failed_brokers()
+        .filter_map(|(broker, _)| state.outage(broker))
+        .filter(|outage| !outage.has_had_plan())
         .collect();
     let is_being_opened = subject.incident.is_none();
     if !failovers_wait(context) || (waiting.is_empty() && !is_being_opened) {
@@ -400,13 +399,13 @@ pub(super) fn urgent_plan_wait(
     if is_being_opened
         || waiting
             .iter()
-            .any(|incident| incident.awaits_review_since.is_none())
+            .any(|outage| outage.reviews.awaited_since.is_none())
     {
         return ReviewWait::Begins;
     }
     if let Some(doubt) = waiting
         .iter()
-        .find_map(|incident| incident.failover_doubt())
+        .find_map(|outage| outage.reviews.failover_doubt())
     {
         return ReviewWait::Ended(
             ReviewOutcome::Hold(doubt).under(context.options.policy.llm.doubts),
@@ -420,7 +419,7 @@ pub(super) fn urgent_plan_wait(
 
     if waiting
         .iter()
-        .any(|incident| must_stop_waiting(context, incident))
+        .any(|outage| must_stop_waiting(context, outage))
     {
         return ReviewWait::Ended(without_answer(context, subject, NoReview::Deadline));
     }
@@ -428,10 +427,10 @@ pub(super) fn urgent_plan_wait(
 }
 
 /// Returns whether the next decision round would be too late.
-fn must_stop_waiting(context: &StepContext<'_>, incident: &Incident) -> bool {
+fn must_stop_waiting(context: &StepContext<'_>, outage: &BrokerOutage) -> bool {
     // Log time stands still from a leader's last record until the next one's election. So a new
     // leader does not know for how long clients have waited, and must not add to that.
-    let since = match incident.awaits_review_since {
+    let since = match outage.reviews.awaited_since {
         Some(since) if since > context.state.leader_elected_at => since,
         _ => return true,
     };
@@ -439,10 +438,9 @@ fn must_stop_waiting(context: &StepContext<'_>, incident: &Incident) -> bool {
     let waited = next_round.since(since);
 
     // The failure began before Tanist recorded it.
-    let failed_at = context.state.failed_at(incident.finding.broker);
     let lasted = next_round
-        .since(failed_at)
-        .saturating_add(incident.finding.unreachable_for);
+        .since(outage.failed_at)
+        .saturating_add(outage.found_after);
     let readings = context.observations.tracker.readings();
 
     waited >= context.options.policy.llm.failover_waits

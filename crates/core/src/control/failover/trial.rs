@@ -80,8 +80,7 @@ fn next_transition(
     }
 
     if matches!(outage.phase, Phase::Evacuated | Phase::Isolated) || record.isolation.is_some() {
-        let incident = round.step.state.incidents.get(&outage.incident)?;
-        if has_lost_followers(&incident.finding, round.snapshot) {
+        if has_lost_followers(broker, round.snapshot) {
             return None;
         }
         return Some(Transition::Recovered);

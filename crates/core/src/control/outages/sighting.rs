@@ -10,7 +10,7 @@ use crate::decide::detect::is_failing;
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::timing::FENCED_WITHIN;
 use tanist_model::cost::WriteStop;
-use tanist_model::finding::{Finding, FindingKind};
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::operator::impact::{Availability, BrokerTrouble};
@@ -86,8 +86,8 @@ impl Sighting {
                 continue;
             };
 
-            let kind = incident.finding.kind;
-            let trouble = confirmed_trouble(&broker, &incident.finding, context, snapshot);
+            let kind = context.state.cause_of(incident);
+            let trouble = confirmed_trouble(&broker, kind, context, snapshot);
             let is_new = previous.is_none_or(|previous| !previous.troubled.contains(&broker.id));
             if trouble.is_some() {
                 troubled.insert(broker.id);
@@ -310,16 +310,15 @@ fn silent_for(broker: BrokerId, snapshot: &Snapshot) -> Duration {
         .unwrap_or_default()
 }
 
-/// Returns the trouble of a broker whose incident has this finding.
+/// Returns the trouble of a broker whose outage has this cause.
 fn confirmed_trouble(
     broker: &BrokerView,
-    finding: &Finding,
+    kind: FindingKind,
     context: &StepContext<'_>,
     snapshot: &Snapshot,
 ) -> Option<BrokerTrouble> {
-    let kind = finding.kind;
     if kind == FindingKind::ClientWritesStopped
-        && is_failing(finding, snapshot, &context.options.policy)
+        && is_failing(broker.id, kind, snapshot, &context.options.policy)
     {
         return Some(BrokerTrouble::CutOff);
     }

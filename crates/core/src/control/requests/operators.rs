@@ -9,9 +9,10 @@ use std::time::Duration;
 use super::status::{differences, maintenance};
 use crate::control::changes::views::copying_change;
 use crate::control::context::StepContext;
-use crate::control::failover::decision::{Proposal, act_verdict, parent_plan};
+use crate::control::failover::decision::{Proposal, act_verdict};
 use crate::control::failover::incident::IncidentMemories;
 use crate::control::failover::review::{PlanContext, review_outcome};
+use crate::control::failover::story::parent_plan;
 use crate::control::planning::{NewPlan, RequestSender};
 use crate::control::records::{IncidentRef, RecordWriter};
 use crate::control::state::{PendingApproval, new_maintenance};
@@ -478,14 +479,14 @@ impl<'b> RequestContext<'_, 'b> {
     /// Returns the incident of a broker, unless it has recovered. Its incident then stays open
     /// until the failback.
     fn ongoing_incident(&self, broker: BrokerId, snapshot: &Snapshot) -> Option<IncidentId> {
-        let (id, incident) = self.step.state.incident_of(broker)?;
+        let id = snapshot.outage(broker)?.incident;
         let found = detect_broker(broker, snapshot, &self.step.options.policy);
 
         // A broker whose disk hangs while no client writes only lags.
         let has_finding = found.is_some_and(|found| {
             found.kind.needs_failover() || found.kind == FindingKind::MetadataLagging
         });
-        (has_finding || has_lost_followers(&incident.finding, snapshot)).then_some(id)
+        (has_finding || has_lost_followers(broker, snapshot)).then_some(id)
     }
 
     /// Records the intent to run a plan that a person has asked for, or that it waits for an

@@ -284,16 +284,15 @@ fn surprise(context: &StepContext<'_>, restart: &Restart) -> Option<RestartStop>
     }
 
     let restarting = restart.in_phase(RestartPhase::is_restarting);
-    for (id, incident) in &context.state.incidents {
-        let broker = incident.finding.broker;
-        let is_new = context.state.failed_at(broker) > restart.last_record_at;
+    for (broker, outage) in context.state.outages() {
+        let is_new = outage.failed_at > restart.last_record_at;
         if is_new
-            && incident.finding.kind.has_stopped()
+            && outage.cause.has_stopped()
             && !restarting.contains(&KafkaProcess::Broker(broker))
         {
             return Some(RestartStop::OtherBrokerDown {
                 broker,
-                incident: *id,
+                incident: outage.incident,
             });
         }
     }

@@ -215,8 +215,8 @@ fn incident_view(
     incident: &Incident,
     snapshot: &Snapshot,
 ) -> IncidentView {
-    let broker = incident.finding.broker;
-    let recorded = incident.finding.kind;
+    let broker = incident.broker;
+    let recorded = context.state.cause_of(incident);
     let kind = current_kind(broker, recorded, snapshot, &context.options.policy);
 
     // A broker that is back with another problem gets no failback yet.
@@ -240,7 +240,7 @@ fn incident_view(
         lost_replicas: context
             .state
             .lost_replicas(&snapshot.topology)
-            .get(&incident.finding.broker)
+            .get(&incident.broker)
             .map_or(0, PartitionSet::len),
         open_requests: context
             .state

@@ -9,38 +9,63 @@ use crate::decide::plan::write_rate;
 use crate::decide::timing::{DOWN_MAX, SHUT_DOWN_MAX};
 use tanist_model::broker_record::{
     BrokerOutage, BrokerRecord, CoolDown, EARLIER_OUTAGES_KEPT_FOR, EARLIER_OUTAGES_MAX, Isolation,
-    Phase, Proof, Suspicion, Transition, Trial,
+    Phase, Proof, Repair, Restored, Suspicion, Transition, Trial,
 };
 use tanist_model::change::ChangeRequest;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
-use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan};
-use tanist_model::record::{Decision, Outcome, Resolution, StepStatus};
+use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan, PlanDigest};
+use tanist_model::record::{DecidedAction, Decision, Inaction, Outcome, Resolution, StepStatus};
+use tanist_model::review::ReviewOutcome;
+use tanist_model::ruling::Objection;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::LogTime;
 use tanist_model::topology::Topology;
 
 impl State {
-    /// Returns the cause and the phase of a broker's failure. `None` if it has no open incident.
+    /// Returns the cause and the phase of a broker's failure. `None` if it is healthy.
     pub fn outage(&self, broker: BrokerId) -> Option<&BrokerOutage> {
         self.brokers.get(&broker)?.outage.as_ref()
     }
 
-    /// Returns the broker of an open incident.
-    pub(in crate::control) fn broker_of(&self, incident: IncidentId) -> Option<BrokerId> {
-        self.incidents
-            .get(&incident)
-            .map(|incident| incident.finding.broker)
+    /// Returns all outages, in the order of the brokers' first failures.
+    pub(in crate::control) fn outages(&self) -> impl Iterator<Item = (BrokerId, &BrokerOutage)> {
+        let mut outages: Vec<_> = self
+            .brokers
+            .iter()
+            .filter_map(|(broker, record)| Some((*broker, record.outage.as_ref()?)))
+            .collect();
+        outages.sort_by_key(|(_, outage)| outage.incident);
+        outages.into_iter()
     }
 
-    /// Returns the incidents of the failures for which this failover is the first plan.
-    pub(in crate::control) fn incidents_without_plan(&self, plan: &Plan) -> Vec<IncidentId> {
-        plan.failed_brokers()
-            .filter_map(|(broker, _)| self.outage(broker))
-            .filter(|outage| !outage.has_had_plan())
-            .map(|outage| outage.incident)
-            .collect()
+    /// Returns `None` if the broker has no outage.
+    pub fn repair(&self, broker: BrokerId) -> Option<&Repair> {
+        let record = self.brokers.get(&broker)?;
+        record.outage.is_some().then_some(&record.repair)
+    }
+
+    /// Returns the sum of [`BrokerRecord::failures`].
+    pub(in crate::control) fn failure_count(&self, broker: BrokerId) -> u16 {
+        let failures = self
+            .brokers
+            .get(&broker)
+            .map(BrokerRecord::failures)
+            .unwrap_or_default();
+        failures.into_values().fold(0, u16::saturating_add)
+    }
+
+    /// Returns the broker whose outage has this ID.
+    pub(in crate::control) fn broker_of(&self, incident: IncidentId) -> Option<BrokerId> {
+        self.outages()
+            .find(|(_, outage)| outage.incident == incident)
+            .map(|(broker, _)| broker)
+    }
+
+    fn outage_mut(&mut self, incident: Option<IncidentId>) -> Option<&mut BrokerOutage> {
+        let broker = self.broker_of(incident?)?;
+        self.brokers.get_mut(&broker)?.outage.as_mut()
     }
 
     /// Returns the brokers that have been down for at least [`DOWN_MAX`], or [`SHUT_DOWN_MAX`]
@@ -51,14 +76,13 @@ impl State {
         topology: &Topology,
     ) -> BTreeSet<BrokerId> {
         let mut dead = BTreeSet::new();
-        for incident in self.incidents.values() {
-            let broker = incident.finding.broker;
-            let down_max = match incident.finding.kind {
+        for (broker, outage) in self.outages() {
+            let down_max = match outage.cause {
                 FindingKind::BrokerShutDown => SHUT_DOWN_MAX,
                 kind if kind.is_failure() => DOWN_MAX,
                 _ => continue,
             };
-            if !topology.is_active(broker) && now.since(self.failed_at(broker)) >= down_max {
+            if !topology.is_active(broker) && now.since(outage.failed_at) >= down_max {
                 dead.insert(broker);
             }
         }
@@ -72,7 +96,7 @@ impl State {
         &dead - &self.active_maintenance(now)
     }
 
-    /// Returns when a broker with an open incident last failed.
+    /// Returns when a broker with an outage last failed.
     pub(in crate::control) fn failed_at(&self, broker: BrokerId) -> LogTime {
         self.outage(broker)
             .map_or(self.last_record_at, |outage| outage.failed_at)
@@ -134,8 +158,15 @@ impl State {
 
     pub(super) fn begin_outage(&mut self, incident: IncidentId, finding: &Finding, at: LogTime) {
         let record = self.brokers.entry(finding.broker).or_default();
+        if record.outage.is_none() {
+            record.repair.began_at = at;
+        }
+
         retire_outage(record);
-        record.outage = Some(BrokerOutage::new(incident, finding.kind, at));
+        record.outage = Some(BrokerOutage {
+            found_after: finding.unreachable_for,
+            ..BrokerOutage::new(incident, finding.kind, at)
+        });
         suspect(record, finding, at);
     }
 
@@ -155,7 +186,10 @@ impl State {
             outage.failed_at = at;
         }
 
+        let is_starting = finding.kind == FindingKind::BrokerRecovering;
+        outage.restarts_after = is_starting.then_some(outage.counts_as());
         outage.cause = finding.kind;
+        outage.found_after = finding.unreachable_for;
     }
 
     pub(super) fn end_outage(&mut self, broker: BrokerId, resolution: Resolution) {
@@ -169,6 +203,7 @@ impl State {
         };
 
         retire_outage(record);
+        record.repair = Repair::default();
         record.isolation = None;
         match resolution {
             // The broker has recovered, and may be the only one left when the next one fails.
@@ -228,6 +263,76 @@ impl State {
             }
             _ => return,
         };
+    }
+
+    /// Forgets how often brokers have failed once they have neither an outage nor an alert.
+    pub(super) fn forget_settled_failures(&mut self) {
+        for (broker, record) in &mut self.brokers {
+            if record.outage.is_none() && !self.alerts_of_recovered.contains_key(broker) {
+                record.earlier_failures.clear();
+            }
+        }
+    }
+
+    pub(super) fn note_review(
+        &mut self,
+        incident: Option<IncidentId>,
+        outcome: ReviewOutcome,
+        failover_breaks_rule: bool,
+    ) {
+        let Some(outage) = self.outage_mut(incident) else {
+            return;
+        };
+
+        if failover_breaks_rule {
+            outage.reviews.rule_holds_failover = outcome.holds();
+        } else if let ReviewOutcome::Hold(doubt) = outcome {
+            outage.reviews.doubt = Some(doubt);
+        }
+    }
+
+    /// Notes the wait of a first failover, or the doubt that has ended it, for each of its brokers.
+    /// Both still count if these brokers later get separate plans.
+    pub(super) fn note_review_wait(&mut self, decision: &Decision, at: LogTime) {
+        for (broker, _) in decision.plan.iter().flat_map(Plan::failed_brokers) {
+            let record = self.brokers.get_mut(&broker);
+            let reviews = match record.and_then(|record| record.outage.as_mut()) {
+                Some(outage) if !outage.has_had_plan() => &mut outage.reviews,
+                _ => continue,
+            };
+
+            if decision.verdict == DecidedAction::DoNothing(Inaction::AwaitsReview) {
+                reviews.awaited_since.get_or_insert(at);
+            } else if let Some(ReviewOutcome::Hold(doubt)) = decision.review
+                && reviews.awaited_since.is_some()
+                && reviews.failover_doubt().is_none()
+            {
+                reviews.doubt = Some(doubt);
+            }
+        }
+    }
+
+    pub(super) fn note_objections(&mut self, incident: Option<IncidentId>, why: Option<&Inaction>) {
+        let Some(outage) = self.outage_mut(incident) else {
+            return;
+        };
+
+        outage.held_by_requests.clear();
+        if let Some(Inaction::Held(objections)) = why
+            && objections
+                .iter()
+                .all(|objection| matches!(objection, Objection::OpenRequest { .. }))
+        {
+            outage.held_by_requests.clone_from(objections);
+        }
+    }
+
+    pub(super) fn note_rejection(&mut self, incident: Option<IncidentId>, plan: PlanDigest) {
+        if let Some(broker) = incident.and_then(|id| self.broker_of(id))
+            && let Some(record) = self.brokers.get_mut(&broker)
+        {
+            record.repair.rejected_plans.insert(plan);
+        }
     }
 
     /// A decision can have a newer finding than the outage.
@@ -329,6 +434,7 @@ impl State {
             return;
         };
 
+        note_outcome(&mut record.repair, plan, outcome);
         if is_attempt(plan, outcome) {
             outage.attempts = outage.attempts.saturating_add(1);
         }
@@ -443,6 +549,7 @@ impl State {
 
 /// Ends the present outage. It is remembered, unless it was only a warning.
 fn retire_outage(record: &mut BrokerRecord) {
+    record.earlier_failures = record.failures();
     let Some(outage) = record.outage.take() else {
         return;
     };
@@ -452,6 +559,24 @@ fn retire_outage(record: &mut BrokerRecord) {
     }
     if record.earlier_outages.len() > EARLIER_OUTAGES_MAX {
         record.earlier_outages.remove(0);
+    }
+}
+
+fn note_outcome(repair: &mut Repair, plan: &Plan, outcome: &Outcome) {
+    let was_in_time = outcome
+        .open_requests
+        .iter()
+        .all(|request| request.held_by.is_empty());
+    let has_lost_replicas = outcome
+        .steps
+        .iter()
+        .any(|step| step.status.has_lost_replicas());
+    repair.removed_replicas_at_once |= was_in_time && has_lost_replicas;
+
+    match plan.origin {
+        Origin::Failback { .. } if outcome.has_worked() => repair.restored = Restored::ByFailback,
+        Origin::Undo { .. } if outcome.has_worked() => repair.restored = Restored::ByOperator,
+        _ => {}
     }
 }
 

@@ -73,8 +73,8 @@ impl State {
             .collect()
     }
 
-    /// Returns the lost replicas that should return. A drain during the open incidents may have
-    /// taken a broker's replicas away on purpose. An earlier one cannot: the incidents remember
+    /// Returns the lost replicas that should return. A drain during the present outages may have
+    /// taken a broker's replicas away on purpose. An earlier one cannot: Tanist remembers
     /// only what the broker had afterwards.
     pub(in crate::control) fn replicas_to_return(
         &self,
@@ -82,9 +82,9 @@ impl State {
     ) -> BTreeMap<BrokerId, PartitionSet> {
         let mut lost = self.lost_replicas(topology);
         let since = self
-            .incidents
-            .values()
-            .map(|incident| incident.opened_at)
+            .outages()
+            .filter_map(|(broker, _)| self.repair(broker))
+            .map(|repair| repair.began_at)
             .min();
 
         for (broker, drain) in drains(self.past_changes().iter().map(|(id, plan)| (*id, plan))) {
@@ -92,12 +92,12 @@ impl State {
                 continue;
             };
 
-            let ended_before_incidents = match (drain.ended_at, since) {
+            let ended_before_outages = match (drain.ended_at, since) {
                 (Some(ended_at), Some(since)) => ended_at < since,
-                // The drain still runs, or no incident is open.
+                // The drain still runs, or no broker has an outage.
                 (None, _) | (_, None) => false,
             };
-            if !ended_before_incidents {
+            if !ended_before_outages {
                 lost.remove(&broker);
             }
         }

@@ -62,7 +62,7 @@ fn no_step_is_sent_before_the_intent_is_committed() {
         state
             .incidents
             .values()
-            .map(|incident| incident.finding.broker)
+            .map(|incident| incident.broker)
             .collect::<Vec<_>>(),
         [VICTIM]
     );
