@@ -549,6 +549,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 self.outputs.notifications.send_replace(alerts);
             }
             Effect::Warn(message) => tracing::warn!("{message}"),
+            Effect::ReportBug(message) => tracing::error!("{message}"),
             Effect::Stop(reason) => self.stopped = Some(StopReason::Faulted(reason)),
         }
     }

@@ -198,6 +198,10 @@ pub const INVARIANTS: &[(&str, &str)] = &[
          follower",
     ),
     (
+        "S20",
+        "each recorded transition of a broker is possible in its phase",
+    ),
+    (
         "L1",
         "the Tanist nodes have a leader at most 3 s after a majority of them is healthy",
     ),
@@ -504,6 +508,7 @@ impl Checks {
                 self.on_step_finished(node, *operation, status);
                 Ok(())
             }
+            CheckEvent::Bug(message) => scene.fail("S20", Some(node), message.clone()),
             CheckEvent::Notified(_) | CheckEvent::Warning(_) => Ok(()),
         }
     }

@@ -124,6 +124,8 @@ pub enum InjectedBug {
     UnverifiedOutcomes,
     /// Each outage is recorded with a length of zero.
     ShortensOutages,
+    /// The recovery of a broker is recorded twice.
+    RecoversTwice,
     /// The probe counts the first refused connection twice.
     OneRefusalCountsTwice,
     /// The probe does not report closed connections.

@@ -82,6 +82,8 @@ pub(crate) enum CheckEvent {
     /// The process tells people about these alerts, or leaves that to another node.
     Notified(Option<Vec<Notification>>),
     Warning(String),
+    /// The controller has noticed a bug of its own.
+    Bug(String),
 }
 
 #[derive(Debug)]

@@ -427,6 +427,7 @@ impl Process {
                 Effect::Answer { ticket, answer } => self.answer(context, ticket, answer),
                 Effect::Notify(alerts) => context.notify_checks(CheckEvent::Notified(alerts)),
                 Effect::Warn(message) => context.notify_checks(CheckEvent::Warning(message)),
+                Effect::ReportBug(message) => context.notify_checks(CheckEvent::Bug(message)),
                 Effect::Stop(reason) => self.exit_reason = Some(reason),
             }
         }

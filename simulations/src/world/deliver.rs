@@ -293,7 +293,7 @@ impl World {
                         .map(|message| (self.now, TimelineEvent::Alert(Box::new(message)))),
                 );
             }
-            CheckEvent::Warning(message) => self
+            CheckEvent::Warning(message) | CheckEvent::Bug(message) => self
                 .timeline
                 .push((self.now, TimelineEvent::Warning(node, message))),
         }

@@ -449,7 +449,14 @@ impl Controller {
         });
 
         match applied {
-            Ok(Some(committed)) => self.record_committed(now, committed),
+            Ok(Some((committed, impossible))) => {
+                // All nodes apply the record in the same way. If they stopped, they would stop at it
+                // after each restart too, and no broker would get a failover.
+                if let Some(impossible) = impossible {
+                    self.effects.push(Effect::ReportBug(impossible.to_string()));
+                }
+                self.record_committed(now, committed)
+            }
             Ok(None) => Changed::Nothing,
             // A repeated chunk, or the rest of a record whose leader was replaced. No node gets a
             // record from it.

@@ -318,6 +318,8 @@ pub enum Effect {
     Notify(Option<Vec<Notification>>),
     /// Log a warning.
     Warn(String),
+    /// Log an error that only a bug in Tanist can cause. It fails a simulation.
+    ReportBug(String),
     /// End the process for this reason, and do nothing else before.
     Stop(String),
 }

@@ -47,6 +47,7 @@ use tanist_model::time::LogTime;
 use tanist_model::topology::{PartitionSet, Topology};
 
 use super::event::CommittedRecord;
+use brokers::ImpossibleTransition;
 pub(super) use brokers::{is_attempt, returns_leadership};
 pub use incidents::{Incident, Symptoms};
 pub use parts::{
@@ -166,16 +167,18 @@ impl State {
         index: RaftIndex,
         entry: &[u8],
     ) -> Result<Option<CommittedRecord>, UnappliedEntry> {
-        self.apply_predecoded(index, entry, |_| None)
+        let applied = self.apply_predecoded(index, entry, |_| None)?;
+        Ok(applied.map(|(committed, _)| committed))
     }
 
     /// Does the same, but takes the record from `decoded` if these bytes were decoded before.
+    /// Also returns its transition if that is impossible.
     pub(super) fn apply_predecoded(
         &mut self,
         index: RaftIndex,
         entry: &[u8],
         decoded: impl FnOnce(&[u8]) -> Option<Record>,
-    ) -> Result<Option<CommittedRecord>, UnappliedEntry> {
+    ) -> Result<Option<(CommittedRecord, Option<ImpossibleTransition>)>, UnappliedEntry> {
         self.applied = index;
         if entry.is_empty() {
             return Ok(None);
@@ -211,18 +214,20 @@ impl State {
         // Log time never goes back.
         self.last_record_at = self.last_record_at.max(record.at);
         self.drop_expired();
+        let impossible = self.impossible_transition(&record);
         self.apply_record(&record);
         self.update_incident(record.incident, |incident| incident.cost.note(&record));
         if let Some((by, request)) = operator_request(&record.body) {
             self.remember_request(by, request);
         }
 
-        Ok(Some(CommittedRecord {
+        let committed = CommittedRecord {
             raft_index: index,
             head: self.head,
             bytes,
             record,
-        }))
+        };
+        Ok(Some((committed, impossible)))
     }
 
     /// Returns a function that decodes the record which this entry completes, if the record has

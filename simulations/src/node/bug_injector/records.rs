@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::clock::WALL_START_MS;
 use crate::injected_bug::InjectedBug;
 use tanist_core::decide::plan::plan_digest;
+use tanist_model::broker_record::Transition;
 use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::chunk::{Assembler, to_entries};
 use tanist_model::change::{ChangeRecord, ChangeStep};
@@ -63,7 +64,7 @@ pub(super) fn alter_records(bug: InjectedBug, records: Vec<Record>) -> Option<Ve
         InjectedBug::UnverifiedOutcomes => drop_verification,
         InjectedBug::ShortensOutages => shorten_outage,
         InjectedBug::DropsReplicas => drop_replicas,
-        InjectedBug::ReopensIncidents => |_| {},
+        InjectedBug::ReopensIncidents | InjectedBug::RecoversTwice => |_| {},
         _ => return None,
     };
 
@@ -83,10 +84,25 @@ pub(super) fn alter_records(bug: InjectedBug, records: Vec<Record>) -> Option<Ve
         );
     }
 
+    if bug == InjectedBug::RecoversTwice {
+        let recovery = all.iter().find(|record| is_recovery(record)).cloned();
+        all.extend(recovery);
+    }
+
     all.iter()
         .map(encode)
         .collect::<Option<Vec<_>>>()
         .map(|entries| entries.into_iter().flatten().collect())
+}
+
+fn is_recovery(record: &Record) -> bool {
+    matches!(
+        record.body,
+        Body::BrokerChanged {
+            transition: Transition::Recovered,
+            ..
+        }
+    )
 }
 
 /// Changes a decision into one that acts.

@@ -16,12 +16,27 @@ use tanist_model::fast_failover::OpenRequest;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan, PlanDigest};
-use tanist_model::record::{DecidedAction, Decision, Inaction, Outcome, Resolution, StepStatus};
+use tanist_model::record::{
+    Body, DecidedAction, Decision, Inaction, Outcome, Record, Resolution, StepStatus,
+};
 use tanist_model::review::ReviewOutcome;
 use tanist_model::ruling::Objection;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::LogTime;
 use tanist_model::topology::Topology;
+
+/// A committed transition that cannot follow the phase of its broker. The leader has a bug.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{broker} cannot take the transition {transition:?} in the phase {phase:?}, so its phase \
+     stays: this is a bug in Tanist; report it with the output of `tanist audit export`"
+)]
+pub(in crate::control) struct ImpossibleTransition {
+    broker: BrokerId,
+    /// `None` if the broker has no outage.
+    phase: Option<Phase>,
+    transition: Transition,
+}
 
 impl State {
     /// Returns the cause and the phase of a broker's failure. `None` if it is healthy.
@@ -213,6 +228,45 @@ impl State {
         }
     }
 
+    /// Checks a record before it is applied. Returns `None` if it has no transition, or a possible
+    /// one.
+    pub(super) fn impossible_transition(&self, record: &Record) -> Option<ImpossibleTransition> {
+        let Body::BrokerChanged { broker, transition } = &record.body else {
+            return None;
+        };
+
+        let is_possible = self.can_take(*broker, transition, record.at);
+        (!is_possible).then(|| ImpossibleTransition {
+            broker: *broker,
+            phase: self.outage(*broker).map(|outage| outage.phase.clone()),
+            transition: transition.clone(),
+        })
+    }
+
+    fn can_take(&self, broker: BrokerId, transition: &Transition, at: LogTime) -> bool {
+        let (Some(record), Some(outage)) = (self.brokers.get(&broker), self.outage(broker)) else {
+            // The round that finds that a broker has left the cluster also abandons its trial.
+            return *transition == Transition::TrialAbandoned;
+        };
+        if phase_after(&outage.phase, transition).is_some() {
+            return true;
+        }
+
+        match transition {
+            // Suspicions and an isolation survive a new failure, so they can end in other phases.
+            Transition::Cleared(_) => true,
+            Transition::Recovered => record.isolation.is_some(),
+            // A round records a new failure or its plan before the result of the trial.
+            Transition::TrialAbandoned
+            | Transition::TrialFailed
+            | Transition::TrialFailedWithAcksOne => match outage.phase {
+                Phase::Confirmed => outage.failed_at == at,
+                Phase::Evacuated | Phase::Isolated => self.has_intent(outage.incident),
+                Phase::Recovering | Phase::OnTrial(_) | Phase::TrialFailed(_) => false,
+            },
+        }
+    }
+
     pub(super) fn apply_transition(
         &mut self,
         broker: BrokerId,
@@ -244,25 +298,14 @@ impl State {
             }
         }
 
-        let Some(outage) = &mut record.outage else {
-            return;
-        };
-
-        outage.phase = match (&outage.phase, transition) {
-            (
-                Phase::OnTrial(trial),
-                Transition::TrialFailed | Transition::TrialFailedWithAcksOne,
-            ) => {
+        if let Some(outage) = &mut record.outage
+            && let Some(next) = phase_after(&outage.phase, transition)
+        {
+            if matches!(next, Phase::TrialFailed(_)) {
                 outage.failed_trials = outage.failed_trials.saturating_add(1);
-                Phase::TrialFailed(trial.clone())
             }
-            (Phase::Evacuated | Phase::Isolated, Transition::Recovered)
-            | (Phase::OnTrial(_), Transition::TrialAbandoned)
-            | (Phase::OnTrial(_) | Phase::TrialFailed(_), Transition::Cleared(_)) => {
-                Phase::Recovering
-            }
-            _ => return,
-        };
+            outage.phase = next;
+        }
     }
 
     /// Forgets how often brokers have failed once they have neither an outage nor an alert.
@@ -544,6 +587,21 @@ impl State {
                 known.moved_for.insert(broker);
             }
         }
+    }
+}
+
+/// Returns `None` if the transition does not lead out of this phase.
+fn phase_after(phase: &Phase, transition: &Transition) -> Option<Phase> {
+    match (phase, transition) {
+        (Phase::OnTrial(trial), Transition::TrialFailed | Transition::TrialFailedWithAcksOne) => {
+            Some(Phase::TrialFailed(trial.clone()))
+        }
+        (Phase::Evacuated | Phase::Isolated, Transition::Recovered)
+        | (Phase::OnTrial(_), Transition::TrialAbandoned)
+        | (Phase::OnTrial(_) | Phase::TrialFailed(_), Transition::Cleared(_)) => {
+            Some(Phase::Recovering)
+        }
+        _ => None,
     }
 }
 

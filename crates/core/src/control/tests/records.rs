@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use super::fixtures::{GONE, auto, failing_over, pause};
-use super::world::World;
-use crate::control::event::{Event, PauseFile};
+use super::fixtures::{GONE, auto, failed_over, failing_over, pause, policy, record_of_n2};
+use super::world::{VICTIM, World};
+use crate::control::event::{Effect, Event, PauseFile};
 use crate::control::state::State;
-use crate::decide::policy::Policy;
-use tanist_model::ids::RaftIndex;
+use crate::decide::policy::{Mode, Policy};
+use tanist_model::broker_record::{Phase, Transition};
+use tanist_model::canonical_json::to_canonical_bytes;
+use tanist_model::ids::{RaftIndex, Term};
 use tanist_model::observation::{Fact, ProbeError, ProbeKind};
 use tanist_model::operator::RequestBody;
 use tanist_model::record::{Body, RECORD_VERSION};
@@ -182,4 +184,42 @@ fn loss_and_return_of_metadata_are_each_logged_once() {
         world.warned,
         [warning, "the cluster's metadata is available again"]
     );
+}
+
+/// Commits a transition of the victim. Returns whether the node reports a bug.
+fn reports_bug(world: &mut World, transition: Transition) -> bool {
+    let state = world.controller.state();
+    let body = Body::BrokerChanged {
+        broker: VICTIM,
+        transition,
+    };
+    let policy = world.controller.policy_digest;
+    let record = record_of_n2(state.last_record_at, 0, Term(4), policy, body);
+    let event = Event::Committed {
+        index: RaftIndex(state.applied.0 + 1),
+        entry: to_canonical_bytes(&record).unwrap(),
+    };
+
+    let effects = world.controller.step(world.now(), event);
+    effects
+        .iter()
+        .any(|effect| matches!(effect, Effect::ReportBug(_)))
+}
+
+#[test]
+fn impossible_transition_is_reported_and_keeps_the_phase() {
+    assert!(reports_bug(&mut auto(), Transition::Recovered));
+
+    let mut world = failed_over(policy(Mode::Auto));
+    assert!(reports_bug(&mut world, Transition::TrialFailed));
+    let outage = world.controller.state().outage(VICTIM).unwrap();
+    assert_eq!(outage.phase, Phase::Evacuated);
+
+    assert!(!reports_bug(&mut world, Transition::Recovered));
+    assert!(reports_bug(&mut world, Transition::Recovered));
+}
+
+#[test]
+fn end_of_a_trial_behind_a_new_failover_is_no_bug() {
+    assert!(!reports_bug(&mut failing_over(), Transition::TrialFailed));
 }

@@ -293,6 +293,7 @@ impl World {
                 } => self.pinged.push((to, broker)),
                 Effect::Notify(alerts) => self.notified.push(alerts),
                 Effect::Warn(message) => self.warned.push(message),
+                Effect::ReportBug(message) => panic!("{message}"),
                 Effect::Stop(reason) => self.stopped = Some(reason),
                 Effect::TransferLeadership { to } => self.transfers.push(to),
                 Effect::Probe(ProbeRequest::Topology { excluded, attempt }) => {
