@@ -20,7 +20,7 @@ use super::failover::incident::IncidentMemories;
 use super::failover::open_requests::{OpenRequests, add_answers};
 use super::failover::probe_requests::ProbeRequests;
 use super::failover::review::request_due_reviews;
-use super::failover::trial::{judge_brokers, take_back_awaits_metadata};
+use super::failover::trial::{record_transitions, take_back_awaits_metadata};
 use super::leadership_transfer::LeadershipTransfer;
 use super::node_records::missing_records;
 use super::outages::OutageAccounts;
@@ -30,7 +30,8 @@ use super::requests::changes::answer_repeated;
 use super::requests::operators::{Answered, RequestContext, needs_committed_records};
 use super::requests::restart::watch_restart;
 use super::state::{Intent, State};
-use crate::decide::evaluate::evaluate;
+use crate::decide::detect::ClusterHealth;
+use crate::decide::evaluate::evaluate_judged;
 use crate::decide::timing::ROUND_INTERVAL;
 use crate::decide::together::awaits_neighbour;
 use tanist_model::chain::ChainHead;
@@ -584,9 +585,10 @@ impl Leader {
             return; // Another node is about to lead.
         }
 
-        self.outages.look(context, snapshot);
+        let health = &ClusterHealth::judge(snapshot, &context.options.policy);
+        self.outages.look(context, health, snapshot);
         self.write_changes(context, snapshot);
-        self.probe_requests.send(context, snapshot);
+        self.probe_requests.send(context, health, snapshot);
         if switch_off_fast_failover(context, &mut self.records) {
             return; // The next plan needs the new setting.
         }
@@ -599,7 +601,7 @@ impl Leader {
             return;
         }
 
-        let findings = evaluate(snapshot, &context.options.policy);
+        let findings = evaluate_judged(health, snapshot, &context.options.policy);
         if findings
             .iter()
             .any(|evaluated| evaluated.planned.plan().is_some())
@@ -622,6 +624,7 @@ impl Leader {
         let mut round = DecisionContext {
             step: context,
             snapshot,
+            health,
             records: &mut self.records,
             memories: &mut self.memories,
             transient_findings: &mut self.transient_findings,
@@ -634,7 +637,12 @@ impl Leader {
         let mut has_waiting_failover = false;
         for evaluated in &findings {
             let awaits_neighbour = evaluated.planned.plan().is_some()
-                && awaits_neighbour(&evaluated.finding, snapshot, &round.step.options.policy);
+                && awaits_neighbour(
+                    &evaluated.finding,
+                    health,
+                    snapshot,
+                    &round.step.options.policy,
+                );
             if !awaits_neighbour {
                 round.handle_finding(evaluated);
             } else {
@@ -643,7 +651,7 @@ impl Leader {
         }
 
         self.open_requests.watch(&mut round);
-        judge_brokers(&mut round, &found);
+        record_transitions(&mut round, &found);
         if take_back_awaits_metadata(&round) {
             // A whole round would cost more acks=1 records, so decide again at the next tick.
             self.decision_due_at = round.step.now.at;
@@ -666,7 +674,7 @@ impl Leader {
         if !has_waiting_failover {
             self.outages.write(context, &mut self.records);
         }
-        self.write_alerts(context, snapshot);
+        self.write_alerts(context, health, snapshot);
         if !has_waiting_failover {
             self.write_node_records(context);
         }
@@ -689,13 +697,18 @@ impl Leader {
     }
 
     /// Records which alerts began, changed or ended.
-    fn write_alerts(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
+    fn write_alerts(
+        &mut self,
+        context: &StepContext<'_>,
+        health: &ClusterHealth,
+        snapshot: &Snapshot,
+    ) {
         if !self.alerts.is_check_due(context.now.at) {
             return;
         }
 
         let state = context.state;
-        let situation = Situation::new(context, snapshot, None);
+        let situation = Situation::new(context, health, snapshot, None);
         let active = self.alerts.check(context.now, situation, &state.alerts);
 
         for alert in active.values() {

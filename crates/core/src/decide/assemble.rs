@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::detect::detect_broker;
+use super::detect::BrokerHealth;
 use super::policy::{METADATA_LAG_AGE_MAX, Policy};
 use super::readings::{BrokerLogEnds, Readings, per_replica};
 use super::votes;
@@ -213,7 +213,7 @@ fn failure_as_follower(
         return None;
     }
 
-    let kind = detect_broker(broker, snapshot, policy)?.kind;
+    let kind = BrokerHealth::judge(broker, snapshot, policy).finding?.kind;
     matches!(
         kind,
         FindingKind::MetadataLagging | FindingKind::DiskStalled | FindingKind::SlowFollower

@@ -1,24 +1,25 @@
 //! Detection: finds out from a snapshot what is wrong with each broker.
 //!
+//! Each decision round judges every broker once, into a [`BrokerHealth`].
+//!
 //! The first matching rule in `FINDING_RULES` names the finding. If a broker seems unreachable but
 //! no rule matches yet, for example because there is no majority or no fresh metadata, there is no
 //! finding until [`INCONCLUSIVE_AFTER`] has passed.
 
+mod health;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::policy::Policy;
-pub use super::votes::slow_answers;
 use super::votes::{self, VoteCount};
 use crate::decide::timing::{COPIED_WITHIN, FENCED_WITHIN};
+pub use health::{BrokerHealth, ClusterHealth, Contact, Process};
 use tanist_model::broker_record::BrokerOutage;
-use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind};
+use tanist_model::finding::{CatchUpResult, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::login::LoginFailure;
-use tanist_model::observation::{ClientTraffic, MetadataLagState, ProbeError, Reachability};
+use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::snapshot::{BrokerLoad, Snapshot};
 use tanist_model::topology::{BrokerState, Partition, Topology};
 
@@ -56,9 +57,6 @@ const RUNNING_RECORDS_MIN: u32 = 6;
 /// A broker that answered this long after a failure had worked again. Shortly after a failure, some
 /// nodes may still get answers.
 const WORKED_AGAIN_MIN: Duration = Duration::from_secs(3);
-
-/// A broker that pauses this often within some minutes will probably do so again.
-const LONG_PAUSES_MIN: u32 = 3;
 
 /// How many records a broker that still answers must lag behind. Kafka writes at least two a
 /// second.
@@ -310,59 +308,12 @@ impl BrokerEvidence {
 ///
 /// A finding is not always a failure: it can also say that a broker has shut down or is starting,
 /// or that the nodes disagree. A broker with an open outage keeps a finding until a majority sees
-/// it as healthy, so use [`is_failing`] to learn whether it fails now.
+/// it as healthy, so use [`BrokerHealth::fails_as`] to learn whether it fails now.
 ///
 /// A broker without a finding is not always healthy: during the first second of a failure, the
-/// evidence may match no rule yet. Use [`is_reachable`] to learn whether it works.
+/// evidence may match no rule yet. Use [`BrokerHealth::contact`] to learn whether it works.
 pub fn detect(snapshot: &Snapshot, policy: &Policy) -> Vec<Finding> {
-    let unreachable_brokers = votes::unreachable_brokers(snapshot, policy);
-    known_brokers(snapshot)
-        .into_iter()
-        .filter_map(|broker| classify(broker, unreachable_brokers, snapshot, policy))
-        .collect()
-}
-
-/// Returns the finding that [`detect`] makes for one broker. `None` if the broker has no problem,
-/// or if the evidence matches no rule yet.
-pub fn detect_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Finding> {
-    let unreachable_brokers = votes::unreachable_brokers(snapshot, policy);
-    classify(broker, unreachable_brokers, snapshot, policy)
-}
-
-/// Returns `true` if a majority sees the broker as unreachable and no node contradicts.
-pub fn is_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    votes::count_votes(broker, snapshot, policy).confirmed_unreachable()
-}
-
-/// Returns `true` if a majority gets timely answers from the broker. If it hangs, this ends seconds
-/// before it counts as unreachable.
-pub fn is_answering(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    votes::count_votes(broker, snapshot, policy).answers_majority()
-}
-
-/// Returns `true` if the broker has answered a request that a node sent less than `span` ago.
-pub fn has_answered_within(
-    broker: BrokerId,
-    span: Duration,
-    snapshot: &Snapshot,
-    policy: &Policy,
-) -> bool {
-    votes::votes_on(broker, span, snapshot, policy)
-        .any(|(_, vote)| vote.ballot == Ballot::Reachable)
-}
-
-/// Returns `true` if an unreachable broker has fetched a metadata record since it failed, so that
-/// it still runs.
-pub fn follows_metadata(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    broker_evidence(broker, snapshot, policy).is_caught_up
-}
-
-/// Returns `true` if Kafka has shrunk an ISR to a leader whose followers are cut off. The high
-/// watermarks then show nothing any more, so the broker has no finding, but its failure lasts.
-pub fn has_lost_followers(broker: BrokerId, snapshot: &Snapshot) -> bool {
-    let outage = snapshot.outage(broker);
-    outage.is_some_and(|outage| outage.cause.lacks_followers())
-        && led_alone(broker, &snapshot.topology).next().is_some()
+    ClusterHealth::judge(snapshot, policy).findings()
 }
 
 /// Returns the partitions whose ISR is only this leader, although other replicas run.
@@ -379,75 +330,26 @@ pub fn led_alone(
     })
 }
 
-/// Returns `true` if a majority sees the failure of a finding now.
-pub fn is_failing(
-    broker: BrokerId,
-    kind: FindingKind,
-    snapshot: &Snapshot,
-    policy: &Policy,
-) -> bool {
-    match kind {
-        kind if kind.is_gray() => broker_evidence(broker, snapshot, policy).shows(kind),
-        _ => is_unreachable(broker, snapshot, policy),
-    }
-}
-
-/// Returns `true` if the broker's process has ended, as far as the nodes can tell: it is
-/// unreachable, and either refuses connections or was fenced.
-pub fn has_exited(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let votes = votes::count_votes(broker, snapshot, policy);
-    let may_be_a_proxy = votes.needs_second_sign() && !votes::is_lagging(broker, snapshot, policy);
-    let refuses = votes.mostly_refused() && !may_be_a_proxy;
-
-    votes.confirmed_unreachable() && (refuses || !snapshot.topology.is_active(broker))
-}
-
-/// Returns `true` if the broker refuses connections, and no longer follows the metadata log. Unlike
-/// in [`has_exited`], a frozen process that Kafka has fenced does not count. Nor does any
-/// broker behind a proxy, which closes connections to a frozen process just as to a dead one.
-pub fn seems_dead(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let evidence = broker_evidence(broker, snapshot, policy);
-    is_crashed(&evidence) && !evidence.votes.needs_second_sign()
-}
-
-/// Returns `true` if the broker follows the metadata log, so that it reaches the active controller,
-/// and no node waits for it in vain. A request can also be held on its way from one node to the
-/// broker.
-pub fn reaches_controller(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let votes = votes::count_votes(broker, snapshot, policy);
-    let answers_all = votes.answers_majority() && votes.unreachable == 0;
-    answers_all && snapshot.controller.is_some() && !votes::is_lagging(broker, snapshot, policy)
-}
-
-/// Returns `true` if a majority sees the broker as healthy. The incident then ends, and a failback
-/// may begin.
-pub fn is_reachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    votes::count_votes(broker, snapshot, policy).is_reachable_for_majority()
-}
-
-/// Returns `true` if a majority gets answers from the broker. It may have answered again only just
-/// now.
-pub fn answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let votes = votes::count_votes(broker, snapshot, policy);
-    votes.answers_majority()
-}
-
-/// Returns `true` if the broker of an open incident fails for a new reason.
+/// Returns `true` if the broker of an outage fails for a new reason.
 ///
 /// Either it has answered in between, or its process has started or ended while the nodes could not
 /// reach it. A new failure gets new attempts (decision 6), and Tanist may take the broker out of
 /// the ISRs again (decision 3). If the old failure counted as new, these limits would never stop
 /// Tanist. So an answer counts only if its request was sent more than `WORKED_AGAIN_MIN` after the
 /// failure.
-pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+fn has_failed_again(
+    broker: BrokerId,
+    evidence: &BrokerEvidence,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
     let Some(outage) = snapshot.outage(broker) else {
         return false;
     };
 
     let failed_ago = snapshot.taken_at.since(outage.failed_at);
-    let evidence = broker_evidence(broker, snapshot, policy);
 
-    // Before the first plan, the incident just gets another name.
+    // Before the first plan, the outage just gets another name.
     if let Some((kind, lasts)) = evidence.gray_failure {
         let is_new = lasts.saturating_add(WORKED_AGAIN_MIN) < failed_ago;
         return outage.has_had_plan() && is_new && evidence.shows(kind);
@@ -467,7 +369,7 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
     let has_answered =
         last_answer.is_some_and(|ago| ago.saturating_add(WORKED_AGAIN_MIN) < failed_ago);
 
-    let runs_without_clients = evidence.has_started() && is_client_listener_unreachable(&evidence);
+    let runs_without_clients = evidence.has_started() && is_client_listener_unreachable(evidence);
     let has_changed = match outage.cause {
         FindingKind::BrokerCrashed
         | FindingKind::BrokerShutDown
@@ -481,15 +383,15 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
     (has_answered || has_changed) && evidence.votes.confirmed_unreachable()
 }
 
-/// Returns what is wrong with the broker of an incident now. The incident itself keeps the name of
+/// Returns what is wrong with the broker of an outage now. The outage itself keeps the name of
 /// the failure that began it.
 pub fn current_kind(
     broker: BrokerId,
     recorded: FindingKind,
+    health: &BrokerHealth,
     snapshot: &Snapshot,
-    policy: &Policy,
 ) -> FindingKind {
-    let Some(finding) = detect_broker(broker, snapshot, policy) else {
+    let Some(finding) = &health.finding else {
         // Its suspicion would name a cause that Tanist has never found.
         if recorded == FindingKind::WritesStuck {
             return recorded;
@@ -508,9 +410,9 @@ pub fn current_kind(
         kind if kind.is_gray() => kind,
         // A process that has ended refuses connections. This one runs again, and may only be slow.
         FindingKind::BrokerCrashed
-            if any_node_sees(&finding, Reachability::TimedOut)
-                && !any_node_sees(&finding, Reachability::Refused)
-                && !any_node_sees(&finding, Reachability::Closed) =>
+            if any_node_sees(finding, Reachability::TimedOut)
+                && !any_node_sees(finding, Reachability::Refused)
+                && !any_node_sees(finding, Reachability::Closed) =>
         {
             FindingKind::BrokerUnresponsive
         }
@@ -525,88 +427,15 @@ fn any_node_sees(finding: &Finding, reachability: Reachability) -> bool {
         .any(|vote| vote.reachability == Some(reachability))
 }
 
-/// Returns `true` if a majority has seen several long pauses of the broker in the last minutes.
-pub fn keeps_pausing(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    votes::long_pauses(broker, snapshot, policy) >= LONG_PAUSES_MIN
-}
-
-/// Returns `true` if a majority has seen a long pause of the broker in the last minutes.
-pub fn has_paused(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    votes::long_pauses(broker, snapshot, policy) > 0
-}
-
-/// Returns why new connections to a broker fail, although the ones that are open work.
-///
-/// If the reason is a login that only Tanist uses, this returns nothing.
-pub fn new_connection_error(
-    broker: BrokerId,
-    snapshot: &Snapshot,
-    policy: &Policy,
-) -> Option<ProbeError> {
-    votes::new_connection_error(broker, snapshot, policy).filter(concerns_clients)
-}
-
-fn concerns_clients(error: &ProbeError) -> bool {
-    matches!(
-        error,
-        ProbeError::ClosedEarly
-            | ProbeError::NoAnswer
-            | ProbeError::LoginFailed(LoginFailure::CertificateExpired)
-    )
-}
-
-/// Returns the brokers about which the nodes disagree. All nodes should probe them again at once.
-pub fn conflicting_brokers(snapshot: &Snapshot, policy: &Policy) -> Vec<BrokerId> {
-    known_brokers(snapshot)
-        .into_iter()
-        .filter(|broker| {
-            let votes = votes::count_votes(*broker, snapshot, policy);
-            votes.unreachable > 0 && votes.contradicting > 0
-        })
-        .collect()
-}
-
-/// Returns the brokers that refuse connections, but have no finding yet because the metadata is
-/// older than the failure.
-pub fn awaiting_topology(snapshot: &Snapshot, policy: &Policy) -> BTreeSet<BrokerId> {
-    known_brokers(snapshot)
-        .into_iter()
-        .filter(|broker| {
-            let evidence = broker_evidence(*broker, snapshot, policy);
-            evidence.confirmed_refused() && !evidence.is_topology_recent
-        })
-        .collect()
-}
-
-fn known_brokers(snapshot: &Snapshot) -> BTreeSet<BrokerId> {
-    let failed = snapshot
-        .constraints
-        .brokers
-        .keys()
-        .filter(|broker| snapshot.outage(**broker).is_some());
-    snapshot
-        .topology
-        .brokers
-        .keys()
-        .chain(failed)
-        .copied()
-        .collect()
-}
-
 fn classify(
     broker: BrokerId,
+    outage: Option<&BrokerOutage>,
+    evidence: &BrokerEvidence,
     unreachable_brokers: u32,
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<Finding> {
-    let evidence = broker_evidence(broker, snapshot, policy);
-    // What an earlier failure looked like says nothing about a new one.
-    let outage = if has_failed_again(broker, snapshot, policy) {
-        None
-    } else {
-        snapshot.outage(broker)
-    };
-    let kind = finding_kind(outage, &evidence)?;
+    let kind = finding_kind(outage, evidence)?;
 
     let listener = if kind == FindingKind::ClientListenerUnreachable {
         votes::broker_observations(broker, snapshot, policy)
@@ -738,9 +567,4 @@ fn may_be_shutdown(outage: &BrokerOutage, evidence: &BrokerEvidence) -> bool {
     let had_led = outage.cause == FindingKind::LeaderUnreachable
         && evidence.votes.unreachable_for >= KAFKA_FENCE_DELAY_MIN;
     !outage.has_had_plan() && !had_led
-}
-
-/// Returns the time since the first node saw the broker as unreachable.
-pub fn unreachable_for(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Duration {
-    votes::count_votes(broker, snapshot, policy).unreachable_for
 }

@@ -6,7 +6,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::detect::{detect, is_failing};
+use super::detect::ClusterHealth;
 use super::guard::{guard, too_many_unreachable};
 use super::plan::{plan_digest, plan_for, plan_for_several};
 use super::policy::Policy;
@@ -77,7 +77,7 @@ pub struct GuardedPlan {
     pub ruling: GuardRuling,
 }
 
-/// Decides about all brokers: [`detect`] finds their problems, the planner answers each finding,
+/// Decides about all brokers: detection finds their problems, the planner answers each finding,
 /// and [`guard`] checks each plan.
 ///
 /// Returns one entry for each finding, with its plan or the reason why there is none. The list is
@@ -90,10 +90,19 @@ pub struct GuardedPlan {
 /// This function sends and records nothing. The same snapshot and policy always give the same
 /// result, so a recorded decision can be replayed (invariant 1).
 pub fn evaluate(snapshot: &Snapshot, policy: &Policy) -> Vec<EvaluatedFinding> {
-    let groups = group(detect(snapshot, policy), snapshot, policy);
+    evaluate_judged(&ClusterHealth::judge(snapshot, policy), snapshot, policy)
+}
+
+/// Like [`evaluate`], if the brokers of this snapshot are judged already.
+pub fn evaluate_judged(
+    health: &ClusterHealth,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Vec<EvaluatedFinding> {
+    let groups = group(health.findings(), health, snapshot);
     groups
         .into_iter()
-        .flat_map(|group| evaluate_group(group, snapshot, policy))
+        .flat_map(|group| evaluate_group(group, health, snapshot, policy))
         .collect()
 }
 
@@ -103,17 +112,19 @@ pub fn evaluate_broker(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<EvaluatedFinding> {
-    let groups = group(detect(snapshot, policy), snapshot, policy);
+    let health = &ClusterHealth::judge(snapshot, policy);
+    let groups = group(health.findings(), health, snapshot);
     let own = groups
         .into_iter()
         .find(|group| group.iter().any(|finding| finding.broker == broker))?;
-    evaluate_group(own, snapshot, policy)
+    evaluate_group(own, health, snapshot, policy)
         .into_iter()
         .find(|evaluated| evaluated.finding.broker == broker)
 }
 
 fn evaluate_group(
     group: Vec<Finding>,
+    health: &ClusterHealth,
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Vec<EvaluatedFinding> {
@@ -123,7 +134,7 @@ fn evaluate_group(
             .into_iter()
             .map(|finding| EvaluatedFinding {
                 depends_on: depends_on.clone(),
-                ..evaluate_finding(finding, snapshot, policy)
+                ..evaluate_finding(finding, health, snapshot, policy)
             })
             .collect();
     };
@@ -170,17 +181,23 @@ pub(super) fn evaluate_together(
 
 pub(super) fn evaluate_finding(
     finding: Finding,
+    health: &ClusterHealth,
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> EvaluatedFinding {
     EvaluatedFinding {
-        planned: remedy_for(&finding, snapshot, policy),
+        planned: remedy_for(&finding, health, snapshot, policy),
         depends_on: BTreeSet::from([finding.broker]),
         finding,
     }
 }
 
-fn remedy_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> PlanningResult {
+fn remedy_for(
+    finding: &Finding,
+    health: &ClusterHealth,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> PlanningResult {
     let kind = finding.kind;
 
     // A broker that starts or has shut down needs no failover. If the nodes disagree or cannot
@@ -208,11 +225,11 @@ fn remedy_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Planni
         | FindingKind::ClientWritesStopped => {}
     }
 
-    // An incident keeps its finding until the broker is healthy, so the finding may describe a
+    // An outage keeps its finding until the broker is healthy, so the finding may describe a
     // broker that answers again. A plan would then take a recovering broker out of the ISRs. So
     // Tanist counts the votes of this snapshot, and acts only while a majority cannot reach the
     // broker and no node contradicts (decision 4), or while a majority sees its gray failure.
-    if !is_failing(finding.broker, finding.kind, snapshot, policy) {
+    if !health.of(finding.broker).fails_as(finding.kind) {
         let votes = count_votes(finding.broker, snapshot, policy);
         let inaction = match abstention_objection(finding, snapshot, policy) {
             Some(objection) => Inaction::Held(vec![objection]),

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::detect::{detect, is_failing};
+use super::detect::ClusterHealth;
 use super::plan::failover_kind;
 use super::policy::Policy;
 use super::score::ineligible_broker;
@@ -86,12 +86,13 @@ impl FreshLogEnds {
     pub fn probe_missing_log_ends(
         &mut self,
         now: Timestamp,
+        health: &ClusterHealth,
         snapshot: &Snapshot,
         policy: &Policy,
         tracker: &BrokerTracker,
     ) -> Vec<ProbeRequest> {
         let leaders_before = self.leaders.len();
-        let to_read = self.update_leaders(now, snapshot, policy);
+        let to_read = self.update_leaders(now, health, snapshot, policy);
         let is_unchanged = to_read.is_empty()
             && self.leaders.len() == leaders_before
             && (self.leaders.is_empty() || Arc::ptr_eq(&self.topology, &snapshot.topology));
@@ -140,10 +141,11 @@ impl FreshLogEnds {
     fn update_leaders(
         &mut self,
         now: Timestamp,
+        health: &ClusterHealth,
         snapshot: &Snapshot,
         policy: &Policy,
     ) -> BTreeSet<BrokerId> {
-        let failing = failing_leaders(snapshot, policy);
+        let failing = failing_leaders(health, snapshot, policy);
         self.leaders
             .retain(|broker, _| failing.contains_key(broker));
         self.recent_reads
@@ -279,6 +281,7 @@ impl FailingLeader {
 /// A late ping is no such sign. Late pings are common, and a silent broker is replaced only seconds
 /// later.
 fn failing_leaders(
+    health: &ClusterHealth,
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> BTreeMap<BrokerId, Option<FindingKind>> {
@@ -299,10 +302,10 @@ fn failing_leaders(
         return failing;
     }
 
-    for finding in detect(snapshot, policy) {
+    for finding in health.findings() {
         if let Some(confirmed) = failing.get_mut(&finding.broker)
             && needs_new_leaders(finding.kind)
-            && is_failing(finding.broker, finding.kind, snapshot, policy)
+            && health.of(finding.broker).fails_as(finding.kind)
         {
             *confirmed = Some(finding.kind);
         }

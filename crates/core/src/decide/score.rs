@@ -15,7 +15,6 @@ use std::time::Duration;
 
 pub use self::lag::ReplicaEnds;
 pub(super) use self::lag::noise_records;
-use super::detect::keeps_pausing;
 use super::policy::{Policy, PromotionRule, ScorePolicy};
 use super::timing::FENCED_WITHIN;
 use super::votes;
@@ -500,7 +499,9 @@ fn has_failed_recently(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -
     let has_restarted = snapshot
         .outage(broker)
         .is_some_and(|outage| outage.cause == FindingKind::BrokerCrashed);
-    if (has_restarted && leads_nothing) || keeps_pausing(broker, snapshot, policy) {
+    if (has_restarted && leads_nothing)
+        || votes::long_pauses(broker, snapshot, policy) >= votes::LONG_PAUSES_MIN
+    {
         return true;
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::detect::{detect_broker, has_failed_again, is_failing};
+use super::detect::ClusterHealth;
 use super::plan::{FailoverKind, failover_kind};
 use super::policy::{ATTEMPTS_MAX, Policy};
 use super::timing::NOTICED_TOGETHER_WITHIN;
@@ -24,8 +24,8 @@ const PARTITIONS_MAX: u32 = 30_000;
 /// incident.
 pub(super) fn group(
     findings: Vec<Finding>,
+    health: &ClusterHealth,
     snapshot: &Snapshot,
-    policy: &Policy,
 ) -> Vec<Vec<Finding>> {
     if findings.len() == 1 {
         return vec![findings];
@@ -35,7 +35,7 @@ pub(super) fn group(
     let mut by_rack: BTreeMap<_, Vec<Finding>> = BTreeMap::new();
     for finding in findings {
         let Some(failover_kind) = failover_kind(finding.kind)
-            .filter(|failover_kind| can_share_plan(&finding, *failover_kind, snapshot, policy))
+            .filter(|failover_kind| can_share_plan(&finding, *failover_kind, health, snapshot))
         else {
             groups.push(vec![finding]);
             continue;
@@ -72,8 +72,8 @@ pub(super) fn group(
 fn can_share_plan(
     finding: &Finding,
     failover_kind: FailoverKind,
+    health: &ClusterHealth,
     snapshot: &Snapshot,
-    policy: &Policy,
 ) -> bool {
     let broker = finding.broker;
     let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
@@ -82,7 +82,7 @@ fn can_share_plan(
     if !is_needed
         || finding.kind == FindingKind::SlowFollower
         || snapshot.constraints.maintenance.contains(&broker)
-        || !is_failing(finding.broker, finding.kind, snapshot, policy)
+        || !health.of(finding.broker).fails_as(finding.kind)
     {
         return false;
     }
@@ -94,13 +94,17 @@ fn can_share_plan(
     // The record of a decision about another broker has this broker's load, but not its partitions.
     let is_back_in_isr = outage.removed_from_isr.len()
         > usize::try_from(load.replicas.saturating_sub(load.shared_isrs)).unwrap_or(0);
-    has_failed_again(broker, snapshot, policy)
-        || (outage.attempts < ATTEMPTS_MAX && !is_back_in_isr)
+    health.of(broker).has_failed_again || (outage.attempts < ATTEMPTS_MAX && !is_back_in_isr)
 }
 
 /// Returns whether another broker of the same rack seems to have failed at the same moment, and has
 /// no finding yet.
-pub fn awaits_neighbour(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
+pub fn awaits_neighbour(
+    finding: &Finding,
+    health: &ClusterHealth,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
     if !finding.kind.is_failure() || finding.unreachable_for >= NOTICED_TOGETHER_WITHIN {
         return false;
     }
@@ -119,7 +123,7 @@ pub fn awaits_neighbour(finding: &Finding, snapshot: &Snapshot, policy: &Policy)
         .any(|other| {
             broker_observations(other, snapshot, policy)
                 .any(|seen| is_about_to_fail(seen) || fell_silent_together(seen, failed_silent_for))
-                && detect_broker(other, snapshot, policy).is_none()
+                && health.of(other).finding.is_none()
         })
 }
 
@@ -158,8 +162,9 @@ mod tests {
                 "broker b4 rack {rack}\n{PLAIN}p6 led b4 of 4,2,3 isr 2,3,4\n\
                  {REFUSED}n1 sees b4 {seen}\n"
             ));
-            let finding = detect_broker(BrokerId(1), &snapshot, &policy).unwrap();
-            awaits_neighbour(&finding, &snapshot, &policy)
+            let health = ClusterHealth::judge(&snapshot, &policy);
+            let finding = health.of(BrokerId(1)).finding.as_ref().unwrap();
+            awaits_neighbour(finding, &health, &snapshot, &policy)
         };
 
         assert!(waits("a", "late 20ms sent 450ms"));

@@ -15,6 +15,9 @@ use tanist_model::observation::{
 };
 use tanist_model::snapshot::{ReceivedReport, Snapshot};
 
+/// A broker that pauses this often within some minutes will probably do so again.
+pub(super) const LONG_PAUSES_MIN: u32 = 3;
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct VoteCount {
     pub(super) unreachable: usize,
@@ -234,6 +237,26 @@ pub(super) fn last_success_sent_ago(
         .min()
 }
 
+/// Like [`last_success_sent_ago`], but only for nodes that still reach the broker, and including the
+/// age of their reports.
+pub(super) fn answered_ago(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<Duration> {
+    let times = snapshot.voters.iter().filter_map(|node| {
+        let received = snapshot.reports.get(node)?;
+        let seen = counted_observation(broker, received, &policy.limits).ok()?;
+        let sent_ago = seen.last_success_sent_ago?.saturating_add(received.age);
+        matches!(
+            seen.reachability,
+            Reachability::Reachable | Reachability::Late | Reachability::Recovering
+        )
+        .then_some(sent_ago)
+    });
+    times.min()
+}
+
 /// Returns all observations of a broker that count, the leader's own first.
 pub(super) fn broker_observations<'a>(
     broker: BrokerId,
@@ -379,7 +402,11 @@ pub(super) fn is_catching_up(broker: BrokerId, snapshot: &Snapshot, policy: &Pol
 }
 
 /// Returns how long the broker's answers take, if a majority finds them slow.
-pub fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Duration> {
+pub(super) fn slow_answers(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<Duration> {
     reached_by_majority(
         broker_observations(broker, snapshot, policy).filter_map(|own| own.slow_answers),
         snapshot,

@@ -11,10 +11,7 @@ use super::problem::{
 };
 use crate::control::broker_views::fenced_but_running;
 use crate::control::state::{Incident, State};
-use crate::decide::detect::{
-    answers, current_kind, detect_broker, has_lost_followers, has_paused, is_unreachable,
-    keeps_pausing, led_alone, new_connection_error, slow_answers,
-};
+use crate::decide::detect::{ClusterHealth, Contact, current_kind, led_alone};
 use crate::decide::disk_growth::NEARLY_FULL_PERCENT;
 use crate::decide::partition_health::{UnhealthyPartition, is_in_sync};
 use crate::decide::plan::is_all_restored;
@@ -166,10 +163,7 @@ fn drain_offers(
     situation: Situation<'_>,
 ) -> Vec<DrainOffer> {
     let Situation {
-        snapshot,
-        state,
-        policy,
-        ..
+        snapshot, state, ..
     } = situation;
 
     let mut offers = Vec::new();
@@ -178,7 +172,9 @@ fn drain_offers(
         let stops_writes = unhealthy.iter().any(|partition| {
             !partition.availability.accepts_writes() && partition.blame.down.contains(&broker)
         });
-        if (is_own || stops_writes) && broker_data(broker, snapshot, policy) == BrokerData::Copied {
+        if (is_own || stops_writes)
+            && broker_data(broker, situation.health, snapshot) == BrokerData::Copied
+        {
             offers.extend(drain_offer(broker, &snapshot.topology, situation.readings));
         }
     }
@@ -234,18 +230,18 @@ fn failed_broker<'a>(
     } = situation;
     let broker = incident.broker;
     let cause = state.cause_of(incident);
-    let keeps_pausing = keeps_pausing(broker, snapshot, policy);
-    let found = detect_broker(broker, snapshot, policy);
+    let health = situation.health.of(broker);
+    let keeps_pausing = health.keeps_pausing();
+    let found = health.finding.as_ref();
 
     // Tanist waits until the broker is stable, but people should know at once that it answers.
     let has_returned = cause.has_stopped()
-        && (answers(broker, snapshot, policy)
-            || found
-                .as_ref()
-                .is_some_and(|finding| is_still_back(finding, snapshot, policy)));
-    let kind = current_kind(broker, cause, snapshot, policy);
-    let unreplicated_records =
-        has_lost_followers(broker, snapshot).then(|| unreplicated_records(broker, situation));
+        && (health.answers()
+            || found.is_some_and(|finding| is_still_back(finding, snapshot, policy)));
+    let kind = current_kind(broker, cause, health, snapshot);
+    let unreplicated_records = health
+        .has_lost_followers
+        .then(|| unreplicated_records(broker, situation));
 
     // What is not known must not count as repaired. A trial that has failed after a crash has a
     // text of its own.
@@ -303,7 +299,7 @@ fn failed_broker<'a>(
             _ => None,
         },
         data: if kind.has_stopped() || kind.hangs() {
-            broker_data(broker, snapshot, policy)
+            broker_data(broker, situation.health, snapshot)
         } else {
             BrokerData::Copied
         },
@@ -344,8 +340,8 @@ fn is_still_back(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> boo
     has_recovered && !is_any_probe_failing && snapshot.topology.is_active(finding.broker)
 }
 
-/// Like [`answers`], but nodes that abstain count too. An overloaded node can miss an answer, but
-/// does not invent one.
+/// Like `BrokerHealth::answers`, but nodes that abstain count too. An overloaded node can miss an
+/// answer, but does not invent one.
 fn answers_most_nodes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let answered = snapshot
         .reports
@@ -385,13 +381,13 @@ fn can_last_while_answering(kind: FindingKind) -> bool {
 ///
 /// If the last broker dies, no metadata shows it any more. So a copy counts only if its broker
 /// answers.
-fn broker_data(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> BrokerData {
+fn broker_data(broker: BrokerId, health: &ClusterHealth, snapshot: &Snapshot) -> BrokerData {
     let topology = &snapshot.topology;
     let working: BTreeSet<BrokerId> = topology
         .brokers
         .keys()
         .copied()
-        .filter(|other| *other != broker && answers(*other, snapshot, policy))
+        .filter(|other| *other != broker && health.of(*other).answers())
         .collect();
 
     let mut data = BrokerData::Copied;
@@ -784,14 +780,14 @@ pub(super) fn pause_problems(situation: Situation<'_>) -> impl Iterator<Item = A
     let Situation {
         snapshot,
         state,
-        policy,
+        health,
         ..
     } = situation;
     brokers_without_incident(snapshot).filter_map(move |broker| {
         let key = format!("pauses-{broker}");
         // The alert lasts until the broker has not paused for a while.
-        let lasts = state.alerts.contains_key(&key) && has_paused(broker, snapshot, policy);
-        let is_shown = lasts || keeps_pausing(broker, snapshot, policy);
+        let lasts = state.alerts.contains_key(&key) && health.of(broker).long_pauses > 0;
+        let is_shown = lasts || health.of(broker).keeps_pausing();
         is_shown.then(|| AlertProblem::ticket(key, pauses([broker]), Duration::ZERO))
     })
 }
@@ -799,10 +795,10 @@ pub(super) fn pause_problems(situation: Situation<'_>) -> impl Iterator<Item = A
 /// Describes brokers that answer so slowly that clients notice it.
 pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation {
-        snapshot, policy, ..
+        snapshot, health, ..
     } = situation;
     let slow = brokers_without_incident(snapshot)
-        .filter_map(|broker| Some((broker, slow_answers(broker, snapshot, policy)?)))
+        .filter_map(|broker| Some((broker, health.of(broker).slow_answers?)))
         .collect::<BTreeMap<BrokerId, Duration>>();
     let slowest = slow.values().max()?;
 
@@ -839,7 +835,7 @@ fn brokers_without_incident(snapshot: &Snapshot) -> impl Iterator<Item = BrokerI
 pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation {
         snapshot,
-        policy,
+        health,
         reports,
         ..
     } = situation;
@@ -852,7 +848,7 @@ pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProble
 
     let failing: BTreeMap<BrokerId, ProbeError> = brokers
         .clone()
-        .filter_map(|broker| Some((broker, new_connection_error(broker, snapshot, policy)?)))
+        .filter_map(|broker| Some((broker, health.of(broker).new_connection_error?)))
         .collect();
     if failing.is_empty() {
         return None;
@@ -861,7 +857,7 @@ pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProble
     let concerns_all = failing.len() > 1
         && brokers
             .filter(|broker| !failing.contains_key(broker))
-            .all(|broker| is_unreachable(broker, snapshot, policy));
+            .all(|broker| health.of(broker).contact == Contact::Unreachable);
     let login_failures = reports
         .values()
         .flat_map(|(_, report)| report.login_problems.failures.iter().cloned());

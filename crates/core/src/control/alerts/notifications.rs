@@ -8,6 +8,7 @@ use super::problem::Situation;
 use super::tracker::AlertTracker;
 use crate::control::context::StepContext;
 use crate::control::event::{Effect, NodeRole};
+use crate::decide::detect::ClusterHealth;
 use tanist_model::ids::NodeId;
 use tanist_model::node_settings::ComparedSetting;
 use tanist_model::notification::Notification;
@@ -103,7 +104,8 @@ impl NotificationSender {
 
         if leaderless.tracker.is_check_due(now) {
             let snapshot = context.assemble();
-            let situation = Situation::new(context, &snapshot, Some(&reachable));
+            let health = ClusterHealth::judge(&snapshot, &context.options.policy);
+            let situation = Situation::new(context, &health, &snapshot, Some(&reachable));
             leaderless.alerts =
                 leaderless
                     .tracker

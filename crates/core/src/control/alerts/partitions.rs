@@ -9,7 +9,6 @@ use super::problem::{
 };
 use crate::control::broker_views::fenced_but_running;
 use crate::control::changes::lost_replicas::replica_requests;
-use crate::decide::detect::{answers, detect_broker};
 use crate::decide::forecast::topic_counts;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
 use crate::decide::timing::{FENCED_WITHIN, PERSISTENT_AFTER};
@@ -162,7 +161,7 @@ pub(super) fn stopped_in_other_alerts(
                 situation.state.cause_of(incident),
                 FindingKind::BrokerCrashed | FindingKind::BrokerShutDown
             )
-            && !answers(*broker, situation.snapshot, situation.policy)
+            && !situation.health.of(*broker).answers()
     });
     needed
 }
@@ -343,7 +342,7 @@ fn stuck_followers_of<'a>(
 ) -> impl Iterator<Item = BrokerId> + 'a {
     let Situation {
         snapshot,
-        policy,
+        health,
         readings,
         ..
     } = situation;
@@ -358,8 +357,7 @@ fn stuck_followers_of<'a>(
         }
 
         // The incident stays open for minutes after the broker has recovered.
-        readings.is_stuck(&partition.id, *broker)
-            && detect_broker(*broker, snapshot, policy).is_none()
+        readings.is_stuck(&partition.id, *broker) && health.of(*broker).finding.is_none()
     })
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::control::context::StepContext;
 use crate::control::event::PeerReport;
 use crate::control::state::{Incident, State};
+use crate::decide::detect::ClusterHealth;
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
 use tanist_model::ids::{IncidentId, NodeId};
@@ -70,6 +71,7 @@ impl AlertProblem {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Situation<'a> {
     pub(crate) snapshot: &'a Snapshot,
+    pub(super) health: &'a ClusterHealth,
     pub(crate) state: &'a State,
     pub(crate) policy: &'a Policy,
     /// The nodes that reach each other, if they are no majority.
@@ -87,6 +89,7 @@ pub(crate) struct Situation<'a> {
 impl<'a> Situation<'a> {
     pub(crate) fn new(
         step: &'a StepContext<'_>,
+        health: &'a ClusterHealth,
         snapshot: &'a Snapshot,
         minority: Option<&'a BTreeSet<NodeId>>,
     ) -> Self {
@@ -95,6 +98,7 @@ impl<'a> Situation<'a> {
         let group_alerts = &step.observations.groups.alerts;
         Self {
             snapshot,
+            health,
             state: step.state,
             policy: &step.options.policy,
             minority,

@@ -12,7 +12,7 @@ use crate::control::context::{StepContext, cannot_act};
 use crate::control::failover::decision::DecisionContext;
 use crate::control::records::RecordWriter;
 use crate::control::state::State;
-use crate::decide::detect::is_reachable;
+use crate::decide::detect::Contact;
 use crate::decide::partition_health::partitions_with_lost_replicas;
 use crate::decide::tanist_settings::plan_tanist_change;
 use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest, ChangeStatus};
@@ -146,7 +146,7 @@ impl LostReplicas {
         let since = ChangeId(oldest.incident);
         for (&broker, &lost_since) in &self.brokers {
             let is_healthy = snapshot.topology.is_active(broker)
-                && is_reachable(broker, snapshot, &round.step.options.policy)
+                && round.health.of(broker).contact == Contact::Reachable
                 && !found.contains(&broker)
                 && !snapshot.constraints.maintenance.contains(&broker);
             let is_due = state.outage(broker).is_some() || now.since(lost_since) >= LOST_FOR;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::effects::start_own_change;
 use crate::control::context::cannot_act;
 use crate::control::failover::decision::DecisionContext;
-use crate::decide::detect::is_reachable;
+use crate::decide::detect::Contact;
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::is_stable;
 use tanist_model::change::{Change, ChangeRefusal, ChangeRequest, ChangeStatus};
@@ -60,7 +60,7 @@ fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
             .restart
             .as_ref()
             .is_some_and(|restart| restart.works_on(broker));
-    if !is_over || is_worked_on || !is_reachable(broker, snapshot, policy) {
+    if !is_over || is_worked_on || round.health.of(broker).contact != Contact::Reachable {
         return false;
     }
 

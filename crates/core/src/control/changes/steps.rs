@@ -20,7 +20,7 @@ use crate::control::state::State;
 use crate::decide::change::{
     NextStep, ThrottleWatch, next_step, out_of_date, recovery_stop, set_throttle,
 };
-use crate::decide::detect::{has_answered_within, is_answering, is_unreachable};
+use crate::decide::detect::Contact;
 use crate::decide::plan::{plan_digest, plan_leader_moves};
 use crate::decide::policy::Mode;
 use crate::decide::review::change_checked_as;
@@ -166,13 +166,12 @@ fn remove_left_rates(round: &mut DecisionContext<'_, '_>) -> NextRequest {
 /// brokers that have failed.
 fn cleanup(change: &Change, round: &DecisionContext<'_, '_>) -> Option<ChangeStep> {
     let snapshot = round.snapshot;
-    let policy = &round.step.options.policy;
     let mut step = change.cleanup()?;
     if let ChangeStep::ChangeSettings { settings } = &mut step {
         settings.retain(|setting| match setting.owner.broker() {
             Some(broker) => {
                 let works = snapshot.topology.is_active(broker)
-                    && !is_unreachable(broker, snapshot, policy);
+                    && round.health.of(broker).contact != Contact::Unreachable;
                 works && (change.needs_cleanup || change.rates_left_on.contains(&broker))
             }
             None => change.needs_cleanup,
@@ -398,7 +397,6 @@ fn keeps_enough_replicas(
     dead: &BTreeSet<BrokerId>,
 ) -> bool {
     let snapshot = round.snapshot;
-    let policy = &round.step.options.policy;
     let Some(partition) = snapshot.topology.partitions.get(&change.partition) else {
         return false;
     };
@@ -406,7 +404,7 @@ fn keeps_enough_replicas(
     let works = |broker: &BrokerId| {
         partition.isr.contains(broker)
             && !dead.contains(broker)
-            && is_answering(*broker, snapshot, policy)
+            && round.health.of(*broker).answers()
     };
 
     // A new replica counts even if its broker has an incident, which stays open for minutes after
@@ -432,10 +430,9 @@ fn has_outlived(
     dead: &BTreeSet<BrokerId>,
     round: &DecisionContext<'_, '_>,
 ) -> bool {
-    let policy = &round.step.options.policy;
-    dead.iter().all(|failed| {
-        has_answered_within(broker, failed_ago(round, *failed), round.snapshot, policy)
-    })
+    let answered_ago = round.health.of(broker).answered_ago;
+    dead.iter()
+        .all(|failed| answered_ago.is_some_and(|ago| ago < failed_ago(round, *failed)))
 }
 
 /// Returns the partitions whose replicas have another order than before the change. Kafka puts them

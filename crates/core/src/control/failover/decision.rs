@@ -11,7 +11,7 @@ use super::story::{count_inaction, is_would_act_recorded, parent_plan};
 use crate::control::context::StepContext;
 use crate::control::records::{IncidentRef, RecordWriter};
 use crate::control::state::State;
-use crate::decide::detect::{has_failed_again, unreachable_for};
+use crate::decide::detect::ClusterHealth;
 use crate::decide::evaluate::{EvaluatedFinding, GuardedPlan, prune, prune_to_plan};
 use crate::decide::guard::guard;
 use crate::decide::plan::plan_digest;
@@ -144,6 +144,7 @@ pub(crate) type TransientFindings = BTreeMap<BrokerId, (FindingKind, Timestamp)>
 pub(crate) struct DecisionContext<'a, 'b> {
     pub(crate) step: &'a mut StepContext<'b>,
     pub(crate) snapshot: &'a Snapshot,
+    pub(crate) health: &'a ClusterHealth,
     pub(crate) records: &'a mut RecordWriter,
     pub(crate) memories: &'a mut IncidentMemories,
     pub(crate) transient_findings: &'a mut TransientFindings,
@@ -175,8 +176,7 @@ impl DecisionContext<'_, '_> {
             return;
         }
 
-        if !has_intent && has_failed_again(finding.broker, self.snapshot, &self.step.options.policy)
-        {
+        if !has_intent && self.health.of(finding.broker).has_failed_again {
             self.records
                 .write(IncidentRef::Open(id), Body::FailedAgain(finding.clone()));
 
@@ -336,7 +336,7 @@ impl DecisionContext<'_, '_> {
                 expires_in,
                 ..
             } => {
-                if awaits_classification(subject, policy) {
+                if awaits_classification(subject, self.health) {
                     return None;
                 }
 
@@ -391,7 +391,7 @@ impl DecisionContext<'_, '_> {
         // A person decides about a plan that the language model doubts.
         let policy = &self.step.options.policy;
         let action = match outcome {
-            ReviewOutcome::Hold(_) if awaits_classification(subject, policy) => return None,
+            ReviewOutcome::Hold(_) if awaits_classification(subject, self.health) => return None,
             ReviewOutcome::Hold(_) => {
                 self.approval_verdict(subject, 1, policy.act.approval_expires)?
             }
@@ -644,13 +644,13 @@ fn is_unlisted_and_silent(broker: BrokerId, snapshot: &Snapshot) -> bool {
 
 /// Returns whether the failure will soon be classified. The plan then changes, and an approval of
 /// this one would be lost.
-fn awaits_classification(subject: PlanContext<'_>, policy: &Policy) -> bool {
+fn awaits_classification(subject: PlanContext<'_>, health: &ClusterHealth) -> bool {
     let Some(finding) = subject.finding else {
         return false;
     };
 
     finding.kind == FindingKind::LeaderUnreachable
-        && unreachable_for(finding.broker, subject.snapshot, policy) < CLASSIFICATION_TIMEOUT
+        && health.of(finding.broker).unreachable_for < CLASSIFICATION_TIMEOUT
 }
 
 /// Returns whether nodes abstain, and no node calls the broker unreachable.

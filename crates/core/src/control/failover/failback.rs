@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::decision::{DecisionContext, Proposal, record_waiting};
 use crate::control::records::IncidentRef;
-use crate::decide::detect::{has_lost_followers, keeps_pausing};
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::{healthy_for, is_all_restored, is_stable, plan_failback};
 use crate::decide::policy::Mode;
@@ -19,7 +18,7 @@ const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId]) {
     let state = round.step.state;
     for (broker, outage) in state.outages() {
-        let still_fails = found.contains(&broker) || has_lost_followers(broker, round.snapshot);
+        let still_fails = found.contains(&broker) || round.health.of(broker).has_lost_followers;
         if !still_fails && !state.has_intent(outage.incident) {
             restore_or_close(round, broker, outage);
         }
@@ -69,7 +68,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outag
         || (restored == Restored::ByOperator && is_all_restored(&original, snapshot))
     {
         // A broker that keeps pausing is not healthy yet.
-        if is_in_sync && !keeps_pausing(broker, snapshot, policy) {
+        if is_in_sync && !round.health.of(broker).keeps_pausing() {
             close_unless_suspected(round, id, broker, resolution);
         }
         return;

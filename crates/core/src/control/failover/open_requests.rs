@@ -13,7 +13,7 @@ use super::decision::{DecisionContext, Proposal, single_step};
 use crate::control::event::Effect;
 use crate::control::records::IncidentRef;
 use crate::control::state::State;
-use crate::decide::detect::{reaches_controller, seems_dead};
+use crate::decide::detect::Process;
 use crate::kafka::timing::OPEN_REQUEST_MAX;
 use tanist_model::change::ChangeStep;
 use tanist_model::fast_failover::{OpenRequest, RequestEnd};
@@ -98,12 +98,11 @@ impl OpenRequests {
     fn list_reassignments(&mut self, round: &mut DecisionContext<'_, '_>) {
         let snapshot = round.snapshot;
         let brokers = &snapshot.topology.brokers;
-        let policy = &round.step.options.policy;
 
         let mut excluded: BTreeSet<BrokerId> = brokers
             .keys()
             .copied()
-            .filter(|broker| !reaches_controller(*broker, snapshot, policy))
+            .filter(|broker| round.health.of(*broker).process != Process::ReachesController)
             .collect();
         if excluded.len() == brokers.len() {
             excluded.clear();
@@ -141,13 +140,13 @@ impl Watch {
 
     fn update(&mut self, round: &DecisionContext<'_, '_>, is_answered: bool) {
         let now = round.step.now.at;
-        let snapshot = round.snapshot;
-        let policy = &round.step.options.policy;
 
         self.held_by.retain(|broker, since| {
             // A firewall can make a live broker look dead, so that counts only after the same time.
-            let holds_none_for_long = reaches_controller(*broker, snapshot, policy)
-                || seems_dead(*broker, snapshot, policy);
+            let holds_none_for_long = matches!(
+                round.health.of(*broker).process,
+                Process::ReachesController | Process::Dead
+            );
             if !holds_none_for_long {
                 *since = None;
                 return true;

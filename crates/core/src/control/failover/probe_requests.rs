@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use crate::control::context::StepContext;
 use crate::control::event::{Effect, PeerMessage};
-use crate::decide::detect::{
-    awaiting_topology, conflicting_brokers, is_unreachable, unreachable_for,
-};
+use crate::decide::detect::{ClusterHealth, Contact};
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::ProbeRequest;
 use tanist_model::snapshot::Snapshot;
@@ -34,10 +32,15 @@ pub(crate) struct ProbeRequests {
 
 impl ProbeRequests {
     /// Requests what a decision on this snapshot lacks.
-    pub(crate) fn send(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
-        request_log_ends(context, snapshot);
-        self.probe_conflicting_views(context, snapshot);
-        self.request_topology(context, snapshot);
+    pub(crate) fn send(
+        &mut self,
+        context: &mut StepContext<'_>,
+        health: &ClusterHealth,
+        snapshot: &Snapshot,
+    ) {
+        request_log_ends(context, health, snapshot);
+        self.probe_conflicting_views(context, health);
+        self.request_topology(context, health, snapshot);
     }
 
     pub(crate) fn awaits_topology(&self) -> bool {
@@ -45,10 +48,10 @@ impl ProbeRequests {
     }
 
     /// Lets all nodes ping the brokers about which they disagree.
-    fn probe_conflicting_views(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
+    fn probe_conflicting_views(&mut self, context: &mut StepContext<'_>, health: &ClusterHealth) {
         let now = context.now.at;
         let options = context.options;
-        let brokers = conflicting_brokers(snapshot, &options.policy);
+        let brokers = health.brokers_where(|broker| broker.is_disputed);
         self.conflict_probed_at.retain(|broker, at| {
             brokers.contains(broker) && now.since(*at) < CONFLICT_PROBE_INTERVAL
         });
@@ -76,15 +79,19 @@ impl ProbeRequests {
     /// A node requests it by itself when a broker refuses its connection. The leader requests it if
     /// the other nodes saw the failure first, or if the answer was lost. Each request goes to other
     /// brokers than the last one.
-    fn request_topology(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
+    fn request_topology(
+        &mut self,
+        context: &mut StepContext<'_>,
+        health: &ClusterHealth,
+        snapshot: &Snapshot,
+    ) {
         let now = context.now.at;
-        let policy = &context.options.policy;
-        let awaited = awaiting_topology(snapshot, policy);
+        let awaited = health.brokers_where(|broker| broker.awaits_topology);
         self.topology_requested_at
             .retain(|broker, _| awaited.contains(broker));
 
         let is_requested = awaited.iter().all(|broker| {
-            tracker_has_requested(*broker, context, snapshot)
+            tracker_has_requested(*broker, context, health, snapshot)
                 || self.has_requested_recently(*broker, now)
         });
         if is_requested {
@@ -106,7 +113,7 @@ impl ProbeRequests {
             .brokers
             .keys()
             .copied()
-            .filter(|broker| is_unreachable(*broker, snapshot, policy))
+            .filter(|broker| health.of(*broker).contact == Contact::Unreachable)
             .collect();
         self.topology_requested_at = awaited.into_iter().map(|broker| (broker, now)).collect();
         context.effects.push(Effect::Probe(ProbeRequest::Topology {
@@ -123,10 +130,11 @@ impl ProbeRequests {
 }
 
 /// Asks the followers of failing leaders for their log ends.
-fn request_log_ends(context: &mut StepContext<'_>, snapshot: &Snapshot) {
+fn request_log_ends(context: &mut StepContext<'_>, health: &ClusterHealth, snapshot: &Snapshot) {
     let observations = &mut *context.observations;
     let probes = observations.fresh_log_ends.probe_missing_log_ends(
         context.now.at,
+        health,
         snapshot,
         &context.options.policy,
         &observations.tracker,
@@ -137,14 +145,18 @@ fn request_log_ends(context: &mut StepContext<'_>, snapshot: &Snapshot) {
 }
 
 /// Returns whether this node has just requested metadata by itself, because it saw the broker fail.
-fn tracker_has_requested(broker: BrokerId, context: &StepContext<'_>, snapshot: &Snapshot) -> bool {
+fn tracker_has_requested(
+    broker: BrokerId,
+    context: &StepContext<'_>,
+    health: &ClusterHealth,
+    snapshot: &Snapshot,
+) -> bool {
     let Some(requested_ago) = unreachable_for_me(broker, context, snapshot) else {
         return false;
     };
 
     // Metadata from before the failure does not help.
-    requested_ago < TOPOLOGY_REQUEST_INTERVAL
-        && requested_ago <= unreachable_for(broker, snapshot, &context.options.policy)
+    requested_ago < TOPOLOGY_REQUEST_INTERVAL && requested_ago <= health.of(broker).unreachable_for
 }
 
 /// Returns for how long this node's view of a broker is unchanged, if it calls it unreachable.

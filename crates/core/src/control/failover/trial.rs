@@ -13,7 +13,7 @@ use super::decision::{DecisionContext, Proposal};
 use crate::control::event::Effect;
 use crate::control::execution::VERIFY_INTERVAL;
 use crate::control::records::IncidentRef;
-use crate::decide::detect::{has_lost_followers, is_reachable};
+use crate::decide::detect::Contact;
 use crate::decide::plan::plan_leader_moves;
 use crate::decide::readings::{IDLE_AFTER, Readings};
 use crate::decide::score::ineligible_broker;
@@ -29,7 +29,7 @@ use tanist_model::topology::Partition;
 
 /// Records what the evidence changes about each broker with an outage. `failing` are the brokers
 /// with a finding.
-pub(crate) fn judge_brokers(round: &mut DecisionContext<'_, '_>, failing: &[BrokerId]) {
+pub(crate) fn record_transitions(round: &mut DecisionContext<'_, '_>, failing: &[BrokerId]) {
     for (broker, record) in &round.step.state.brokers {
         let Some(outage) = &record.outage else {
             continue;
@@ -80,7 +80,7 @@ fn next_transition(
     }
 
     if matches!(outage.phase, Phase::Evacuated | Phase::Isolated) || record.isolation.is_some() {
-        if has_lost_followers(broker, round.snapshot) {
+        if round.health.of(broker).has_lost_followers {
             return None;
         }
         return Some(Transition::Recovered);
@@ -300,7 +300,9 @@ fn take_back(
         .isr
         .iter()
         .copied()
-        .filter(|replica| *replica != broker && is_reachable(*replica, snapshot, policy))
+        .filter(|replica| {
+            *replica != broker && round.health.of(*replica).contact == Contact::Reachable
+        })
         .collect();
 
     // Somebody may have changed the replicas during the trial.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::control::broker_views::observed_brokers;
 use crate::control::context::StepContext;
-use crate::decide::detect::is_failing;
+use crate::decide::detect::ClusterHealth;
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::timing::FENCED_WITHIN;
 use tanist_model::cost::WriteStop;
@@ -53,6 +53,7 @@ pub(super) struct Blocked {
 impl Sighting {
     pub(super) fn new(
         context: &StepContext<'_>,
+        health: &ClusterHealth,
         snapshot: &Snapshot,
         previous: Option<&Self>,
     ) -> Self {
@@ -87,7 +88,7 @@ impl Sighting {
             };
 
             let kind = context.state.cause_of(incident);
-            let trouble = confirmed_trouble(&broker, kind, context, snapshot);
+            let trouble = confirmed_trouble(&broker, kind, context, health);
             let is_new = previous.is_none_or(|previous| !previous.troubled.contains(&broker.id));
             if trouble.is_some() {
                 troubled.insert(broker.id);
@@ -315,11 +316,9 @@ fn confirmed_trouble(
     broker: &BrokerView,
     kind: FindingKind,
     context: &StepContext<'_>,
-    snapshot: &Snapshot,
+    health: &ClusterHealth,
 ) -> Option<BrokerTrouble> {
-    if kind == FindingKind::ClientWritesStopped
-        && is_failing(broker.id, kind, snapshot, &context.options.policy)
-    {
+    if kind == FindingKind::ClientWritesStopped && health.of(broker.id).fails_as(kind) {
         return Some(BrokerTrouble::CutOff);
     }
 

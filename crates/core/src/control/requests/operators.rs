@@ -16,7 +16,7 @@ use crate::control::failover::story::parent_plan;
 use crate::control::planning::{NewPlan, RequestSender};
 use crate::control::records::{IncidentRef, RecordWriter};
 use crate::control::state::{PendingApproval, new_maintenance};
-use crate::decide::detect::{detect_broker, has_lost_followers};
+use crate::decide::detect::BrokerHealth;
 use crate::decide::evaluate::evaluate_broker;
 use crate::decide::plan::{plan_failback, plan_isolation, plan_undo};
 use crate::decide::policy::Mode;
@@ -480,13 +480,13 @@ impl<'b> RequestContext<'_, 'b> {
     /// until the failback.
     fn ongoing_incident(&self, broker: BrokerId, snapshot: &Snapshot) -> Option<IncidentId> {
         let id = snapshot.outage(broker)?.incident;
-        let found = detect_broker(broker, snapshot, &self.step.options.policy);
+        let health = BrokerHealth::judge(broker, snapshot, &self.step.options.policy);
 
         // A broker whose disk hangs while no client writes only lags.
-        let has_finding = found.is_some_and(|found| {
+        let has_finding = health.finding.is_some_and(|found| {
             found.kind.needs_failover() || found.kind == FindingKind::MetadataLagging
         });
-        (has_finding || has_lost_followers(broker, snapshot)).then_some(id)
+        (has_finding || health.has_lost_followers).then_some(id)
     }
 
     /// Records the intent to run a plan that a person has asked for, or that it waits for an

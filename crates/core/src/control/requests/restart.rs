@@ -12,7 +12,7 @@ use crate::control::context::{StepContext, cannot_act};
 use crate::control::failover::decision::DecisionContext;
 use crate::control::records::IncidentRef;
 use crate::control::state::State;
-use crate::decide::detect::{has_exited, is_reachable};
+use crate::decide::detect::{Contact, Process};
 use crate::decide::partition_health::is_in_sync;
 use tanist_model::change::{ChangeId, ChangeRequest, ChangeStatus, ChangeWait};
 use tanist_model::ids::{Actor, BrokerId, ControllerId, RecordIndex};
@@ -252,7 +252,10 @@ pub(crate) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
 fn is_down(round: &DecisionContext<'_, '_>, process: KafkaProcess) -> bool {
     match process {
         KafkaProcess::Broker(broker) => {
-            has_exited(broker, round.snapshot, &round.step.options.policy)
+            matches!(
+                round.health.of(broker).process,
+                Process::Down | Process::Dead
+            )
         }
         KafkaProcess::Controller(controller) => !follows(round, controller),
     }
@@ -260,10 +263,9 @@ fn is_down(round: &DecisionContext<'_, '_>, process: KafkaProcess) -> bool {
 
 fn is_back(round: &DecisionContext<'_, '_>, process: KafkaProcess) -> bool {
     let snapshot = round.snapshot;
-    let policy = &round.step.options.policy;
     match process {
         KafkaProcess::Broker(broker) => {
-            is_reachable(broker, snapshot, policy)
+            round.health.of(broker).contact == Contact::Reachable
                 && snapshot.topology.is_active(broker)
                 && is_in_sync(broker, &snapshot.topology)
         }

@@ -9,7 +9,7 @@ use crate::control::context::StepContext;
 use crate::control::event::{NodeRole, PauseFile};
 use crate::control::node_records::settings_differences;
 use crate::control::state::{Incident, PendingApproval};
-use crate::decide::detect::{current_kind, detect_broker, keeps_pausing};
+use crate::decide::detect::{BrokerHealth, current_kind};
 use crate::decide::plan::{healthy_for, is_all_restored};
 use crate::decide::readiness::failover_obstacle;
 use tanist_model::broker_record::Eligibility;
@@ -217,15 +217,15 @@ fn incident_view(
 ) -> IncidentView {
     let broker = incident.broker;
     let recorded = context.state.cause_of(incident);
-    let kind = current_kind(broker, recorded, snapshot, &context.options.policy);
+    let health = &BrokerHealth::judge(broker, snapshot, &context.options.policy);
+    let kind = current_kind(broker, recorded, health, snapshot);
 
     // A broker that is back with another problem gets no failback yet.
-    let has_other_problem =
-        kind != recorded && detect_broker(broker, snapshot, &context.options.policy).is_some();
+    let has_other_problem = kind != recorded && health.finding.is_some();
     let failback = if has_other_problem {
         None
     } else {
-        failback_view(context, broker, snapshot)
+        failback_view(context, broker, health, snapshot)
     };
 
     IncidentView {
@@ -255,6 +255,7 @@ fn incident_view(
 fn failback_view(
     context: &StepContext<'_>,
     broker: BrokerId,
+    health: &BrokerHealth,
     snapshot: &Snapshot,
 ) -> Option<FailbackView> {
     if is_all_restored(&context.state.original_orders_of(broker), snapshot) {
@@ -285,7 +286,7 @@ fn failback_view(
         .failback_lacks_leader(broker, &snapshot.topology)
     {
         Some(FailbackDelay::NoLeader)
-    } else if keeps_pausing(broker, snapshot, policy) {
+    } else if health.keeps_pausing() {
         Some(FailbackDelay::KeepsPausing)
     } else if context.observations.tracker.was_late(broker) {
         Some(FailbackDelay::AnsweredLate)

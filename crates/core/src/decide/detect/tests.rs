@@ -2,7 +2,7 @@
 
 use expect_test::{Expect, expect};
 
-use super::{awaiting_topology, detect};
+use super::{BrokerHealth, ClusterHealth, Process, detect};
 use crate::decide::fixture::{PLAIN, REFUSED, crashed, parse, refused};
 use tanist_model::ids::BrokerId;
 
@@ -386,7 +386,7 @@ fn crash_can_become_a_shutdown_only_within_two_seconds() {
 fn newer_metadata_is_awaited_after_a_refused_connection() {
     let awaiting = |lines: &str| {
         let (snapshot, policy) = parse(&plain(&format!("{REFUSED}{lines}")));
-        awaiting_topology(&snapshot, &policy)
+        ClusterHealth::judge(&snapshot, &policy).brokers_where(|health| health.awaits_topology)
     };
     assert_eq!(
         awaiting("single-source\ntopology-age 100ms\n"),
@@ -399,15 +399,13 @@ fn newer_metadata_is_awaited_after_a_refused_connection() {
 
 #[test]
 fn closed_connections_do_not_prove_the_end_of_a_process() {
-    let broker = BrokerId(1);
+    let process = |fixture: String| {
+        let (snapshot, policy) = parse(&fixture);
+        BrokerHealth::judge(BrokerId(1), &snapshot, &policy).process
+    };
     let closed = "n1 sees b1 closed 400ms\nn2 sees b1 closed 400ms\n";
 
-    let (snapshot, policy) = parse(&refused(closed));
-    assert!(!super::has_exited(broker, &snapshot, &policy));
-
-    let (snapshot, policy) = parse(&crashed(closed));
-    assert!(!super::seems_dead(broker, &snapshot, &policy));
-
-    let (snapshot, policy) = parse(&crashed(""));
-    assert!(super::seems_dead(broker, &snapshot, &policy));
+    assert_eq!(process(refused(closed)), Process::Unclear);
+    assert_eq!(process(crashed(closed)), Process::Down);
+    assert_eq!(process(crashed("")), Process::Dead);
 }

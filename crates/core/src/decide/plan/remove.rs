@@ -10,9 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::choose::{Target, kafka_accepts, kind_of_topic, reorder};
 use super::steps::PartitionMove;
-use crate::decide::detect::{follows_metadata, is_unreachable};
 use crate::decide::policy::Policy;
-use crate::decide::votes::{count_votes, is_lagging};
+use crate::decide::votes::{catch_up, caught_up_since_failure, count_votes, is_lagging};
 use tanist_model::copying::{CopyCheck, CopyObstacle, Cure};
 use tanist_model::exact::Minus;
 use tanist_model::fast_failover::{FastFailover, LeftInIsr, NoFastFailover};
@@ -62,14 +61,16 @@ pub(super) fn removals<'a>(
     let unfit_leaders: BTreeSet<BrokerId> = brokers
         .clone()
         .filter(|broker| {
-            is_unreachable(*broker, snapshot, policy) || is_lagging(*broker, snapshot, policy)
+            count_votes(*broker, snapshot, policy).confirmed_unreachable()
+                || is_lagging(*broker, snapshot, policy)
         })
         .collect();
     // A follower that only lags in the metadata log may still copy.
     let dead: BTreeSet<BrokerId> = brokers
         .filter(|broker| {
-            is_unreachable(*broker, snapshot, policy)
-                && !follows_metadata(*broker, snapshot, policy)
+            let progress = catch_up(*broker, snapshot, policy);
+            count_votes(*broker, snapshot, policy).confirmed_unreachable()
+                && !caught_up_since_failure(&progress, *broker, snapshot, policy)
         })
         .collect();
 

@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 
 use super::choose::{kafka_accepts, kind_of_topic, records_at_risk, unreplicated_records};
 use super::steps::{PartitionMove, StepBuilder};
-use crate::decide::detect::keeps_pausing;
 use crate::decide::policy::Policy;
 use crate::decide::votes;
 use crate::decide::votes::healthy_for;
@@ -307,7 +306,7 @@ fn may_lead_again(
 pub fn is_stable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     healthy_for(broker, snapshot)
         .is_some_and(|healthy_for| healthy_for >= policy.act.failback_after)
-        && !keeps_pausing(broker, snapshot, policy)
+        && votes::long_pauses(broker, snapshot, policy) < votes::LONG_PAUSES_MIN
 }
 
 fn restricted(

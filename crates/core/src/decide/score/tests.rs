@@ -2,7 +2,7 @@
 
 use expect_test::{Expect, expect};
 
-use crate::decide::detect::detect_broker;
+use crate::decide::detect::BrokerHealth;
 use crate::decide::evaluate::evaluate;
 use crate::decide::fixture::{PLAIN, REFUSED, crashed, parse, show, show_choices};
 use crate::decide::plan::plan_for;
@@ -28,7 +28,9 @@ const B2_LAGS: &str = "fresh p0..p5 2=1000 3=2280\n";
 /// Returns the choices after a crash of b1.
 fn choices(extra: &str) -> Vec<LeaderChoice> {
     let (snapshot, policy) = parse(&crashed(extra));
-    let finding = detect_broker(BrokerId(1), &snapshot, &policy).unwrap();
+    let finding = BrokerHealth::judge(BrokerId(1), &snapshot, &policy)
+        .finding
+        .unwrap();
     plan_for(&finding, &snapshot, &policy).unwrap().choices
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{DryRun, Failure, has_plan_to_run, is_held};
-use crate::decide::detect::detect_broker;
+use crate::decide::detect::ClusterHealth;
 use crate::decide::evaluate::{
     EvaluatedFinding, PlanningResult, evaluate_finding, evaluate_together, summarize,
 };
@@ -103,12 +103,13 @@ impl Failovers {
         snapshot: &mut Snapshot,
     ) {
         let policy = &dry_run.cluster.policy;
+        let health = ClusterHealth::judge(snapshot, policy);
         let findings = waiting
             .iter()
-            .filter_map(|broker| detect_broker(*broker, snapshot, policy))
+            .filter_map(|broker| health.of(*broker).finding.clone())
             .collect();
 
-        for group in group(findings, snapshot, policy) {
+        for group in group(findings, &health, snapshot) {
             if group.len() <= 1 {
                 continue;
             }
@@ -151,8 +152,12 @@ impl Failovers {
     ) -> ForecastDecision {
         let policy = &dry_run.cluster.policy;
         snapshot.topology = Arc::new(self.topology_of(&[broker], dry_run));
-        let evaluated = detect_broker(broker, snapshot, policy)
-            .map(|finding| evaluate_finding(finding, snapshot, policy));
+        let health = ClusterHealth::judge(snapshot, policy);
+        let evaluated = health
+            .of(broker)
+            .finding
+            .clone()
+            .map(|finding| evaluate_finding(finding, &health, snapshot, policy));
         self.forecast(
             broker,
             evaluated.map(without_shutdown),
