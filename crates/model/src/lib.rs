@@ -4,6 +4,7 @@
 //!
 //! - **finding**: a failure kind, with its evidence and each node's vote.
 //! - **incident**: everything recorded about one failure, from detection to recovery (`inc-17`).
+//!   It is a story for people. Decisions read the [record of the broker](broker_record).
 //! - **suspicion**: a failure of a broker that may last although nothing shows it.
 //! - **trial**: a recovered broker leads one partition, before it gets the others back.
 //! - **plan**: ordered steps with preconditions, an undo, a risk and a digest.
