@@ -34,5 +34,6 @@ pub mod config;
 mod demo;
 pub mod driver;
 mod node;
+mod places;
 pub mod ports;
 pub mod server;

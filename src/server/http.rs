@@ -33,9 +33,9 @@ use tower::ServiceExt as _;
 use super::access::Access;
 use super::metrics::TextFormat;
 use super::tls::{Acceptors, certificate_name};
+use crate::places::Places;
 use tanist_model::access::{Login, LoginKind};
 use tanist_model::ids::Person;
-use tanist_model::places::Places;
 
 /// Otherwise anybody could use up the node's file descriptors, which it needs for Kafka.
 const CONNECTIONS_MAX: usize = 256;

@@ -16,6 +16,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("crates/core/src/consensus", 2),
     ("crates/core/src/monitor", 2),
     ("src/ports", 1),
+    ("src/places", 1),
     ("src/driver", 2),
     ("src/adapters", 2),
     ("src/config", 1),
@@ -71,11 +72,6 @@ const EXCEPTIONS: &[(&str, &[&str], &str)] = &[
         "simulations/src/kafka_runner.rs",
         &["async", "await"],
         "runs asynchronous code of `kafka` in simulated time",
-    ),
-    (
-        "crates/model/src/places.rs",
-        &["std::net"],
-        "addresses only tell the machines apart",
     ),
     (
         "crates/model/src/setting.rs",

@@ -57,7 +57,6 @@ pub mod operator;
 pub mod people;
 pub mod per_partition;
 pub mod per_replica;
-pub mod places;
 pub mod plan;
 pub mod record;
 pub mod restart;

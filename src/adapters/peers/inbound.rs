@@ -13,8 +13,8 @@ use super::connection::{PeerConnection, SETUP_TIMEOUT, keepalive_interval};
 use super::frame::Frame;
 use super::handshake::{Reason, Refusal};
 use super::{LinkEvent, Shared, lock};
+use crate::places::Places;
 use tanist_model::ids::NodeId;
-use tanist_model::places::Places;
 
 /// How many connections may be in their handshake, and how many of them from one machine. A node
 /// needs one for some milliseconds, so strangers who open many cannot keep it out.

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 /// If no place is free, the machine with the most connections loses its oldest one. So a machine
 /// cannot keep others out by opening many connections.
 #[derive(Debug)]
-pub struct Places<C> {
+pub(crate) struct Places<C> {
     all_max: usize,
     per_machine_max: usize,
     /// Each connection has a number, which grows.
@@ -19,7 +19,7 @@ pub struct Places<C> {
 
 impl<C> Places<C> {
     /// Returns `all_max` free places, of which one machine may hold `per_machine_max`.
-    pub fn new(all_max: usize, per_machine_max: usize) -> Self {
+    pub(crate) fn new(all_max: usize, per_machine_max: usize) -> Self {
         Self {
             all_max,
             per_machine_max,
@@ -29,7 +29,7 @@ impl<C> Places<C> {
     }
 
     /// Forgets the connections that have ended.
-    pub fn retain(&mut self, is_open: impl Fn(&C) -> bool) {
+    pub(crate) fn retain(&mut self, is_open: impl Fn(&C) -> bool) {
         self.machines.retain(|_, connections| {
             connections.retain(|(_, connection)| is_open(connection));
             !connections.is_empty()
@@ -37,7 +37,7 @@ impl<C> Places<C> {
     }
 
     /// Adds a connection. Returns the one that must be closed for it, if no place is free.
-    pub fn add(&mut self, address: IpAddr, connection: C) -> Option<C> {
+    pub(crate) fn add(&mut self, address: IpAddr, connection: C) -> Option<C> {
         let own = self.machines.entry(machine(address)).or_default();
         own.push_back((self.next_number, connection));
         self.next_number = self.next_number.wrapping_add(1);
