@@ -49,7 +49,7 @@ use crate::node;
 use crate::node::data_dir::CLUSTER_FILE;
 use client::ApiEndpoint;
 use query::run_query;
-use tanist_model::checkup::ModeSource;
+use tanist_model::answer::checkup::ModeSource;
 use tanist_text::render;
 
 /// Runs the command line and returns the exit status. Errors are printed with all their causes.

@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 
-use tanist_model::setting::Presence;
-use tanist_model::similar::similar;
+use tanist_model::basics::similar::similar;
+use tanist_model::settings::definition::Presence;
 
 pub use host_port::HostPort;
 pub use print::{print, to_json, values};

@@ -23,18 +23,19 @@ use tanist_core::control::state::State;
 use tanist_core::control::timing::{LocalTimings, TICK_INTERVAL};
 use tanist_core::control::{Controller, Now};
 use tanist_core::decide::policy::Mode;
-use tanist_model::access::Refusals;
-use tanist_model::chain::ChainHead;
-use tanist_model::chain::gap::AuditGap;
-use tanist_model::ids::{NodeId, RaftIndex};
-use tanist_model::login::LoginProblems;
-use tanist_model::maintenance::Maintenances;
-use tanist_model::notification::Notification;
-use tanist_model::observation::{Fact, Observation, ProbeRequest};
-use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestRefusal};
-use tanist_model::record::{Body, Record};
-use tanist_model::sent_alert::SentAlerts;
-use tanist_model::tanist_setting::ChangedSettings;
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::audit::gap::AuditGap;
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{NodeId, RaftIndex};
+use tanist_model::failover::maintenance::Maintenances;
+use tanist_model::failover::observation::{Fact, Observation, ProbeRequest};
+use tanist_model::kafka::login::LoginProblems;
+use tanist_model::operator::access::Refusals;
+use tanist_model::operator::notification::Notification;
+use tanist_model::operator::request::OperatorRequest;
+use tanist_model::operator::sent_alert::SentAlerts;
+use tanist_model::settings::changeable::ChangedSettings;
 
 /// How long the language model may take. A small one on a busy machine can need a minute. A late
 /// answer is recorded, too.

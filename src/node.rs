@@ -86,13 +86,13 @@ use tanist_core::decide::policy::Mode;
 use tanist_core::kafka::Client;
 use tanist_core::kafka::timing::PollIntervals;
 use tanist_core::monitor::SharedMonitor;
-use tanist_model::access::Refusals;
-use tanist_model::chain::ChainHead;
-use tanist_model::ids::{ClusterId, Listener, NodeId, Person, Term};
-use tanist_model::login::LoginProblems;
-use tanist_model::maintenance::Maintenances;
-use tanist_model::observation::Observation;
-use tanist_model::operator::UserRole;
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{ClusterId, Listener, NodeId, Person, Term};
+use tanist_model::failover::maintenance::Maintenances;
+use tanist_model::failover::observation::Observation;
+use tanist_model::kafka::login::LoginProblems;
+use tanist_model::operator::access::Refusals;
+use tanist_model::settings::people::UserRole;
 
 /// How many bytes of the Raft log before the newest snapshot are read into memory.
 const RECOVER_BYTES_MAX: u64 = 4 << 20;

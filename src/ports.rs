@@ -10,10 +10,10 @@ use std::time::Duration;
 pub use tanist_core::control::event::PeerMessage;
 use tanist_core::control::event::{NodeRole, ReadBackResult};
 pub use tanist_core::kafka::Applied;
-use tanist_model::ids::{BrokerId, NodeId, RaftIndex, Term};
-use tanist_model::observation::{Observation, ProbeRequest};
-use tanist_model::plan::Step;
-use tanist_model::review::{Review, ReviewBrief};
+use tanist_model::basics::ids::{BrokerId, NodeId, RaftIndex, Term};
+use tanist_model::failover::observation::{Observation, ProbeRequest};
+use tanist_model::failover::plan::Step;
+use tanist_model::failover::review::{Review, ReviewBrief};
 
 /// Reads from Kafka and never changes anything.
 ///

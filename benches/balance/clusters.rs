@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tanist_core::decide::balance::{BalanceInput, BrokerCapacity, PlacedPartition};
-use tanist_model::ids::{BrokerId, PartitionId, Rack, TopicId};
+use tanist_model::basics::ids::{BrokerId, PartitionId, Rack, TopicId};
 
 pub(crate) struct ClusterSpec {
     pub(crate) brokers: u64,

@@ -7,7 +7,7 @@ use tanist_core::decide::balance::{
     Balance, BalanceInput, BalanceLimits, GoalProgress, PlacedPartition, ReplicaMove,
     balance_leaders,
 };
-use tanist_model::ids::{BrokerId, Rack, TopicId};
+use tanist_model::basics::ids::{BrokerId, Rack, TopicId};
 
 use super::clusters::Numbers;
 

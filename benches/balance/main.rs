@@ -22,7 +22,8 @@ use tanist_core::decide::balance::{
 };
 use tanist_core::decide::change::{PlannedWork, advise, plan_change};
 use tanist_core::decide::policy::Policy;
-use tanist_model::change::{BalanceGoal, ChangeRefusal, ChangeRequest};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::{BalanceGoal, ChangeRequest};
 
 use self::clusters::{ClusterSpec, Layout, Traffic, generate};
 use self::readings::readings;

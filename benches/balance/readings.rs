@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use tanist_core::decide::balance::{BalanceInput, BrokerCapacity};
 use tanist_core::decide::readings::Readings;
-use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId};
-use tanist_model::observation::{Fact, LogDirsReading, Observation, TopologyReading};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{Fact, LogDirsReading, Observation, TopologyReading};
+use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 const SECOND: Timestamp = Timestamp(1_000_000);
 

@@ -22,19 +22,19 @@ use tanist_core::decide::assemble::{SnapshotInputs, assemble};
 use tanist_core::decide::evaluate::evaluate;
 use tanist_core::decide::policy::Policy;
 use tanist_core::decide::tracker::BrokerTracker;
-use tanist_model::ids::{
+use tanist_model::basics::ids::{
     BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, NodeId, Offset, PartitionId,
     TopicId,
 };
-use tanist_model::observation::{
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::observation::{
     BrokerObservation, Fact, LogEnd, MetadataLag, MetadataLagState, Observation, OffsetsReading,
     QuorumReading, Reachability, Report, TopologyReading,
 };
-use tanist_model::record::Inaction;
-use tanist_model::ruling::GuardRuling;
-use tanist_model::snapshot::{ActiveConstraints, Snapshot};
-use tanist_model::time::{LogTime, Timestamp};
-use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::failover::ruling::GuardRuling;
+use tanist_model::failover::snapshot::{ActiveConstraints, Snapshot};
+use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 const BROKERS: i32 = 9;
 const NOW: Timestamp = Timestamp(60_000_000);
@@ -195,7 +195,7 @@ fn report(count: i32, dead: Option<i32>) -> Report {
             lagged_since_unreachable: false,
             caught_up_records: 0,
         },
-        client_traffic: tanist_model::observation::ClientTraffic::Unknown,
+        client_traffic: tanist_model::failover::observation::ClientTraffic::Unknown,
         new_connection_error: None,
         long_pauses: 0,
         slow_answers: None,

@@ -10,11 +10,13 @@ use anyhow::{Context as _, anyhow, ensure};
 use tanist_core::decide::change::{PlannedWork, plan_change};
 use tanist_core::decide::policy::Policy;
 use tanist_core::decide::readings::Readings;
-use tanist_model::change::ChangeRequest;
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset};
 use tanist_model::change::recovery::{RecoveryScope, SurvivingCopy};
-use tanist_model::ids::{BrokerId, LeaderEpoch, Offset};
-use tanist_model::observation::{CopiesReading, CopyAnswer, Fact, Observation, TopologyReading};
-use tanist_model::topology::{BrokerState, Topology};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::observation::{
+    CopiesReading, CopyAnswer, Fact, Observation, TopologyReading,
+};
+use tanist_model::kafka::topology::{BrokerState, Topology};
 
 use super::table::{RUNS, replace_table};
 use super::{NOW, ReplicaLayout, cpu_time, topology};

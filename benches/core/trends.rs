@@ -3,10 +3,10 @@
 use std::hint::black_box;
 
 use tanist_core::monitor::trends::Trends;
-use tanist_model::ids::TopicId;
-use tanist_model::operator::group::{GroupState, GroupView, Progress};
-use tanist_model::operator::replication::Lag;
-use tanist_model::operator::trend::{POINTS, STEP_MS};
+use tanist_model::answer::group::{GroupState, GroupView, Progress};
+use tanist_model::answer::replication::Lag;
+use tanist_model::answer::trend::{POINTS, STEP_MS};
+use tanist_model::basics::ids::TopicId;
 
 use super::table::replace_table;
 use super::what_if::memory_mb;

@@ -13,13 +13,14 @@ use tanist_core::decide::partition_health::FreshFailures;
 use tanist_core::decide::policy::{Mode, Policy};
 use tanist_core::decide::tracker::BrokerTracker;
 use tanist_core::decide::what_if::{ClusterSnapshot, answer};
-use tanist_model::ids::{BrokerId, Offset, Rack};
-use tanist_model::observation::{
+use tanist_model::answer::dry_run::ActionSummary;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::ids::{BrokerId, Offset, Rack};
+use tanist_model::failover::observation::{
     Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading,
 };
-use tanist_model::operator::OperatorResponse;
-use tanist_model::operator::dry_run::{ActionSummary, WhatIf};
-use tanist_model::topology::{BrokerState, Registration, Topology};
+use tanist_model::kafka::topology::{BrokerState, Registration, Topology};
+use tanist_model::operator::dry_run::WhatIf;
 
 use super::table::replace_table;
 use super::{NOW, ReplicaLayout, cpu_time, report, snapshot, topology, tracker};

@@ -27,15 +27,14 @@ use std::time::Duration;
 use tanist_core::control::event::OperationId;
 use tanist_core::control::state::State;
 use tanist_core::decide::policy::{Mode, Policy};
-use tanist_model::chain::ChainHead;
-use tanist_model::change::ChangeId;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{
-    BrokerId, Digest, IncidentId, NodeId, PartitionId, Person, RecordIndex, Term,
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{
+    BrokerId, ChangeId, Digest, IncidentId, NodeId, PartitionId, Person, RecordIndex, Term,
 };
-use tanist_model::plan::{Plan, PlanDigest};
-use tanist_model::review;
-use tanist_model::time::{LogTime, Timestamp};
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::plan::{Plan, PlanDigest};
+use tanist_model::failover::review;
 
 use super::consumers::Consumers;
 use super::inbox::Inbox;

@@ -8,13 +8,15 @@ use std::time::Duration;
 use crate::checks::{AFTEREFFECTS_MAX, BrokerFault, FaultHistory};
 use crate::kafka::fault::{AffectedListeners, FaultKind, Listener};
 use crate::outage_meter::{OutageMeter, Refusal, Refusals};
-use tanist_model::checkup::Outage;
-use tanist_model::cost::{Cost, CostMeter, DEFINITE_PARTITIONS_MAX, WriteStop};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
-use tanist_model::observation::LOG_END_INTERVAL;
-use tanist_model::record::{Body, DecidedAction, Inaction, Record};
-use tanist_model::ruling::Objection;
-use tanist_model::time::Timestamp;
+use tanist_model::audit::cost::{Cost, CostMeter, DEFINITE_PARTITIONS_MAX};
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::write_outage::WriteStop;
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::decision::{DecidedAction, Inaction};
+use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::outlook::Outage;
+use tanist_model::failover::ruling::Objection;
 
 /// Smaller errors are not clear. A follower can wait a second before it fetches from a new leader,
 /// and Kafka's sessions begin with a heartbeat, every 2 s. Tanist reads log ends only every 5 s,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
 
 /// Wall-clock time at the start: 2026-01-01 00:00 UTC. Milliseconds since 1970.
 pub(crate) const WALL_START_MS: u64 = 1_767_225_600_000;

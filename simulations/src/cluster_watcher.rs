@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tanist_model::ids::{BrokerId, Offset, PartitionId};
-use tanist_model::topology::BrokerState;
+use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
+use tanist_model::kafka::topology::BrokerState;
 
 use super::kafka::Kafka;
 

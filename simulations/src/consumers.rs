@@ -23,8 +23,8 @@ use super::kafka::spec::{ClusterSpec, WriteRate};
 use super::kafka::truth::UncleanElection;
 use super::sim_rng::SimRng;
 use consumed_log::{ConsumedLog, RecordLoss};
-use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
 
 const CONSUMERS_MAX: usize = 4;
 

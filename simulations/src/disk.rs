@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use tanist_core::consensus::{Persist, PersistToken, RecoveredState};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
 
 use super::sim_rng::SimRng;
 

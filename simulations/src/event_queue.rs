@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
 
 #[derive(Debug)]
 pub(crate) struct EventQueue<T> {

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tanist_model::ids::NodeId;
-use tanist_model::notification::{AlertLevel, Notification};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::operator::notification::Notification;
+use tanist_model::settings::alert_level::AlertLevel;
 
 /// What people learn about an alert.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -50,10 +50,10 @@ use state::{
     Broker, BrokerRegistration, Catalogue, Connection, Controller, IncarnationId, LeaderState,
     NetworkPath, Partition, PartitionIndex, PathState, ProcessState, Replica, Socket,
 };
-use tanist_model::change::SettingOwner;
-use tanist_model::ids::{BrokerId, ControllerId, PartitionId};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::basics::ids::{BrokerId, ControllerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::plan::SettingOwner;
+use tanist_model::kafka::topology::Topology;
 use truth::Truth;
 
 /// A simulated cluster: brokers, controllers, their disks and the network paths to them.

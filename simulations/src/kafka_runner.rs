@@ -24,18 +24,16 @@ use super::network::{Answered, Call, SimulatedNetwork};
 use super::process_io::{CheckEvent, ProcessContext, ProcessInput};
 use tanist_core::control::event::{Event, NodeRole, OperationId, StepResult};
 use tanist_core::decide::policy::PLAN_VALID_FOR;
-use tanist_core::kafka::Applied;
 use tanist_core::kafka::timing::PollIntervals;
 use tanist_core::kafka::{
-    CallError, Cause, Client, ElectionKind, Network, Purpose, Reply, Request, StepSender,
+    Applied, CallError, Cause, Client, ElectionKind, Network, Purpose, Reply, Request, StepSender,
 };
-use tanist_model::fast_failover::KafkaRelease;
-use tanist_model::ids::{BrokerId, Listener, Term};
-use tanist_model::plan::{Action, Step};
-use tanist_model::record::StepStatus;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::PartitionSet;
-use tanist_model::topology::{Partition, Topic, Topology};
+use tanist_model::basics::ids::{BrokerId, Listener, Term};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::fast_failover::KafkaRelease;
+use tanist_model::failover::outcome::StepStatus;
+use tanist_model::failover::plan::{Action, Step};
+use tanist_model::kafka::topology::{Partition, PartitionSet, Topic, Topology};
 
 /// The tasks of steps have the IDs of their operations. All others begin here.
 const FIRST_PROBE_TASK: u64 = 1 << 62;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tanist_model::ids::NodeId;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::basics::time::Timestamp;
 
 use super::sim_rng::SimRng;
 

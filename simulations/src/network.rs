@@ -15,12 +15,12 @@ use super::kafka::protocol::{Answer, ClusterRequest, Quorum};
 use tanist_core::kafka::{
     CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request, TopicSettings,
 };
-use tanist_model::fast_failover::KafkaRelease;
-use tanist_model::ids::{BrokerId, ControllerId, Term};
-use tanist_model::observation::{
+use tanist_model::basics::ids::{BrokerId, ControllerId, Term};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::fast_failover::KafkaRelease;
+use tanist_model::failover::observation::{
     BrokerSettings, Fact, LogDirState, LogDirsReading, OffsetsReading, ProbeError, QuorumReading,
 };
-use tanist_model::time::Timestamp;
 
 /// An answer with its throttle time. A connection that has opened counts as an answer to a ping.
 pub(crate) type Answered = Result<(Answer, Option<Duration>), CallError>;

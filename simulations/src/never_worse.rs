@@ -11,7 +11,7 @@ use crate::checks::BrokerFault;
 use crate::kafka::Kafka;
 use crate::kafka::fault::FaultKind;
 use crate::outage_meter::{PartitionHistory, PartitionService};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
 
 /// A partition may refuse writes for this long after each new leader epoch. A follower that asks
 /// its leader too early waits for this long (`replica.fetch.backoff.ms`). While brokers apply

@@ -12,8 +12,8 @@ use tanist_core::control::state::State;
 use tanist_core::control::{Controller, ControllerOptions, LlmReview};
 use tanist_core::decide::policy::Policy;
 use tanist_core::monitor::{Monitor, SharedMonitor};
-use tanist_model::ids::{BrokerId, Listener, NodeId};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, Listener, NodeId};
+use tanist_model::basics::time::Timestamp;
 
 use super::clock::Clock;
 use super::disk::{Disk, SyncDurability};

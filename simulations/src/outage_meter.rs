@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
+use tanist_model::basics::time::Timestamp;
 
 use super::kafka::Kafka;
 use super::kafka::truth::WriteOutage;
@@ -328,7 +328,7 @@ mod tests {
         ThrottledReplicas,
     };
     use crate::kafka::spec::{ClusterSpec, Version, WriteRate};
-    use tanist_model::ids::TopicId;
+    use tanist_model::basics::ids::TopicId;
 
     fn set(numbers: &[i32]) -> BTreeSet<PartitionId> {
         numbers

@@ -15,9 +15,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tanist_core::decide::policy::Mode;
-use tanist_model::ids::NodeId;
-use tanist_model::record::{Body, DecidedAction, OutcomeStatus};
-use tanist_model::time::Timestamp;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::decision::DecidedAction;
+use tanist_model::failover::outcome::OutcomeStatus;
 
 use super::checks::{DetectionStats, Violation};
 use super::injected_bug::InjectedBug;

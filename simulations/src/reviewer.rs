@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use tanist_core::decide::review::{evaluate_reply, skipped_review};
-use tanist_model::ids::{IncidentId, NodeId};
-use tanist_model::plan::PlanDigest;
-use tanist_model::review::{NoReview, Review, ReviewBrief, ReviewVerdict};
+use tanist_model::basics::ids::{IncidentId, NodeId};
+use tanist_model::failover::plan::PlanDigest;
+use tanist_model::failover::review::{NoReview, Review, ReviewBrief, ReviewVerdict};
 
 use super::sim_rng::SimRng;
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use crate::checks::Violation;
 use crate::trace_hash::TraceHash;
 use crate::world::Statistics;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
 
 pub use command::{ChangeAction, Command, Expectation, ExternalChange, NodeAction, OperatorAction};
 pub use comparison::{Comparison, RecordedRun};

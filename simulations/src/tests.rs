@@ -9,10 +9,13 @@ use super::kafka::protocol::Acks;
 use super::kafka::spec::{ClusterSpec, Version, WriteRate};
 use super::world::{Statistics, TimelineEvent, World, WorldSetup};
 use tanist_core::decide::policy::{Mode, Policy};
-use tanist_model::ids::{BrokerId, NodeId};
-use tanist_model::operator::restart_check::{Interruption, RestartCheck};
-use tanist_model::operator::{OperatorResponse, RequestBody};
-use tanist_model::record::{Body, OutcomeStatus};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{BrokerId, NodeId};
+use tanist_model::change::restart::Interruption;
+use tanist_model::failover::outcome::OutcomeStatus;
+use tanist_model::operator::query::RestartCheck;
+use tanist_model::operator::request::RequestBody;
 
 fn world(seed: u64) -> World {
     let kafka = ClusterSpec::usual(Version::V4_3, 4).with_topic("orders", 6, 3);

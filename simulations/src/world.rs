@@ -16,11 +16,11 @@ use crate::never_worse::Experience;
 use tanist_core::control::Now;
 use tanist_core::decide::policy::{Mode, Policy};
 use tanist_core::monitor::SharedMonitor;
-use tanist_model::ids::{BrokerId, NodeId, PartitionId, RecordIndex, Term};
-use tanist_model::notification::AlertLevel;
-use tanist_model::operator::OperatorResponse;
-use tanist_model::record::Record;
-use tanist_model::time::Timestamp;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::record::Record;
+use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId, RecordIndex, Term};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::settings::alert_level::AlertLevel;
 
 use super::checks::{Checks, DetectionStats, FaultHistory, Scene, Violation};
 use super::clock::WALL_START_MS;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use nix::time::{ClockId, clock_gettime};
 
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
 
 /// The monotonic clock that goes on while the machine sleeps. On macOS, the ordinary one does.
 #[cfg(target_os = "linux")]

@@ -10,10 +10,10 @@ use tokio::process::Command;
 
 use crate::ports::{Actuator, Applied};
 use tanist_core::kafka::{ApplyError, ReadBackResult};
-use tanist_model::ids::{BrokerId, Term};
-use tanist_model::plan::{Action, Step};
-use tanist_model::record::{StepRefusal, StepStatus};
-use tanist_model::topology::PartitionSet;
+use tanist_model::basics::ids::{BrokerId, Term};
+use tanist_model::failover::outcome::{StepRefusal, StepStatus};
+use tanist_model::failover::plan::{Action, Step};
+use tanist_model::kafka::topology::PartitionSet;
 
 /// The host of a hung broker often hangs too, and `ssh` would wait for it for minutes.
 const TIME_LIMIT: Duration = Duration::from_secs(20);

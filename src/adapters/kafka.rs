@@ -25,10 +25,9 @@ use self::wire::{Endpoint, Options};
 use crate::ports::{Actuator, Probe};
 use tanist_core::kafka::timing::PollIntervals;
 use tanist_core::kafka::{Applied, Client, Network, ReadBackResult, StepSender};
-use tanist_model::ids::{BrokerId, ClusterId, Listener, Term};
-use tanist_model::observation::{Observation, ProbeRequest};
-use tanist_model::plan::Step;
-use tanist_model::trio::NodeRole;
+use tanist_model::basics::ids::{BrokerId, ClusterId, Listener, NodeRole, Term};
+use tanist_model::failover::observation::{Observation, ProbeRequest};
+use tanist_model::failover::plan::Step;
 
 /// Limits the queue of observations. A large cluster fills it in some seconds.
 const OBSERVATIONS_MAX: usize = 1_024;

@@ -20,9 +20,8 @@ use crate::ports::{Ledger, LedgerEvent, PeerMessage};
 use tanist_core::consensus::{
     Members, Peer, PeerOptions, PeerStatus, RaftRole, StartError, name_of,
 };
-use tanist_model::chain::ChainHead;
-use tanist_model::ids::{NodeId, RaftIndex};
-use tanist_model::trio::NodeRole;
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{NodeId, NodeRole, RaftIndex};
 
 /// The name under which the Raft store keeps the [`Checkpoint`].
 pub(crate) const CHECKPOINT_NOTE: &str = "audit-checkpoint";
@@ -312,7 +311,7 @@ mod tests {
     use crate::adapters::store::redb_log::StoreOwner;
     use tanist_core::consensus::RecoveredState;
     use tanist_core::consensus::wire::{MessageKind, RaftPeerMessage};
-    use tanist_model::ids::ClusterId;
+    use tanist_model::basics::ids::ClusterId;
 
     #[tokio::test]
     async fn faulted_store_stops_and_refuses_to_start_again() {

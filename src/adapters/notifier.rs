@@ -27,10 +27,10 @@ use self::receiver_task::ReceiverTask;
 use self::silences::keep_silences;
 use super::clock;
 pub use http::DeliveryError;
-use tanist_model::ids::NodeId;
-use tanist_model::maintenance::Maintenances;
-use tanist_model::notification::Notification;
-use tanist_model::sent_alert::{Delivery, SentAlert, SentAlerts};
+use tanist_model::basics::ids::NodeId;
+use tanist_model::failover::maintenance::Maintenances;
+use tanist_model::operator::notification::Notification;
+use tanist_model::operator::sent_alert::{Delivery, SentAlert, SentAlerts};
 
 /// Where alerts go, and how the messages name this node and its cluster.
 #[derive(Debug, Clone)]

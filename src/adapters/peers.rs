@@ -30,7 +30,7 @@ pub use self::outbox::SendOutcome;
 pub use self::tls::TlsFiles;
 use crate::adapters::renewed::Renewed;
 use tanist_core::consensus::{Admission, NotAdmitted, Standing, TrioId, wire};
-use tanist_model::ids::{NodeId, RaftIndex};
+use tanist_model::basics::ids::{NodeId, RaftIndex};
 
 /// Who this node is, where it listens, and which nodes it accepts.
 #[derive(Debug, Clone)]

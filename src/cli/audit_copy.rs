@@ -11,9 +11,9 @@ use crate::adapters::store::audit::{export_folder, verify_folder};
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputFormat;
 use crate::node::data_dir::TemporaryFolder;
-use tanist_model::chain::ChainHead;
-use tanist_model::chain::export::{ExportCheck, read_lines, verify_export};
-use tanist_model::ids::RecordIndex;
+use tanist_model::audit::export::{ExportCheck, read_lines, verify_export};
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::RecordIndex;
 use tanist_text::render;
 
 const WITHOUT_HEAD: &str = "To notice a rewritten log or missing records at its end, add --head \

@@ -22,13 +22,14 @@ use crate::node::data_dir::TemporaryFolder;
 use crate::node::node_clock::NodeClock;
 use crate::node::services::history::new_record;
 use crate::node::{AUDIT_QUERY_TIMEOUT, stop_signal};
-use tanist_model::canonical_json::from_canonical_bytes;
-use tanist_model::chain::ChainHead;
-use tanist_model::chain::export::{ExportCheck, from_line, gap_from_line, verify_export};
-use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
-use tanist_model::ids::{ClusterId, NodeId, Term};
-use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
-use tanist_model::record::Record;
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::audit::export::{ExportCheck, from_line, gap_from_line, verify_export};
+use tanist_model::audit::record::Record;
+use tanist_model::basics::canonical_json::from_canonical_bytes;
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{ClusterId, NodeId, Term};
+use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
+use tanist_model::operator::request::RequestBody;
 
 pub(super) async fn ask(
     query: Query,

@@ -19,10 +19,12 @@ use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent as _;
 use tanist_core::control::state::State;
-use tanist_model::chain::export::{ExportCheck, verify_export};
-use tanist_model::chain::sha256;
-use tanist_model::ids::{ClusterId, RecordIndex};
-use tanist_model::operator::{MissingRecords, OperatorResponse, RequestBody};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::verification::MissingRecords;
+use tanist_model::audit::export::{ExportCheck, verify_export};
+use tanist_model::basics::chain::sha256;
+use tanist_model::basics::ids::{ClusterId, RecordIndex};
+use tanist_model::operator::request::RequestBody;
 use tanist_text::render;
 
 /// Writes a backup into a new file, and checks it. Leaves no file behind after an error.
@@ -150,9 +152,9 @@ pub(super) fn record_lines(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::chain::export::{ExportHeader, to_line};
-    use tanist_model::chain::gap::{AuditGap, AuditGapReason};
-    use tanist_model::chain::{ChainHead, ChainedRecord};
+    use tanist_model::audit::export::{ExportHeader, to_line};
+    use tanist_model::audit::gap::{AuditGap, AuditGapReason};
+    use tanist_model::basics::chain::{ChainHead, ChainedRecord};
 
     #[test]
     fn changed_or_shortened_backup_is_refused() {

@@ -6,8 +6,9 @@ use crate::command_language::conversation::{ChangeStart, Conversation, SHOW_SOUR
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputStyle;
 use crate::command_language::respondent::Respondent;
+use tanist_model::basics::input::Reason;
 use tanist_model::operator::chat::{Focus, Sentence};
-use tanist_model::operator::{Reason, RequestBody};
+use tanist_model::operator::request::RequestBody;
 
 const WELCOME: &str = "\
 Ask a question, or say what to change. To choose from a list, type its number. `quit` ends the chat.
@@ -91,10 +92,10 @@ mod tests {
     use crate::command_language::address::AskError;
     use crate::command_language::conversation::CALLS_MAX;
     use crate::command_language::output::OutputFormat;
-    use tanist_model::change::ChangeCommand;
-    use tanist_model::operator::OperatorResponse;
+    use tanist_model::answer::response::OperatorResponse;
+    use tanist_model::change::request::ChangeCommand;
+    use tanist_model::failover::review::NoReview;
     use tanist_model::operator::chat::{ChatMessage, Interpretation, Meaning, ModelTurn, ToolCall};
-    use tanist_model::review::NoReview;
     use tanist_text::render::Style;
 
     /// A node whose language model says what a test has written down.

@@ -12,8 +12,9 @@ use crate::command_language::address::{ApiAddress, AskError, TlsError, TlsFiles,
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::respondent::{Respondent, request_id};
 use crate::server::command_line::{self, Envelope};
-use tanist_model::ids::RequestId;
-use tanist_model::operator::{OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal};
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::basics::ids::RequestId;
+use tanist_model::operator::request::{OPERATOR_VERSION, RequestBody};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much longer than the trio the client waits. The server waits 3 s longer, and its answer

@@ -11,10 +11,14 @@ use super::client::ApiEndpoint;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent as _;
-use tanist_model::change::{ChangeCommand, ChangeStatus, ChangeSummary, ChangeView, ChangeWait};
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::view::{Mode, StatusView};
-use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::answer::change::{ChangeSummary, ChangeView, ChangeWait};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::StatusView;
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::mode::Mode;
 use tanist_text::render;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

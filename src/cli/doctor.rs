@@ -22,12 +22,12 @@ use crate::node::data_dir::read_cluster_id;
 use crate::node::kafka_access::{KafkaAccess, principal};
 use crate::node::language_model::language_model;
 use tanist_core::decide::tanist_settings::with_changed_settings;
-use tanist_model::acl::{AclResource, ResourceType};
-use tanist_model::checkup::{Checkup, CheckupSettings, ModeSource};
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::OperatorResponse;
-use tanist_model::operator::view::StatusView;
-use tanist_model::timeouts::{self, BrokerTimeout};
+use tanist_model::answer::checkup::{Checkup, CheckupSettings, ModeSource};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::kafka::acl::{AclResource, ResourceType};
+use tanist_model::kafka::timeouts::{self, BrokerTimeout};
 use tanist_text::render;
 
 /// Prints the commands that grant the rights that these settings need, if they take no rights from

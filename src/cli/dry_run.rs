@@ -13,9 +13,11 @@ use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent as _;
 use tanist_core::decide::what_if::{self, ClusterSnapshot};
+use tanist_model::answer::response::OperatorResponse;
 use tanist_model::operator::dry_run::WhatIf;
-use tanist_model::operator::{OperatorResponse, RequestBody};
-use tanist_text::render::{self, formatting::shell_word};
+use tanist_model::operator::request::RequestBody;
+use tanist_text::render;
+use tanist_text::render::formatting::shell_word;
 
 pub(super) fn what_if_in(file: &Path, question: &WhatIf) -> anyhow::Result<OperatorResponse> {
     let content = fs::read(file)

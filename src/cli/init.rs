@@ -13,7 +13,7 @@ use crate::node;
 use crate::node::data_dir::{CLUSTER_FILE, raft_dir};
 use crate::node::kafka_access::{KafkaAccess, query_cluster_id};
 use tanist_core::consensus::{Admission, Members, RecoveredState, raft_id};
-use tanist_model::ids::ClusterId;
+use tanist_model::basics::ids::ClusterId;
 use tanist_text::render;
 
 /// Prepares an empty node. Once it runs, it joins its trio, or founds one with two other empty

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use tanist_model::chain::export::read_lines;
+use tanist_model::audit::export::read_lines;
 
 /// An open file that can be read several times, even if its path names a pipe.
 pub(super) struct InputFile(File);

@@ -12,7 +12,8 @@ use crate::command_language::exit::ExitStatus;
 use crate::command_language::respondent::Respondent;
 use crate::server::access::Visitor;
 use crate::server::mcp::{AssistantServer, AssistedNode};
-use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::operator::request::RequestBody;
 
 /// Serves until the assistant closes the connection.
 pub(super) async fn serve(node: ApiEndpoint) -> anyhow::Result<ExitStatus> {

@@ -11,7 +11,7 @@ use crate::command_language::arguments::ExistingFiles;
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::config::{self, HostPort, Settings};
 use crate::node::data_dir::TemporaryFolder;
-use tanist_model::setting::ListItem as _;
+use tanist_model::settings::definition::ListItem as _;
 
 /// How the name of the temporary folder begins.
 const FOLDER: &str = "tanist";

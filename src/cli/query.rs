@@ -20,14 +20,17 @@ use crate::command_language::people::{create_token, token_request};
 use crate::command_language::respondent::Respondent;
 use crate::command_language::terminal;
 use tanist_core::decide::change::write_reassignment;
-use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeStatus};
-use tanist_model::ids::RecordIndex;
-use tanist_model::operator::MissingRecords;
-use tanist_model::operator::audit::AuditSearch;
-use tanist_model::operator::replication::{PartitionPage, PartitionQuery, PartitionView};
-use tanist_model::operator::restart_check::{RestartCheck, RestartObjection};
-use tanist_model::operator::{OperatorResponse, RequestBody};
-use tanist_model::topology::Topology;
+use tanist_model::answer::replication::PartitionView;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::restart_check::RestartObjection;
+use tanist_model::answer::verification::MissingRecords;
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::ids::RecordIndex;
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::kafka::topology::Topology;
+use tanist_model::operator::audit_search::AuditSearch;
+use tanist_model::operator::query::{PartitionPage, PartitionQuery, RestartCheck};
+use tanist_model::operator::request::RequestBody;
 use tanist_text::render;
 use tanist_text::render::audit_list::{CSV_HEADER, csv_missing_rows, csv_page, unreadable_text};
 
@@ -350,24 +353,22 @@ mod tests {
     use super::*;
     use crate::command_language::address::ApiAddress;
     use crate::server::socket::tests::serve_in;
-    use tanist_model::chain::ChainHead;
-    use tanist_model::chain::gap::{AuditGap, AuditGapReason};
-    use tanist_model::change::advice::{Advice, AdviceView, Goal, Problem, Remedy};
-    use tanist_model::change::{
-        BalanceGoal, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeSummary,
-        ChangeView, ChangeWait,
-    };
-    use tanist_model::demotion::DemotionEnd;
-    use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-    use tanist_model::operator::OperatorRequest;
-    use tanist_model::operator::RequestRefusal;
-    use tanist_model::operator::replication::{
-        PartitionCounts, PartitionFilter, PartitionProblem, PartitionsView,
-    };
-    use tanist_model::operator::restart_check::{Interruption, RestartCheckView};
-    use tanist_model::operator::view::BrokerView;
-    use tanist_model::operator::view::StatusView;
-    use tanist_model::plan::Risk;
+    use tanist_model::answer::advice::{Advice, AdviceView, Goal, Problem, Remedy};
+    use tanist_model::answer::change::{ChangeSummary, ChangeView, ChangeWait};
+    use tanist_model::answer::replication::{PartitionCounts, PartitionsView};
+    use tanist_model::answer::response::RequestRefusal;
+    use tanist_model::answer::restart_check::RestartCheckView;
+    use tanist_model::answer::status::{BrokerView, StatusView};
+    use tanist_model::audit::gap::{AuditGap, AuditGapReason};
+    use tanist_model::basics::chain::ChainHead;
+    use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+    use tanist_model::change::demotion::DemotionEnd;
+    use tanist_model::change::plan::{ChangePlan, ChangePreview, Risk};
+    use tanist_model::change::refusal::ChangeRefusal;
+    use tanist_model::change::request::{BalanceGoal, ChangeRequest};
+    use tanist_model::change::restart::Interruption;
+    use tanist_model::operator::query::{PartitionFilter, PartitionProblem};
+    use tanist_model::operator::request::OperatorRequest;
     use tanist_text::chat::{Context, Names, understand};
     use tanist_text::render::Style;
 

@@ -29,10 +29,10 @@ use tanist_core::consensus::{
     HardState, LogPosition, RecoveredState, SnapshotData, TrioId, raft_id,
 };
 use tanist_core::control::state::{State, UnappliedEntry};
-use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::chain::ChainHead;
-use tanist_model::ids::{ClusterId, Person};
-use tanist_model::record::{Body, RECORD_VERSION, Record};
+use tanist_model::audit::record::{Body, RECORD_VERSION, Record};
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{ClusterId, Person};
 
 /// Prepares the first node of a new trio from a backup, or without one from the node's own data.
 pub(super) async fn run(
@@ -245,8 +245,7 @@ fn person() -> Person {
 mod tests {
     use super::*;
     use tanist_core::consensus::{LogEntry, Members, NotAdmitted};
-    use tanist_model::ids::Term;
-    use tanist_model::ids::{NodeId, RaftIndex};
+    use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
     #[tokio::test]
     async fn recovery_keeps_old_entries_and_the_checkpoint() {

@@ -18,12 +18,13 @@ use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::{Respondent as _, request_id};
 use crate::command_language::restart::{CallArguments, RestartCall, Start};
-use tanist_model::ids::RequestId;
-use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
-use tanist_model::restart::{
-    KafkaProcess, Restart, RestartCommand, RestartNext, RestartPhase, RestartRefusal,
-    RestartStatus, RestartStep, RestartStop, RestartView,
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::answer::restart::{RestartNext, RestartRefusal, RestartView};
+use tanist_model::basics::ids::RequestId;
+use tanist_model::change::restart::{
+    KafkaProcess, Restart, RestartCommand, RestartPhase, RestartStatus, RestartStep, RestartStop,
 };
+use tanist_model::operator::request::RequestBody;
 use tanist_text::Text;
 use tanist_text::render::{self, Style};
 
@@ -362,8 +363,8 @@ mod tests {
     use super::*;
     use crate::command_language::address::ApiAddress;
     use crate::server::socket::tests::serve_in;
-    use tanist_model::ids::BrokerId;
-    use tanist_model::operator::OperatorRequest;
+    use tanist_model::basics::ids::BrokerId;
+    use tanist_model::operator::request::OperatorRequest;
 
     const B1: KafkaProcess = KafkaProcess::Broker(BrokerId(1));
 

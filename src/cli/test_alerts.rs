@@ -4,8 +4,8 @@ use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::config::Settings;
 use crate::node::services::alerts::test;
-use tanist_model::notification::AlertLevel;
-use tanist_model::operator::OperatorResponse;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::settings::alert_level::AlertLevel;
 
 /// Carries out `tanist alerts test`, which needs no running node.
 pub(super) async fn run_test(

@@ -18,17 +18,17 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 
-use tanist_model::change::{ChangeCommand, ChangeRequest};
-use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::notification::AlertLevel;
-use tanist_model::operator::capacity::Traffic;
-use tanist_model::operator::event::{EventFilter, PastPartition};
-use tanist_model::operator::group::GroupQuery;
-use tanist_model::operator::moment::Moment;
+use tanist_model::basics::ids::{BrokerId, IncidentId};
+use tanist_model::basics::input::{Reason, TopicName};
+use tanist_model::basics::moment::Moment;
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::change::restart::Interruption;
+use tanist_model::operator::query::{
+    EventFilter, GroupQuery, PartitionPage, PartitionQuery, PastPartition, RestartCheck, Traffic,
+};
 use tanist_model::operator::question::{Detail, NamedPartition, WhyQuestion};
-use tanist_model::operator::replication::{PartitionPage, PartitionQuery};
-use tanist_model::operator::restart_check::{Interruption, RestartCheck};
-use tanist_model::operator::{Reason, RequestBody, TopicName};
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::actions::LISTED_PARTITIONS;
 
 use super::address::{ApiAddress, TlsFiles};
@@ -660,12 +660,11 @@ pub(super) fn read_words<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::change::ChangeId;
-    use tanist_model::ids::RecordIndex;
-    use tanist_model::operator::DigestPrefix;
-    use tanist_model::operator::audit::AuditSearch;
+    use tanist_model::basics::ids::{ChangeId, RecordIndex};
+    use tanist_model::basics::input::DigestPrefix;
+    use tanist_model::operator::audit_search::AuditSearch;
     use tanist_model::operator::dry_run::WhatIf;
-    use tanist_model::operator::replication::{PartitionFilter, PartitionProblem};
+    use tanist_model::operator::query::{PartitionFilter, PartitionProblem};
 
     #[test]
     fn arguments_are_valid_for_clap() {
@@ -1028,8 +1027,8 @@ mod tests {
         use tanist_text::actions as offer;
         let broker = BrokerId(2);
         let incident = IncidentId(17);
-        let plan = tanist_model::ids::Digest([7; 32]);
-        let change = tanist_model::change::ChangeId(incident);
+        let plan = tanist_model::basics::ids::Digest([7; 32]);
+        let change = tanist_model::basics::ids::ChangeId(incident);
         let changes = [
             "replicas orders 3",
             "partitions orders --by 2",

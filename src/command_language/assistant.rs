@@ -7,8 +7,9 @@ use rmcp::model::Tool;
 use serde_json::{Value, json};
 
 use super::respondent::Respondent;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::input::Reason;
 use tanist_model::operator::chat::ToolCall;
-use tanist_model::operator::{OperatorResponse, Reason};
 use tanist_text::render::{self, Style};
 use tool_names::name_tools;
 

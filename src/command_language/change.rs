@@ -8,11 +8,12 @@ use super::arguments::Query;
 use super::demotion::{DemoteArguments, PromoteArguments};
 use super::recovery::RecoverArguments;
 use tanist_core::decide::change::read_reassignment;
-use tanist_model::change::{BalanceGoal, ChangeCommand, ChangeId, ChangeRequest, PartitionCount};
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::{Reason, RequestBody, TopicName};
-use tanist_model::tanist_setting::TANIST_SETTINGS;
-use tanist_model::topic_setting::parse_bytes;
+use tanist_model::basics::ids::{BrokerId, ChangeId};
+use tanist_model::basics::input::{Reason, TopicName};
+use tanist_model::change::request::{BalanceGoal, ChangeCommand, ChangeRequest, PartitionCount};
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::changeable::TANIST_SETTINGS;
+use tanist_model::settings::topic::parse_bytes;
 
 #[derive(Debug, Args)]
 pub(super) struct ChangeArguments {

@@ -12,12 +12,14 @@ use super::assistant::use_tool;
 use super::demotion::incident_to_undo;
 use super::output::{OutputFormat, OutputStyle};
 use super::respondent::Respondent;
-use tanist_model::change::advice::Remedy;
-use tanist_model::change::{ChangeCommand, ChangeRequest};
-use tanist_model::ids::BrokerId;
+use tanist_model::answer::advice::Remedy;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::input::Reason;
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::failover::review::NoReview;
 use tanist_model::operator::chat::{ChatMessage, Focus, Interpretation, Meaning, ModelTurn};
-use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
-use tanist_model::review::NoReview;
+use tanist_model::operator::request::RequestBody;
 use tanist_text::actions;
 use tanist_text::render::{duration, escape, model_turn, other_commands};
 
@@ -429,7 +431,7 @@ fn promoted_broker(request: &RequestBody) -> Option<BrokerId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::ids::Rack;
+    use tanist_model::basics::ids::Rack;
     use tanist_text::chat::{Context, Names, known_sentences, understand};
 
     #[test]

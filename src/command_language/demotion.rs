@@ -8,12 +8,13 @@ use jiff::tz::TimeZone;
 
 use super::address::AskError;
 use super::respondent::Respondent;
-use tanist_model::change::ChangeRequest;
-use tanist_model::demotion::DemotionEnd;
-use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::maintenance::MAINTENANCE_MAX;
-use tanist_model::operator::{OperatorResponse, RequestBody};
-use tanist_model::time::truncate_to_ms;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::ids::{BrokerId, IncidentId};
+use tanist_model::basics::time::truncate_to_ms;
+use tanist_model::change::demotion::DemotionEnd;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::maintenance::MAINTENANCE_MAX;
+use tanist_model::operator::request::RequestBody;
 
 #[derive(Debug, Args)]
 pub(super) struct DemoteArguments {

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::arguments::{ClusterArguments, Command, Query, RecordSource, Target};
-use tanist_model::checkup::BrokerFailure;
-use tanist_model::ids::IncidentId;
-use tanist_model::operator::RequestBody;
-use tanist_model::operator::audit::incident_or_change;
+use tanist_model::basics::ids::IncidentId;
+use tanist_model::failover::outlook::BrokerFailure;
+use tanist_model::operator::audit_search::incident_or_change;
 use tanist_model::operator::dry_run::{Replay, TriedSetting, WhatIf};
-use tanist_model::operator::risk::FailureTarget;
+use tanist_model::operator::query::FailureTarget;
+use tanist_model::operator::request::RequestBody;
 
 #[derive(Debug, Args)]
 pub(super) struct WhatIfArguments {

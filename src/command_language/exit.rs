@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 
 use super::address::AskError;
-use tanist_model::change::ChangeStatus;
+use tanist_model::answer::event::PastState;
+use tanist_model::answer::response::{AnswerFound, NotFound, OperatorResponse, RequestRefusal};
+use tanist_model::answer::status::Quorum;
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::change::restart::RestartStatus;
 use tanist_model::operator::chat::{Meaning, ModelTurn};
-use tanist_model::operator::event::PastState;
-use tanist_model::operator::view::Quorum;
-use tanist_model::operator::{AnswerFound, NotFound, OperatorResponse, RequestRefusal};
-use tanist_model::restart::RestartStatus;
 
 /// The exit code of the process. Scripts rely on these numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -198,7 +198,7 @@ impl ExitStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::ids::{Digest, NodeId, Term};
+    use tanist_model::basics::ids::{Digest, NodeId, Term};
 
     #[test]
     fn exit_status_matches_the_answer_of_the_node() {

@@ -7,9 +7,9 @@ use serde_json::json;
 
 use super::exit::ExitStatus;
 use super::terminal;
-use tanist_model::ids::Person;
-use tanist_model::operator::OperatorResponse;
-use tanist_model::operator::view::StatusView;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::ids::Person;
 use tanist_text::render::{self, Style};
 
 /// How a command prints its answers, and how much room the terminal has.

@@ -7,10 +7,12 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use sha2::{Digest as _, Sha256};
 
-use tanist_model::change::{ChangeCommand, ChangeRequest};
-use tanist_model::ids::Person;
-use tanist_model::operator::{RequestBody, UserRole};
-use tanist_model::people::{DIGEST_PREFIX, NAME_CHARS_MAX, PersonSetting, is_valid_name};
+use tanist_model::basics::ids::Person;
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::people::{
+    DIGEST_PREFIX, NAME_CHARS_MAX, PersonSetting, UserRole, is_valid_name,
+};
 
 /// Tokens begin with this, so that people and tools recognise them.
 const PREFIX: &str = "tanist_";

@@ -2,10 +2,10 @@
 
 use clap::Args;
 
-use tanist_model::change::ChangeRequest;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::input::TopicName;
 use tanist_model::change::recovery::RecoveryScope;
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::TopicName;
+use tanist_model::change::request::ChangeRequest;
 
 #[derive(Debug, Args)]
 pub(super) struct RecoverArguments {
@@ -46,8 +46,8 @@ impl From<RecoverArguments> for ChangeRequest {
 mod tests {
     use crate::command_language::arguments::read_request;
     use crate::command_language::change::parse_request;
-    use tanist_model::change::ChangeCommand;
-    use tanist_model::operator::RequestBody;
+    use tanist_model::change::request::ChangeCommand;
+    use tanist_model::operator::request::RequestBody;
 
     #[test]
     fn each_scope_is_requested_previewed_and_printed() {

@@ -1,8 +1,9 @@
 //! Sending requests: the command line sends them to a node, and the page to its own node.
 
 use super::address::AskError;
-use tanist_model::ids::RequestId;
-use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::ids::RequestId;
+use tanist_model::operator::request::RequestBody;
 
 pub(crate) fn request_id() -> RequestId {
     let (id, _) = uuid::Uuid::new_v4().as_u64_pair();

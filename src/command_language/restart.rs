@@ -6,9 +6,8 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use super::arguments::Query;
-use tanist_model::operator::RequestBody;
-use tanist_model::operator::restart_check::Interruption;
-use tanist_model::restart::{KafkaProcess, RestartCommand, RestartOptions};
+use tanist_model::change::restart::{Interruption, KafkaProcess, RestartCommand, RestartOptions};
+use tanist_model::operator::request::RequestBody;
 use tanist_text::render::formatting::shell_word;
 
 const TIMEOUT_DEFAULT: &str = "30m";

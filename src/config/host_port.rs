@@ -7,7 +7,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use tanist_model::setting::{ListItem, SettingValue};
+use tanist_model::settings::definition::{ListItem, SettingValue};
 
 /// An address such as `kafka-1:9092` or `[::1]:9092`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

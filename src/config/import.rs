@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use tanist_model::login::SaslMechanism;
-use tanist_model::setting::{ListItem as _, Presence, SettingValue as _};
+use tanist_model::kafka::login::SaslMechanism;
+use tanist_model::settings::definition::{ListItem as _, Presence, SettingValue as _};
 
 use super::HostPort;
 use super::print::toml_text;

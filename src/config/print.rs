@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use tanist_model::setting::{Presence, Setting};
+use tanist_model::settings::definition::{Presence, Setting};
 
 use super::sections::Settings;
 

@@ -7,8 +7,8 @@ use http::Uri;
 
 use tanist_core::consensus::NAME_MAX;
 use tanist_core::decide::policy::Mode;
-use tanist_model::ids::NodeId;
-use tanist_model::login::SaslMechanism;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::kafka::login::SaslMechanism;
 
 use super::host_port::HostPort;
 use super::sections::{AlertsSection, BROKERS_SECURITY, ListenerSecurity, LlmSection, Settings};

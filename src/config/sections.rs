@@ -10,11 +10,13 @@ use serde::{Deserialize, Serialize};
 
 use tanist_core::decide::policy::Policy;
 use tanist_core::monitor::AnswerSettings;
-use tanist_model::ids::{BrokerId, ClusterId, NodeId, Person};
-use tanist_model::login::SaslMechanism;
-use tanist_model::notification::AlertLevel;
-use tanist_model::operator::UserRole;
-use tanist_model::setting::{Bytes, ListItem, Presence, Setting, SettingValue, settings};
+use tanist_model::basics::ids::{BrokerId, ClusterId, NodeId, Person};
+use tanist_model::kafka::login::SaslMechanism;
+use tanist_model::settings::alert_level::AlertLevel;
+use tanist_model::settings::definition::{
+    Bytes, ListItem, Presence, Setting, SettingValue, settings,
+};
+use tanist_model::settings::people::UserRole;
 
 use super::host_port::HostPort;
 

@@ -4,8 +4,8 @@ use expect_test::{Expect, expect, expect_file};
 
 use super::*;
 use tanist_core::decide::policy::Mode;
-use tanist_model::ids::{ClusterId, NodeId};
-use tanist_model::setting::Permille;
+use tanist_model::basics::ids::{ClusterId, NodeId};
+use tanist_model::settings::definition::Permille;
 
 use super::sections::SecurityProtocol;
 

@@ -18,9 +18,9 @@ use crate::server::page::incident::Scale;
 use crate::server::page::parts::{self, Sign};
 use crate::server::page::{OPEN_PAGES_MAX, forms, frame, updates, wants_updates};
 use crate::server::routes::secure;
-use tanist_model::checkup::CLIENT_TIMEOUT;
-use tanist_model::ids::NodeId;
-use tanist_model::operator::incident::IncidentResponse;
+use tanist_model::answer::incident::IncidentResponse;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::kafka::timeouts::CLIENT_TIMEOUT;
 use tanist_sim::demo::{
     DemoBroker, DemoCluster, DemoView, NodeState, PartitionState, Race, WritePause,
 };

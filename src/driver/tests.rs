@@ -9,13 +9,13 @@ use crate::ports::{Applied, PeerMessage};
 use tanist_core::control::event::{OperationId, PauseFile, ReadBackResult};
 use tanist_core::control::{ControllerOptions, LlmReview};
 use tanist_core::decide::policy::Policy;
-use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
-use tanist_model::chain::chunk::to_entries;
-use tanist_model::ids::{BrokerId, Digest, Listener, RaftIndex, Term};
-use tanist_model::plan::Step;
-use tanist_model::record::{Body, RECORD_VERSION};
-use tanist_model::review::{Review, ReviewBrief};
-use tanist_model::time::{LogTime, Timestamp};
+use tanist_model::audit::chunk::to_entries;
+use tanist_model::audit::record::{Body, RECORD_VERSION};
+use tanist_model::basics::canonical_json::{from_canonical_bytes, to_canonical_bytes};
+use tanist_model::basics::ids::{BrokerId, Digest, Listener, RaftIndex, Term};
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::failover::plan::Step;
+use tanist_model::failover::review::{Review, ReviewBrief};
 
 /// Has no events, and panics if it is asked to do something.
 struct Broken;

@@ -16,7 +16,7 @@ use rustls_pki_types::pem::PemObject as _;
 
 use crate::adapters::clock;
 use crate::adapters::peers::tls::certificate_name;
-use tanist_model::ids::NodeId;
+use tanist_model::basics::ids::NodeId;
 
 pub(crate) const AUTHORITY: &str = "ca.crt";
 

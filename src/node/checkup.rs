@@ -15,10 +15,11 @@ use crate::adapters::kafka::wire::{
 use crate::command_language::exit::{CommandError, ExitStatus};
 use tanist_core::decide::policy::Mode;
 use tanist_core::kafka::ReplicationFactorChange;
-use tanist_model::change::advice::KafkaTimeout;
-use tanist_model::checkup::{Ability, Access, Checkup, CheckupSettings, DEFAULT_SESSION_TIMEOUT};
-use tanist_model::ids::ClusterId;
-use tanist_model::operator::risk::NoOffsetsTopic;
+use tanist_model::answer::advice::KafkaTimeout;
+use tanist_model::answer::checkup::{Ability, Access, Checkup, CheckupSettings};
+use tanist_model::answer::risk::NoOffsetsTopic;
+use tanist_model::basics::ids::ClusterId;
+use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_text::render::escape;
 
 pub(crate) const DOCTOR_TIMEOUT: Duration = Duration::from_secs(5);

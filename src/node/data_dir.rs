@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::Context;
 
 use crate::config::Settings;
-use tanist_model::ids::ClusterId;
+use tanist_model::basics::ids::ClusterId;
 
 /// The file in the data directory with the ID of the Kafka cluster that this node belongs to.
 pub(crate) const CLUSTER_FILE: &str = "cluster-id";

@@ -20,7 +20,7 @@ use crate::adapters::http_client::http_client;
 use crate::config::Settings;
 use crate::config::sections::PersonClaim;
 use crate::server::access::{IdentityProvider, SignIn, SignInSecrets};
-use tanist_model::ids::Person;
+use tanist_model::basics::ids::Person;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use crate::adapters::language_model::{LanguageModel, ModelOptions};
 use crate::config::sections::LlmSection;
 use crate::ports::Reviewer as _;
-use tanist_model::review::{NoReview, ReviewBrief};
+use tanist_model::failover::review::{NoReview, ReviewBrief};
 use tanist_text::render::failure_text;
 
 /// How long the check may take, and when it is repeated if it fails. The server may start after

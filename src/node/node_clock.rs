@@ -5,7 +5,7 @@ use tokio::sync::watch;
 
 use crate::adapters::clock;
 use tanist_core::control::Now;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
 
 #[derive(Debug, Clone)]
 pub(crate) enum NodeClock {

@@ -7,8 +7,8 @@ use sha2::{Digest as _, Sha256};
 
 use super::services::alerts::levels;
 use crate::config::Settings;
-use tanist_model::ids::Digest;
-use tanist_model::node_settings::{ComparedSetting, NodeSettings};
+use tanist_model::basics::ids::Digest;
+use tanist_model::settings::node::{ComparedSetting, NodeSettings};
 
 /// The roles travel in the reports that carry a node's votes, and those must stay small.
 const LISTED_ROLES_MAX: usize = 200;
@@ -51,8 +51,8 @@ fn digest(value: &Json) -> Digest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::ids::Person;
-    use tanist_model::operator::UserRole;
+    use tanist_model::basics::ids::Person;
+    use tanist_model::settings::people::UserRole;
 
     fn with(password: &str, role: UserRole, key_file: &str) -> NodeSettings {
         let mut settings = Settings::example();

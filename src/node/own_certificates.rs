@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use crate::adapters::kafka::wire::certificate_file_expiry;
 use crate::adapters::peers::tls::belong_together;
 use crate::config::Settings;
-use tanist_model::login::CertificateExpiry;
+use tanist_model::kafka::login::CertificateExpiry;
 
 /// A file with certificates, and when the first of them expires.
 #[derive(Debug)]

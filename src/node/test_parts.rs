@@ -15,11 +15,11 @@ use crate::adapters::peers::{LinkEvent, LinkOptions, PeerIdentity, PeerLinks, Tl
 use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity, NewRecord, OpenedStore};
 use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
 use tanist_core::consensus::{Admission, Members, PeerOptions, RecoveredState};
-use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::chain::ChainHead;
-use tanist_model::ids::{ClusterId, Digest, NodeId, Term};
-use tanist_model::record::{Body, RECORD_VERSION, Record};
-use tanist_model::time::LogTime;
+use tanist_model::audit::record::{Body, RECORD_VERSION, Record};
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{ClusterId, Digest, NodeId, Term};
+use tanist_model::basics::time::LogTime;
 
 pub(super) type Links = (PeerLinks, mpsc::Receiver<LinkEvent>);
 

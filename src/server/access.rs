@@ -15,10 +15,11 @@ use super::http::Client;
 use super::people::People;
 use super::refusals::RefusalCounter;
 use crate::command_language::people::{create_token, digest};
-use tanist_model::access::{Login, LoginKind, RefusalCause};
-use tanist_model::change::ChangeId;
-use tanist_model::ids::{Person, RequestId};
-use tanist_model::operator::{OperatorRequest, RequestBody, RequestRefusal, UserRole};
+use tanist_model::answer::response::RequestRefusal;
+use tanist_model::basics::ids::{ChangeId, Person, RequestId};
+use tanist_model::operator::access::{Login, LoginKind, RefusalCause};
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
+use tanist_model::settings::people::UserRole;
 
 /// The cookie with the session of somebody who has signed in.
 pub(super) const SESSION_COOKIE: &str = "tanist-session";
@@ -385,7 +386,7 @@ pub(super) fn is_this_machine(host: &str) -> bool {
 mod tests {
     use super::*;
     use crate::server::people::tests::one_person;
-    use tanist_model::tanist_setting::ChangedSettings;
+    use tanist_model::settings::changeable::ChangedSettings;
 
     fn client(address: &str, is_encrypted: bool) -> Client {
         Client {

@@ -20,10 +20,9 @@ use super::access::Visitor;
 use super::page::site::Answer;
 use super::rest::{problem, refuse_unless_json};
 use super::routes::Sender;
-use tanist_model::ids::RequestId;
-use tanist_model::operator::{
-    OPERATOR_VERSION, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
-};
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::basics::ids::RequestId;
+use tanist_model::operator::request::{OPERATOR_VERSION, OperatorRequest, RequestBody};
 
 pub(crate) const PATH: &str = "/api/command-line";
 
@@ -104,8 +103,8 @@ fn read_request(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::ids::Person;
-    use tanist_model::operator::UserRole;
+    use tanist_model::basics::ids::Person;
+    use tanist_model::settings::people::UserRole;
 
     #[test]
     fn malformed_request_and_newer_version_are_refused() {

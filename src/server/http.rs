@@ -34,8 +34,8 @@ use super::access::Access;
 use super::metrics::TextFormat;
 use super::tls::{Acceptors, certificate_name};
 use crate::places::Places;
-use tanist_model::access::{Login, LoginKind};
-use tanist_model::ids::Person;
+use tanist_model::basics::ids::Person;
+use tanist_model::operator::access::{Login, LoginKind};
 
 /// Otherwise anybody could use up the node's file descriptors, which it needs for Kafka.
 const CONNECTIONS_MAX: usize = 256;

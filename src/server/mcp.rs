@@ -19,7 +19,8 @@ use rmcp::{ErrorData, RoleServer, ServerHandler};
 use super::access::{Denied, Visitor};
 use super::page::site::Site;
 use crate::command_language::assistant::{answer_text, is_refusal, tools};
-use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::operator::request::RequestBody;
 
 const INSTRUCTIONS: &str = "Tanist watches an Apache Kafka cluster, replaces failed leaders, and \
      changes topics. Begin with the tool `status`. If it finds nothing and one client still fails, \

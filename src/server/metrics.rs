@@ -21,13 +21,14 @@ use tanist_core::monitor::groups::GroupReport;
 use tanist_core::monitor::{
     BUCKETS, ClusterMetrics, DurationCounts, ReplicationMetrics, TopicMetrics,
 };
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, RecordIndex};
-use tanist_model::login::LoginProblems;
-use tanist_model::observation::LogDirState;
-use tanist_model::operator::replication::BrokerReplicasView;
-use tanist_model::operator::view::{IncidentState, Mode, PlanState, StatusView};
-use tanist_model::record::Inaction;
+use tanist_model::answer::replication::BrokerReplicasView;
+use tanist_model::answer::status::{IncidentState, PlanState, StatusView};
+use tanist_model::basics::ids::{BrokerId, RecordIndex};
+use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::LogDirState;
+use tanist_model::kafka::login::LoginProblems;
+use tanist_model::settings::mode::Mode;
 
 /// Each node sends a report every 250 ms.
 const NODE_SILENCE_MAX: Duration = Duration::from_secs(2);

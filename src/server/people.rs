@@ -7,11 +7,9 @@ use tokio::sync::watch;
 
 use super::refusals::RefusalCounter;
 use crate::command_language::people::digest;
-use tanist_model::change::ChangeId;
-use tanist_model::ids::Person;
-use tanist_model::operator::UserRole;
-use tanist_model::people::{PeopleView, PersonSetting, PersonView, RoleSource};
-use tanist_model::tanist_setting::{ChangedSetting, ChangedSettings};
+use tanist_model::basics::ids::{ChangeId, Person};
+use tanist_model::settings::changeable::{ChangedSetting, ChangedSettings};
+use tanist_model::settings::people::{PeopleView, PersonSetting, PersonView, RoleSource, UserRole};
 
 /// The roles and tokens of people. It follows the changes that admins make while the node runs.
 #[derive(Debug, Clone)]
@@ -140,7 +138,7 @@ impl People {
 pub(super) mod tests {
     use super::*;
     use crate::command_language::people::create_token;
-    use tanist_model::ids::IncidentId;
+    use tanist_model::basics::ids::IncidentId;
 
     fn changed(setting: &PersonSetting, value: &str) -> (String, ChangedSetting) {
         let by = Person("root".to_owned()).into();

@@ -3,10 +3,11 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::page::site::Answer;
-use tanist_model::access::{Login, RefusalCause, Refusals, RefusedRequests};
-use tanist_model::ids::Person;
-use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestRefusal};
-use tanist_model::people::is_valid_name;
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::basics::ids::Person;
+use tanist_model::operator::access::{Login, RefusalCause, Refusals, RefusedRequests};
+use tanist_model::operator::request::OperatorRequest;
+use tanist_model::settings::people::is_valid_name;
 
 /// The refusals that the controller does not know yet. Clones share them.
 #[derive(Debug, Clone, Default)]

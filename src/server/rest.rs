@@ -27,12 +27,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::page::site::Site;
 use super::routes::Sender;
-use tanist_model::action::Action;
-use tanist_model::ids::{RecordIndex, RequestId};
-use tanist_model::operator::audit::AuditSearch;
-use tanist_model::operator::{
-    MissingRecords, OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal,
-};
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::answer::verification::MissingRecords;
+use tanist_model::basics::ids::{RecordIndex, RequestId};
+use tanist_model::operator::action::Action;
+use tanist_model::operator::audit_search::AuditSearch;
+use tanist_model::operator::request::{OPERATOR_VERSION, RequestBody};
 use tanist_text::render::{self, Style};
 
 /// How often a stream looks for new records.

@@ -20,10 +20,9 @@ use super::access::Visitor;
 use super::command_line;
 use super::page::site::Answer;
 use super::people::People;
-use tanist_model::access::Login;
-use tanist_model::ids::Person;
-use tanist_model::operator::UserRole;
-use tanist_model::people::is_valid_name;
+use tanist_model::basics::ids::Person;
+use tanist_model::operator::access::Login;
+use tanist_model::settings::people::{UserRole, is_valid_name};
 
 /// Why a node cannot listen at `api.socket`.
 #[derive(Debug, thiserror::Error)]
@@ -143,7 +142,8 @@ pub(crate) mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use tanist_model::operator::{OperatorRequest, OperatorResponse};
+    use tanist_model::answer::response::OperatorResponse;
+    use tanist_model::operator::request::OperatorRequest;
 
     /// Answers at the socket `s` in `folder` until the test ends.
     pub(crate) async fn serve_in<Response: Future<Output = OperatorResponse> + Send + 'static>(

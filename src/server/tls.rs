@@ -12,8 +12,8 @@ use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use crate::command_language::address::{TlsError, TlsFiles, read};
-use tanist_model::ids::Person;
-use tanist_model::people::is_valid_name;
+use tanist_model::basics::ids::Person;
+use tanist_model::settings::people::is_valid_name;
 
 /// Returns the acceptor for the next connection, with the newest certificate.
 pub type Acceptors = Box<dyn Fn() -> TlsAcceptor + Send + Sync>;

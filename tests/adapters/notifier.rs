@@ -13,10 +13,11 @@ use tanist::adapters::http_client::install_ring;
 use tanist::adapters::notifier::{
     Notifier, NotifierInputs, NotifierOptions, NotifierTiming, Receiver, ReceiverKind,
 };
-use tanist_model::ids::{IncidentId, NodeId};
-use tanist_model::maintenance::Maintenances;
-use tanist_model::notification::{AlertLevel, Notification};
-use tanist_model::sent_alert::SentAlerts;
+use tanist_model::basics::ids::{IncidentId, NodeId};
+use tanist_model::failover::maintenance::Maintenances;
+use tanist_model::operator::notification::Notification;
+use tanist_model::operator::sent_alert::SentAlerts;
+use tanist_model::settings::alert_level::AlertLevel;
 use tokio::sync::{mpsc, watch};
 
 /// 2026-12-21 03:12:05 UTC

@@ -14,7 +14,7 @@ use tanist::adapters::peers::handshake::Reason;
 use tanist::adapters::peers::{LinkEvent, PeerFrame, PeerLinks, SendOutcome};
 use tanist_core::consensus::wire::RaftPeerMessage;
 use tanist_core::consensus::{RecoveredState, raft_id};
-use tanist_model::ids::{ClusterId, NodeId};
+use tanist_model::basics::ids::{ClusterId, NodeId};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::mpsc;

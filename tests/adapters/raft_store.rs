@@ -11,7 +11,7 @@ use std::fs;
 
 use tanist::adapters::store::redb_log::{RaftStore, StoreError, StoreOwner};
 use tanist_core::consensus::{Members, RecoveredState, SnapshotData, SnapshotWrite, TrioId};
-use tanist_model::ids::{ClusterId, NodeId, RaftIndex, Term};
+use tanist_model::basics::ids::{ClusterId, NodeId, RaftIndex, Term};
 use writer::{first, owner, persist, prepared};
 
 #[test]

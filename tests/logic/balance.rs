@@ -8,9 +8,10 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use tanist_core::decide::balance::{Balance, BalanceInput, BalanceLimits, Goal, PlacedPartition};
-use tanist_core::decide::balance::{balance_leaders, balance_replicas};
-use tanist_model::ids::BrokerId;
+use tanist_core::decide::balance::{
+    Balance, BalanceInput, BalanceLimits, Goal, PlacedPartition, balance_leaders, balance_replicas,
+};
+use tanist_model::basics::ids::BrokerId;
 
 use self::clusters::{ClusterSpec, Layout, Traffic, generate};
 

@@ -74,7 +74,7 @@ const EXCEPTIONS: &[(&str, &[&str], &str)] = &[
         "runs asynchronous code of `kafka` in simulated time",
     ),
     (
-        "crates/model/src/setting.rs",
+        "crates/model/src/settings/definition.rs",
         &["std::net"],
         "settings contain addresses",
     ),
@@ -288,7 +288,7 @@ fn forbidden_imports_are_reported() {
     );
 
     check(
-        "crates/model/src/time.rs",
+        "crates/model/src/basics/time.rs",
         "// An Instant of tokio\nconst TEXT: &str = \"HashMap\";",
         &[],
     );

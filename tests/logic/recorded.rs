@@ -9,10 +9,11 @@ use std::path::{Path, PathBuf};
 
 use tanist_core::decide::policy::Policy;
 use tanist_core::decide::replay::{ReplayResult, replay};
-use tanist_model::canonical_json::from_canonical_bytes;
-use tanist_model::chain::export::{from_line, read_lines, verify_export};
-use tanist_model::finding::FindingKind;
-use tanist_model::record::{Body, DecidedAction, Record};
+use tanist_model::audit::export::{from_line, read_lines, verify_export};
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::canonical_json::from_canonical_bytes;
+use tanist_model::failover::decision::DecidedAction;
+use tanist_model::failover::finding_kind::FindingKind;
 
 fn recorded() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/recorded");

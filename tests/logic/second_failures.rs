@@ -1,9 +1,9 @@
 //! An old incident never hides a new failure: each fault after each way in which a broker comes
 //! back.
 
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::BrokerId;
-use tanist_model::record::Body;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::finding_kind::FindingKind;
 use tanist_sim::scenario::{Command, Player, commands_of};
 use tanist_sim::world::TimelineEvent;
 

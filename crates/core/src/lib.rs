@@ -20,8 +20,8 @@
 //!
 //! use tanist_core::decide::policy::Limits;
 //! use tanist_core::decide::transfer_target::{transfer_target, unfit_to_lead};
-//! use tanist_model::ids::NodeId;
-//! use tanist_model::record::{ChangesDenied, LeaderFitness, UnfitToLead};
+//! use tanist_model::basics::ids::NodeId;
+//! use tanist_model::audit::record::{ChangesDenied, LeaderFitness, UnfitToLead};
 //!
 //! let limits = Limits::default();
 //! let cut_off = LeaderFitness {

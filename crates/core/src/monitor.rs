@@ -42,13 +42,13 @@ use leader_logs::LeaderLogs;
 use metadata_log::MetadataLog;
 pub use metrics::{ClusterMetrics, ReplicationMetrics, TopicMetrics};
 use reassignments::Reassignments;
-use tanist_model::cost::CostMeter;
-use tanist_model::ids::BrokerId;
-use tanist_model::ids::IncidentId;
-use tanist_model::observation::{Fact, Observation, PingOutcome};
-use tanist_model::plan::{Origin, PlanDigest};
-use tanist_model::record::{Body, DecidedAction, Record};
-use tanist_model::time::Timestamp;
+use tanist_model::audit::cost::CostMeter;
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{BrokerId, IncidentId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::decision::DecidedAction;
+use tanist_model::failover::observation::{Fact, Observation, PingOutcome};
+use tanist_model::failover::plan::{Origin, PlanDigest};
 use trends::Trends;
 
 /// Collects this node's observations, and answers questions about the cluster from them.

@@ -7,36 +7,42 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::fast_failover::FastFailover;
-use crate::change::{ChangeId, ChangeRequest, ChangeStatus, ChangeSummary};
-use crate::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
-use crate::ids::{
-    BrokerId, ClusterId, ControllerEpoch, ControllerId, Digest, IncidentId, LeaderEpoch, NodeId,
-    Offset, PartitionId, Person, Rack, RecordIndex, RequestId, Term, TopicId,
+use crate::answer::change::ChangeSummary;
+use crate::answer::impact::{BrokerTrouble, PartitionsAtRisk};
+use crate::answer::status::{AuditHead, BrokerView, ObservationView, Quorum, StatusView};
+use crate::audit::change::ChangeStatus;
+use crate::audit::record::{Body, Record, Resolution};
+use crate::basics::ids::{
+    BrokerId, ChangeId, ClusterId, ControllerEpoch, ControllerId, Digest, IncidentId, LeaderEpoch,
+    NodeId, Offset, PartitionId, Person, Rack, RecordIndex, RequestId, Term, TopicId,
 };
-use crate::maintenance::Maintenances;
-use crate::notification::{AlertLevel, Notification};
-use crate::observation::{ClientTraffic, MetadataLagState, QuorumReading, Reachability};
-use crate::operator::impact::{BrokerTrouble, PartitionsAtRisk};
-use crate::operator::restart_check::Interruption;
-use crate::operator::view::{AuditHead, BrokerView, Mode, ObservationView, Quorum, StatusView};
-use crate::per_replica::PerReplica;
-use crate::plan::{
+use crate::basics::time::{LogTime, Timestamp};
+use crate::change::plan::Risk;
+use crate::change::request::ChangeRequest;
+use crate::change::restart::{Interruption, Restart, RestartOptions, RestartPhase, RestartStatus};
+use crate::failover::decision::{DecidedAction, Decision, Inaction};
+use crate::failover::fast_failover::FastFailover;
+use crate::failover::finding::{Ballot, CatchUpResult, Finding, Vote};
+use crate::failover::finding_kind::FindingKind;
+use crate::failover::maintenance::Maintenances;
+use crate::failover::observation::{ClientTraffic, MetadataLagState, QuorumReading, Reachability};
+use crate::failover::outcome::{
+    FailoverStage, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus, TimelineEntry,
+};
+use crate::failover::plan::{
     Action, Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice, LogEndsAge,
-    Move, Origin, OriginalAssignment, Plan, Precondition, Promotion, RecordsAtRisk, Risk, Score,
-    Step, StepCondition,
+    Move, Origin, OriginalAssignment, Plan, Precondition, Promotion, RecordsAtRisk, Score, Step,
+    StepCondition,
 };
-use crate::record::{
-    Body, DecidedAction, Decision, FailoverStage, Inaction, Outcome, OutcomeStatus, Record,
-    Resolution, StepOutcome, StepRefusal, StepStatus, TimelineEntry,
-};
-use crate::restart::{Restart, RestartOptions, RestartPhase, RestartStatus};
-use crate::review::{ProceedReason, ReviewOutcome};
-use crate::ruling::{GuardRuling, Objection};
-use crate::snapshot::{ActiveConstraints, Snapshot};
-use crate::tanist_setting::ChangedSettings;
-use crate::time::{LogTime, Timestamp};
-use crate::topology::{BrokerState, Partition, PartitionSet, Topic, Topology};
+use crate::failover::review::{ProceedReason, ReviewOutcome};
+use crate::failover::ruling::{GuardRuling, Objection};
+use crate::failover::snapshot::{ActiveConstraints, Snapshot};
+use crate::kafka::per_replica::PerReplica;
+use crate::kafka::topology::{BrokerState, Partition, PartitionSet, Topic, Topology};
+use crate::operator::notification::Notification;
+use crate::settings::alert_level::AlertLevel;
+use crate::settings::changeable::ChangedSettings;
+use crate::settings::mode::Mode;
 
 /// The ID of the sample topic `orders`.
 pub const ORDERS: TopicId = TopicId([0xaa; 16]);

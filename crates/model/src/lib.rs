@@ -1,5 +1,19 @@
 //! Plain data types that all other crates share.
 //!
+//! Each folder uses only those below it, and no modules import each other in a circle.
+//! `tests/logic/layers.rs` checks both.
+//!
+//! | folder | content |
+//! | --- | --- |
+//! | [`answer`] | what commands, the page and the API show |
+//! | [`audit`] | the records of the audit log |
+//! | [`operator`] | requests of people, and alerts for them |
+//! | [`failover`] | observations, findings, plans, rulings and reviews |
+//! | [`change`] | requested changes and their plans |
+//! | [`settings`] | settings of Tanist, topics and brokers |
+//! | [`kafka`] | the cluster |
+//! | [`basics`] | IDs, times and checked input |
+//!
 //! The main words, which have the same meaning in code, logs, tests and documentation:
 //!
 //! - **finding**: a failure kind, with its evidence and each node's vote.
@@ -20,7 +34,7 @@
 //! The head of the audit log depends on every record, so a changed record cannot stay hidden:
 //!
 //! ```
-//! use tanist_model::chain::ChainHead;
+//! use tanist_model::basics::chain::ChainHead;
 //!
 //! let head = ChainHead::GENESIS.extend(b"ada paused").extend(b"ada resumed");
 //! let forged = ChainHead::GENESIS.extend(b"bob paused").extend(b"ada resumed");
@@ -29,47 +43,12 @@
 //! assert_ne!(forged.hash, head.hash);
 //! ```
 
-pub mod access;
-pub mod acl;
-pub mod action;
-pub mod broker_record;
-pub mod broker_setting;
-pub mod canonical_json;
-pub mod chain;
+pub mod answer;
+pub mod audit;
+pub mod basics;
 pub mod change;
-pub mod checkup;
-pub mod copying;
-pub mod cost;
-pub mod demotion;
-pub mod exact;
-pub mod fast_failover;
-pub mod finding;
+pub mod failover;
 pub mod fixture;
-pub mod ids;
-mod json;
-pub mod login;
-pub mod lost_records;
-pub mod maintenance;
-pub mod node_settings;
-pub mod notification;
-pub mod observation;
+pub mod kafka;
 pub mod operator;
-pub mod people;
-pub mod per_partition;
-pub mod per_replica;
-pub mod plan;
-pub mod record;
-pub mod restart;
-pub mod review;
-pub mod ruling;
-pub mod sent_alert;
-pub mod setting;
-pub mod similar;
-pub mod snapshot;
-pub mod tanist_setting;
-pub mod throttle;
-pub mod time;
-pub mod timeouts;
-pub mod topic_setting;
-pub mod topology;
-pub mod trio;
+pub mod settings;

@@ -7,22 +7,22 @@ use std::collections::BTreeSet;
 
 use crate::Text;
 use crate::render::formatting::{escape, shell_word};
-use tanist_model::action::Action;
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId};
+use tanist_model::basics::input::Reason;
+use tanist_model::change::demotion::DemotionEnd;
 use tanist_model::change::recovery::RecoveryScope;
-use tanist_model::change::{BalanceGoal, ChangeCommand, ChangeId, ChangeRequest, PartitionCount};
-use tanist_model::checkup::BrokerFailure;
-use tanist_model::demotion::DemotionEnd;
-use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::operator::audit::AuditSearch;
+use tanist_model::change::request::{BalanceGoal, ChangeCommand, ChangeRequest, PartitionCount};
+use tanist_model::change::restart::Interruption;
+use tanist_model::failover::outlook::BrokerFailure;
+use tanist_model::failover::plan::PlanDigest;
+use tanist_model::operator::action::Action;
+use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::dry_run::WhatIf;
-use tanist_model::operator::group::GroupQuery;
-use tanist_model::operator::question::{Detail, WhyQuestion};
-use tanist_model::operator::replication::{
-    PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
+use tanist_model::operator::query::{
+    GroupQuery, PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery, RestartCheck,
 };
-use tanist_model::operator::restart_check::{Interruption, RestartCheck};
-use tanist_model::operator::{Reason, RequestBody};
-use tanist_model::plan::PlanDigest;
+use tanist_model::operator::question::{Detail, WhyQuestion};
+use tanist_model::operator::request::RequestBody;
 
 /// How many partitions a list has that people have not asked to be longer.
 pub const LISTED_PARTITIONS: u32 = 20;
@@ -514,8 +514,8 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use tanist_model::canonical_json::to_canonical_bytes;
-    use tanist_model::ids::Digest;
+    use tanist_model::basics::canonical_json::to_canonical_bytes;
+    use tanist_model::basics::ids::Digest;
 
     /// If this fails, audit logs with these actions can no longer be read. Do not bless it.
     #[test]

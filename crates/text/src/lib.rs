@@ -7,7 +7,7 @@
 //! makes a button that sends the request:
 //!
 //! ```
-//! use tanist_model::operator::RequestBody;
+//! use tanist_model::operator::request::RequestBody;
 //! use tanist_text::{actions, text};
 //!
 //! let hint = text!("Tanist is paused. To continue: {}", actions::resume());

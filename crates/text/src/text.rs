@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::fmt::{self, Display};
 use std::ops::{Add, AddAssign};
 
-use tanist_model::action::{Action, PlacedAction};
+use tanist_model::operator::action::{Action, PlacedAction};
 
 /// Words and actions. It has no `Display`, because `format!` would drop the actions: use
 /// [`text!`](crate::text).

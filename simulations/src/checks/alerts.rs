@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tanist_model::ids::PartitionId;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::PartitionId;
+use tanist_model::basics::time::Timestamp;
 
 use super::{Checks, Scene, Violation};
 

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use tanist_core::control::event::CommittedRecord;
 use tanist_core::control::state::State;
-use tanist_model::broker_record::Transition;
-use tanist_model::chain::ChainHead;
-use tanist_model::ids::{BrokerId, NodeId, PartitionId};
-use tanist_model::plan::{ExpectedState, Origin, Plan};
-use tanist_model::record::{
-    Body, DecidedAction, FailoverStage, Outcome, OutcomeStatus, Record, Resolution, StepStatus,
-};
-use tanist_model::time::LogTime;
-use tanist_model::topology::has_same_brokers;
+use tanist_model::audit::record::{Body, Record, Resolution};
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
+use tanist_model::basics::time::LogTime;
+use tanist_model::failover::broker_record::Transition;
+use tanist_model::failover::decision::DecidedAction;
+use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus, StepStatus};
+use tanist_model::failover::plan::{ExpectedState, Origin, Plan};
+use tanist_model::kafka::topology::has_same_brokers;
 
 use super::{Checks, Scene, Violation};
 

@@ -7,14 +7,14 @@ use crate::kafka::fast_failover::cancelled_partitions;
 use crate::kafka::truth::RemovedReplica;
 use tanist_core::control::event::CommittedRecord;
 use tanist_core::control::state::State;
+use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, NodeId, PartitionId, Person};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::plan::{ChangeStep, ReplicaChange, SettingOwner};
 use tanist_model::change::recovery::PartitionRecovery;
-use tanist_model::change::{
-    ChangeId, ChangeRecord, ChangeRequest, ChangeStatus, ChangeStep, ReplicaChange, SettingOwner,
-};
-use tanist_model::ids::{BrokerId, IncidentId, NodeId, PartitionId, Person};
-use tanist_model::plan::{Action, Origin, Plan};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::has_same_brokers;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::plan::{Action, Origin, Plan};
+use tanist_model::kafka::topology::has_same_brokers;
 
 use super::kafka_requests::SentRequest;
 use super::recovery::{is_planned_order, may_remove};

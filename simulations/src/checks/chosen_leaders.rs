@@ -1,8 +1,8 @@
 //! Checks that a failover elects a follower that has the records (S19).
 
-use tanist_model::plan::{Candidate, LeaderChoice, LogEndsAge, Plan};
-use tanist_model::record::Record;
-use tanist_model::snapshot::Snapshot;
+use tanist_model::audit::record::Record;
+use tanist_model::failover::plan::{Candidate, LeaderChoice, LogEndsAge, Plan};
+use tanist_model::failover::snapshot::Snapshot;
 
 use super::{Checks, Scene, Violation};
 

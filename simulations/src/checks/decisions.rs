@@ -7,16 +7,18 @@ use std::time::Duration;
 use tanist_core::control::event::PeerReport;
 use tanist_core::decide::policy::{Mode, Policy};
 use tanist_core::decide::replay::{ReplayResult, replay};
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, IncidentId, NodeId};
-use tanist_model::observation::BrokerObservation;
-use tanist_model::plan::{ExpectedState, Origin, Plan, Risk};
-use tanist_model::record::{DecidedAction, Decision, Record};
-use tanist_model::review::{self, ProceedReason, Review, ReviewOutcome};
-use tanist_model::ruling::GuardRuling;
-use tanist_model::snapshot::Snapshot;
-use tanist_model::time::LogTime;
-use tanist_model::topology::BrokerState;
+use tanist_model::audit::record::Record;
+use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId};
+use tanist_model::basics::time::LogTime;
+use tanist_model::change::plan::Risk;
+use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::BrokerObservation;
+use tanist_model::failover::plan::{ExpectedState, Origin, Plan};
+use tanist_model::failover::review::{self, ProceedReason, Review, ReviewOutcome};
+use tanist_model::failover::ruling::GuardRuling;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::BrokerState;
 
 use super::{AFTEREFFECTS_MAX, Checks, Scene, Violation};
 

@@ -4,9 +4,9 @@
 //! These are statistics for long random runs, not invariants. Invariant L2 checks the deadlines
 //! where they can be guaranteed.
 
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::BrokerId;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::finding_kind::FindingKind;
 
 use super::expected_findings::TrioLocalHealth;
 use super::{ExpectedFinding, FindingDeadline};

@@ -7,10 +7,12 @@ use crate::kafka::fast_failover::failover_partitions;
 use crate::kafka::protocol::{CallId, ElectionKind, ReplicationFactorChange, Request};
 use tanist_core::control::event::{CommittedRecord, OperationId};
 use tanist_core::decide::policy::Mode;
-use tanist_model::change::SettingOwner;
-use tanist_model::ids::{BrokerId, NodeId, Term};
-use tanist_model::plan::{Action, Plan, Step, StepCondition};
-use tanist_model::record::{Body, DecidedAction, NotSentReason, Record, StepOutcome, StepStatus};
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{BrokerId, NodeId, Term};
+use tanist_model::change::plan::SettingOwner;
+use tanist_model::failover::decision::DecidedAction;
+use tanist_model::failover::outcome::{NotSentReason, StepOutcome, StepStatus};
+use tanist_model::failover::plan::{Action, Plan, Step, StepCondition};
 
 use super::kafka_requests::SentRequest;
 use super::recovery::is_shortened_order;

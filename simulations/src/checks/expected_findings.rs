@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use crate::kafka::fault::{AffectedListeners, FaultKind, Listener};
 use crate::node::Machine;
-use tanist_model::finding::FindingKind;
-use tanist_model::finding::FindingKind as K;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::finding_kind::{FindingKind, FindingKind as K};
 
 use super::{ExpectedFinding, Scene};
 

@@ -6,10 +6,11 @@ use std::time::Duration;
 use crate::kafka::fast_failover::{Cancel, failover_partitions};
 use crate::kafka::protocol::{CallId, Request};
 use crate::kafka::truth::RemovedReplica;
-use tanist_model::change::ChangeStep;
-use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover};
-use tanist_model::ids::{NodeId, PartitionId};
-use tanist_model::plan::{Action, Origin};
+use tanist_model::basics::ids::{NodeId, PartitionId};
+use tanist_model::change::plan::ChangeStep;
+use tanist_model::failover::fast_failover::FastFailover;
+use tanist_model::failover::plan::{Action, Origin};
+use tanist_model::settings::changeable::FAST_FAILOVER;
 
 use super::kafka_requests::SentRequest;
 use super::{Checks, Scene, Violation};

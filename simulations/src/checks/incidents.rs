@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use crate::node::ISOLATE_AFTER;
 use tanist_core::decide::policy::PLAN_VALID_FOR;
-use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
-use tanist_model::plan::{Origin, Plan, PlanDigest};
-use tanist_model::record::{Body, Record};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::BrokerState;
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
+use tanist_model::kafka::topology::BrokerState;
 
 use super::expected_findings::{TrioLocalHealth, can_cause};
 use super::{AFTEREFFECTS_MAX, Checks, ExpectedFinding, Scene, Violation};

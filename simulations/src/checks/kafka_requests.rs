@@ -10,11 +10,11 @@ use std::time::Duration;
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{Acks, Reassignment, Request};
 use tanist_core::decide::policy::{METADATA_LAG_AGE_MAX, PLAN_VALID_FOR};
-use tanist_model::change::{ChangeStep, ReplicaChange};
-use tanist_model::ids::{BrokerId, NodeId, PartitionId};
-use tanist_model::plan::{Action, Move, Origin, Step};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::has_same_brokers;
+use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::plan::{ChangeStep, ReplicaChange};
+use tanist_model::failover::plan::{Action, Move, Origin, Step};
+use tanist_model::kafka::topology::has_same_brokers;
 
 use super::recovery::{is_planned_order, recovery_and_order};
 use super::{AFTEREFFECTS_MAX, Checks, Scene, SendPermit, Violation};
@@ -458,10 +458,10 @@ mod tests {
     use crate::net::Net;
     use crate::sim_rng::SimRng;
     use tanist_core::decide::policy::Policy;
-    use tanist_model::change::{SettingChange, SettingOwner};
-    use tanist_model::finding::FindingKind;
-    use tanist_model::ids::{Digest, LeaderEpoch, RecordIndex, Term, TopicId};
-    use tanist_model::plan::{Plan, Risk, StepCondition};
+    use tanist_model::basics::ids::{Digest, LeaderEpoch, RecordIndex, Term, TopicId};
+    use tanist_model::change::plan::{Risk, SettingChange, SettingOwner};
+    use tanist_model::failover::finding_kind::FindingKind;
+    use tanist_model::failover::plan::{Plan, StepCondition};
 
     const ONE: BrokerId = BrokerId(1);
 

@@ -7,10 +7,11 @@ use std::time::Duration;
 use super::{AFTEREFFECTS_MAX, Checks, FaultHistory, Scene, Violation, gray_deadlines};
 use crate::kafka::fault::FaultKind;
 use tanist_core::decide::policy::PLAN_VALID_FOR;
-use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{Action, Origin, PlanDigest, Step};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::plan::{Action, Origin, PlanDigest, Step};
 
 /// How long a written partition may refuse writes without a plan or a page. Tanist gives a planned
 /// restart 50 s.

@@ -7,10 +7,10 @@ use crate::consumers::ConsumerLoss;
 use crate::kafka::protocol::{Reassignment, Request};
 use crate::kafka::truth::{LostRange, UncleanElection};
 use tanist_core::control::event::OperationId;
-use tanist_model::change::ChangeStep;
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, NodeId, PartitionId};
+use tanist_model::change::plan::ChangeStep;
 use tanist_model::change::recovery::{Loss, MissingCopy, PartitionRecovery};
-use tanist_model::ids::{BrokerId, LeaderEpoch, NodeId, PartitionId};
-use tanist_model::plan::{Action, Origin};
+use tanist_model::failover::plan::{Action, Origin};
 
 use super::{Checks, Scene, Violation};
 
@@ -201,8 +201,8 @@ pub(super) fn is_shortened_order(recoveries: &[PartitionRecovery], request: &Req
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tanist_model::basics::ids::{Offset, TopicId};
     use tanist_model::change::recovery::{ElectableCopy, SurvivingCopy};
-    use tanist_model::ids::{Offset, TopicId};
 
     fn copy(broker: i32, loss: Loss) -> ElectableCopy {
         let copy = SurvivingCopy {

@@ -11,8 +11,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tanist_model::ids::{NodeId, RaftIndex};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{NodeId, RaftIndex};
+use tanist_model::basics::time::Timestamp;
 
 use super::{Checks, Scene, Violation};
 

@@ -7,7 +7,7 @@ use crate::kafka::protocol::Client;
 use crate::net::Cut;
 use crate::node::Process;
 use tanist_core::control::event::{CommittedRecord, NodeRole};
-use tanist_model::ids::NodeId;
+use tanist_model::basics::ids::NodeId;
 
 use super::schedule::SAMPLE_INTERVAL;
 use super::{Checks, Machine, Scene, Violation};

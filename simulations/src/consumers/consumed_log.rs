@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::kafka::protocol::FetchedRecords;
-use tanist_model::ids::{LeaderEpoch, Offset};
+use tanist_model::basics::ids::{LeaderEpoch, Offset};
 
 /// A lost record. Epoch and offset identify it, because only one leader writes in each epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use super::{ConsumerLoss, Consumers};
 use crate::kafka::Kafka;
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint};
 use crate::kafka::spec::{ClusterSpec, Settings, Version};
-use tanist_model::ids::{BrokerId, NodeId, Offset};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, NodeId, Offset};
+use tanist_model::basics::time::Timestamp;
 
 /// One partition on three brokers with 20 records a second, and its consumer.
 struct TestCluster {

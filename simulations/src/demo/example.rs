@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{Demo, DemoReply, SETTLES_WITHIN};
 use crate::world::World;
-use tanist_model::ids::BrokerId;
+use tanist_model::basics::ids::BrokerId;
 
 const VICTIM: BrokerId = BrokerId(2);
 

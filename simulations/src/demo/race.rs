@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::kafka::fault::{Fault, FaultKind};
 use crate::world::World;
-use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
 
 /// How long a cluster has refused writes with `acks=all` since the last fault. The slowest
 /// partition counts.

@@ -8,10 +8,10 @@ use super::{Demo, NODES};
 use crate::kafka::fault::{FaultTarget, Listener};
 use crate::kafka::protocol::Acks;
 use crate::world::World;
-use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
-use tanist_model::ids::{BrokerId, NodeId, PartitionId};
-use tanist_model::operator::AuditEntry;
-use tanist_model::record::Body;
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
+use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_text::render::{IncidentStory, incident_story};
 
 /// A copy of everything that the page shows, so that the simulation can go on meanwhile.
@@ -151,7 +151,7 @@ impl Demo {
     fn story(&self) -> Option<IncidentStory> {
         let race = self.race.as_ref()?;
         let records = self.player.records();
-        let is_about_fault = |record: &tanist_model::record::Record| match &record.body {
+        let is_about_fault = |record: &tanist_model::audit::record::Record| match &record.body {
             Body::IncidentOpened(finding) => {
                 finding.broker == race.broker && self.race_began_wall_ms <= record.wall_ms
             }

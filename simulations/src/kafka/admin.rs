@@ -16,8 +16,8 @@ use super::registry::IsrRemoval;
 use super::spec::{Version, WriteRate};
 use super::state::{FenceState, PartitionIndex, ProcessState, Topic, UncleanElection};
 use super::{Kafka, scale, timing};
-use tanist_model::change::SettingOwner;
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::change::plan::SettingOwner;
 
 /// `QuorumController.MAX_RECORDS_PER_USER_OP`.
 const RECORDS_PER_REQUEST_MAX: usize = 10_000;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Kafka;
 use super::events::{BrokerTask, ControllerTask, QuorumEpoch};
+use super::log::Log;
 use super::net::SeparateSockets;
 use super::partition_change::PartitionState;
 use super::protocol::ReplicaAssignment;
@@ -16,11 +16,11 @@ use super::state::{
     ProcessState, Replica, Shutdown, Topic,
 };
 use super::throttle::Quotas;
-use super::{log::Log, timing};
+use super::{Kafka, timing};
 use crate::event_queue::EventQueue;
 use crate::sim_rng::SimRng;
-use tanist_model::ids::{BrokerEpoch, BrokerId, PartitionId, TopicId};
-use tanist_model::topology::Topology;
+use tanist_model::basics::ids::{BrokerEpoch, BrokerId, PartitionId, TopicId};
+use tanist_model::kafka::topology::Topology;
 
 /// A new metadata log contains some records before the first broker registers. Their exact number
 /// does not matter.

@@ -12,7 +12,7 @@ use super::fault::{Direction, FaultKind, FaultTarget};
 use super::protocol::FetchPosition;
 use super::state::{Broker, Connectivity, DiskState, ProcessState};
 use super::{Kafka, timing};
-use tanist_model::ids::{BrokerId, ControllerId};
+use tanist_model::basics::ids::{BrokerId, ControllerId};
 
 /// The effect of a broker's fault on the controller in the same process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

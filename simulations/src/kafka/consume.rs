@@ -8,7 +8,7 @@ use kafka_protocol::ResponseError;
 
 use super::Kafka;
 use super::protocol::{Answer, RecordId};
-use tanist_model::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 
 /// A consumer's request for the records of one partition, from `offset` on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 
 use super::protocol::{Answer, CallId, ClusterRequest};
 use super::state::{IncarnationId, PartitionIndex, Socket};
-use tanist_model::ids::{BrokerId, ControllerId};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, ControllerId};
+use tanist_model::basics::time::Timestamp;
 
 #[derive(Debug)]
 pub(super) enum ModelEvent {

@@ -5,8 +5,8 @@ use super::Kafka;
 use super::fault::{Fault, FaultKind};
 use super::protocol::{CallId, ClusterRequest, Endpoint, Request};
 use super::state::{Connection, ConnectionState, Socket};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
 
 /// A fast failover that has begun to remove a replica of a partition, because another one had left
 /// the ISR.

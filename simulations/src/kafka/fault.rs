@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 
 use super::protocol::Client;
-use tanist_model::ids::{BrokerId, ControllerId, NodeId};
+use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};
 
 /// Each Tanist node has its own listener on every broker.
 pub const TANIST_NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];

@@ -10,7 +10,7 @@ use super::state::{
     NetworkPath, PathState, ProcessState, Shutdown,
 };
 use super::{Kafka, scale, timing};
-use tanist_model::ids::{BrokerId, ControllerId};
+use tanist_model::basics::ids::{BrokerId, ControllerId};
 
 impl Kafka {
     /// Checks that all targets exist.

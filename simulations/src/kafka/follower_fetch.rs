@@ -7,7 +7,7 @@ use super::events::BrokerTask;
 use super::state::{Broker, DiskState, FetchState, Partition, PartitionIndex, Replica};
 use super::throttle::{CopiedBytes, CopyAllowance};
 use super::{Kafka, timing};
-use tanist_model::ids::BrokerId;
+use tanist_model::basics::ids::BrokerId;
 
 impl Kafka {
     fn can_fetch(&self, partition: &Partition, follower: &Replica) -> bool {

@@ -7,8 +7,8 @@
 
 use super::Kafka;
 use super::state::ProcessState;
-use tanist_model::ids::{BrokerId, ControllerId};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, ControllerId};
+use tanist_model::basics::time::Timestamp;
 
 /// All requests that one broker forwards share this connection.
 #[derive(Debug, Clone, Copy)]

@@ -8,8 +8,8 @@ use super::events::BrokerTask;
 use super::partition_change::{PartitionChange, PartitionState};
 use super::state::{Connectivity, DiskState, FetchState, Partition, PartitionIndex};
 use super::{Kafka, timing};
-use tanist_model::ids::BrokerId;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::time::Timestamp;
 
 impl Partition {
     /// Returns the ISR members that have lagged for too long. If the leader has no newer records, a

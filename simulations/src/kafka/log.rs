@@ -3,8 +3,8 @@
 //! Only one leader writes in an epoch, so epoch and offset identify a record. Two logs are equal up
 //! to the point where their epochs differ.
 
-use tanist_model::ids::{LeaderEpoch, Offset};
-use tanist_model::lost_records::LeaderEpochEnd;
+use tanist_model::basics::ids::{LeaderEpoch, Offset};
+use tanist_model::kafka::lost_records::LeaderEpochEnd;
 
 /// The start offset of each leader epoch, and the log end offset.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -14,9 +14,9 @@ use super::state::{
 };
 use super::{Kafka, scale, timing};
 use crate::sim_rng::SimRng;
-use tanist_model::ids::{BrokerId, LeaderEpoch, Offset};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{self, BrokerState, Registration, Topology};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::kafka::topology::{self, BrokerState, Registration, Topology};
 
 /// If more changes wait for a broker that cannot read the log, they are merged.
 const UNAPPLIED_BATCHES_MAX: usize = 64;
@@ -350,7 +350,7 @@ impl Kafka {
         self.brokers_or_topics_changed = false;
     }
 
-    fn topology_topics(&self) -> BTreeMap<tanist_model::ids::TopicId, topology::Topic> {
+    fn topology_topics(&self) -> BTreeMap<tanist_model::basics::ids::TopicId, topology::Topic> {
         let shaped = |topic: &super::state::Topic| topology::Topic {
             name: topic.name.clone(),
             internal: topic.name.starts_with("__"),

@@ -17,7 +17,7 @@ use super::state::{
 };
 use super::{Kafka, timing};
 use crate::sim_rng::SimRng;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
 
 impl Connectivity {
     pub(super) fn delivers_requests(self) -> bool {

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use super::Kafka;
 use super::spec::Version;
 use super::state::Partition;
-use tanist_model::ids::{BrokerId, LeaderEpoch};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct PartitionState {

@@ -8,7 +8,7 @@ use super::log::Log;
 use super::protocol::{Acks, Answer, CallId, ClusterRequest, RecordId};
 use super::state::{DelayedProduce, DiskState, LostRange, PartitionIndex, Socket};
 use super::{Kafka, timing};
-use tanist_model::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 
 /// The most single records that are remembered for a partition. The oldest are dropped first.
 const KEPT_RECORDS_MAX: usize = 4096;

@@ -14,13 +14,13 @@ pub use super::throttle::{ReplicaSelection, ThrottleRates, ThrottledReplicas};
 pub use tanist_core::kafka::{
     ElectionKind, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request,
 };
-use tanist_model::fast_failover::KafkaRelease;
-use tanist_model::ids::{
+use tanist_model::basics::ids::{
     BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, NodeId, Offset, PartitionId,
     TopicId,
 };
-use tanist_model::observation::LogEnd;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::fast_failover::KafkaRelease;
+use tanist_model::failover::observation::LogEnd;
 
 /// The sender of a request. Each Tanist node has its own listener on the brokers; all others share
 /// the clients' listener.
@@ -217,7 +217,7 @@ pub struct FetchPosition {
 /// The contents of a broker's only log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDirs {
-    /// See [`LogDirState`](tanist_model::observation::LogDirState).
+    /// See [`LogDirState`](tanist_model::failover::observation::LogDirState).
     pub cordoned: Option<bool>,
     pub replica_bytes: BTreeMap<PartitionId, u64>,
 }

@@ -8,7 +8,7 @@ use super::protocol::{Answer, Endpoint, FetchPosition, Quorum};
 use super::spec::Version;
 use super::state::{FenceState, ProcessState};
 use super::{Kafka, timing};
-use tanist_model::ids::{BrokerId, ControllerEpoch, ControllerId, Offset};
+use tanist_model::basics::ids::{BrokerId, ControllerEpoch, ControllerId, Offset};
 
 /// `ReplicationControlManager.MAX_ELECTIONS_PER_IMBALANCE`.
 const ELECTIONS_PER_PASS: usize = 1_000;

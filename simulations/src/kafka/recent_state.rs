@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::partition_change::PartitionState;
 use super::state::PartitionIndex;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
 
 /// Tanist sends a step within 1 s of its last look at the cluster, so 10 s cover even a late
 /// request.

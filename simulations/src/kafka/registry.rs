@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::Kafka;
 use super::events::BrokerTask;
 use super::partition_change::{PartitionChange, PartitionState};
 use super::spec::Version;
@@ -10,8 +9,8 @@ use super::state::{
     BrokerPhase, BrokerRegistration, Connectivity, ControlledShutdown, DiskState, FenceState,
     IncarnationId, PartitionIndex, Shutdown,
 };
-use super::timing;
-use tanist_model::ids::{BrokerEpoch, BrokerId};
+use super::{Kafka, timing};
+use tanist_model::basics::ids::{BrokerEpoch, BrokerId};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum IsrRemoval {

@@ -18,8 +18,8 @@ use super::state::{
 use super::truth::WriteOutage;
 
 use super::{Kafka, timing};
-use tanist_model::ids::{BrokerId, LeaderEpoch};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch};
+use tanist_model::basics::time::Timestamp;
 
 impl Broker {
     pub(super) fn is_serving(&self) -> bool {

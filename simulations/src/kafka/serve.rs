@@ -12,11 +12,11 @@ use super::spec::Version;
 use super::state::{Broker, DiskState, IncarnationId, PartitionIndex, ProcessState, Socket};
 use super::{Kafka, timing};
 use tanist_core::kafka::FetchedEpochEnd;
-use tanist_model::change::SettingOwner;
-use tanist_model::ids::{BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId};
-use tanist_model::lost_records::{EpochQuery, LeaderEpochEnd};
-use tanist_model::observation::LogEnd;
-use tanist_model::topology::BrokerState;
+use tanist_model::basics::ids::{BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId};
+use tanist_model::change::plan::SettingOwner;
+use tanist_model::failover::observation::LogEnd;
+use tanist_model::kafka::lost_records::{EpochQuery, LeaderEpochEnd};
+use tanist_model::kafka::topology::BrokerState;
 
 impl Kafka {
     pub(super) fn process(&self, endpoint: Endpoint) -> ProcessState {
@@ -262,7 +262,7 @@ impl Kafka {
         );
     }
 
-    fn cluster_answer(&self, view: &tanist_model::topology::Topology) -> Answer {
+    fn cluster_answer(&self, view: &tanist_model::kafka::topology::Topology) -> Answer {
         let includes_fenced = self.version != Version::V3_9;
         let registered =
             view.brokers
@@ -286,7 +286,7 @@ impl Kafka {
     pub(super) fn topology_seen_by(
         &mut self,
         id: BrokerId,
-    ) -> Arc<tanist_model::topology::Topology> {
+    ) -> Arc<tanist_model::kafka::topology::Topology> {
         match self
             .brokers
             .get(&id)

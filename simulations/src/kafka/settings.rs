@@ -11,9 +11,9 @@ use super::admin::ChangeResult;
 use super::protocol::{NewTopic, ReplicaAssignment, ReplicaSelection, Reply, ThrottledReplicas};
 use super::state::Topic;
 use tanist_core::kafka::NewSettings;
-use tanist_model::change::{SettingOwner, TopicToCreate};
-use tanist_model::ids::{BrokerId, TopicId};
-use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
+use tanist_model::basics::ids::{BrokerId, TopicId};
+use tanist_model::change::plan::{SettingOwner, TopicToCreate};
+use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 
 const MIN_ISR: &str = "min.insync.replicas";
 const THROTTLED_LEADERS: &str = THROTTLED_REPLICAS[0];

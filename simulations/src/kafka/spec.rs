@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::protocol::ReplicaAssignment;
 use super::timing;
-use tanist_model::fast_failover::KafkaRelease;
-use tanist_model::ids::{BrokerId, ClusterId, ControllerId, Rack, TopicId};
-use tanist_model::time::Timestamp;
-use tanist_model::timeouts;
+use tanist_model::basics::ids::{BrokerId, ClusterId, ControllerId, Rack, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::fast_failover::KafkaRelease;
+use tanist_model::kafka::timeouts;
 
 /// The state in which a simulated Kafka cluster starts.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,9 +11,9 @@ use super::partition_change::PartitionState;
 use super::protocol::{Answer, CallId, ClusterRequest, RecordId, ThrottledReplicas};
 use super::spec::WriteRate;
 use super::throttle::Quotas;
-use tanist_model::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, Rack, TopicId};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{BrokerState, Topology};
+use tanist_model::basics::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, Rack, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::kafka::topology::{BrokerState, Topology};
 
 /// A position in `Kafka::partitions`. It is not reused after the topic has been deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

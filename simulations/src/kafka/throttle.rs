@@ -18,8 +18,8 @@ use super::admin::{ChangeResult, done};
 use super::events::BrokerTask;
 use super::state::{FetchState, Partition, PartitionIndex, Replica};
 use super::{Kafka, timing};
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
 
 /// How fast a broker may send records to followers outside the ISR as a leader, and fetch missing
 /// records as a follower. `None` means no limit.

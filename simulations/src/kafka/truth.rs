@@ -12,12 +12,12 @@ use super::recent_state::KEPT_FOR;
 use super::spec::Version;
 use super::state::{BrokerRegistration, DiskState, FetchState, Partition, ProcessState};
 pub use super::state::{LostRange, RemovedReplica, UncleanElection};
-use tanist_model::change::SettingOwner;
-use tanist_model::ids::{
+use tanist_model::basics::ids::{
     BrokerEpoch, BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
 };
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{self, BrokerState};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::plan::SettingOwner;
+use tanist_model::kafka::topology::{self, BrokerState};
 
 /// A read-only view of the cluster's real state, without the delays that clients have.
 #[derive(Debug, Clone, Copy)]

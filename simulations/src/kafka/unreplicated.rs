@@ -8,7 +8,7 @@ use super::log::Log;
 use super::replication::whole_records;
 use super::state::{Partition, PartitionIndex, Replica, UnreplicatedRange};
 use super::{Kafka, timing};
-use tanist_model::ids::{BrokerId, LeaderEpoch};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch};
 
 impl Kafka {
     /// Notes that a leader has acknowledged the last `records` records of its log before its

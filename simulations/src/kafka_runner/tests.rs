@@ -18,11 +18,11 @@ use crate::process_io::{CheckEvent, ProcessContext, ProcessInput, ProcessOutput}
 use tanist_core::control::event::{Event, NodeRole, OperationId};
 use tanist_core::kafka::preflight::step_status;
 use tanist_core::kafka::timing::{PollIntervals, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT};
-use tanist_model::ids::{BrokerId, NodeId, PartitionId, Term};
-use tanist_model::plan::{Action, Move, Precondition, Step, StepCondition};
-use tanist_model::record::{NotSentReason, StepRefusal, StepStatus};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::has_same_brokers;
+use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId, Term};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::outcome::{NotSentReason, StepRefusal, StepStatus};
+use tanist_model::failover::plan::{Action, Move, Precondition, Step, StepCondition};
+use tanist_model::kafka::topology::has_same_brokers;
 
 const ONE: BrokerId = BrokerId(1);
 const FOUR: BrokerId = BrokerId(4);

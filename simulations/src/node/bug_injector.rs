@@ -11,13 +11,15 @@ use crate::injected_bug::InjectedBug;
 use tanist_core::control::event::{Effect, Event, NodeRole, OperationId, PeerReport, StepResult};
 use tanist_core::control::state::State;
 use tanist_core::decide::policy::Policy;
-use tanist_model::change::ChangeStep;
-use tanist_model::ids::{BrokerId, NodeId, Term};
-use tanist_model::notification::AlertLevel;
-use tanist_model::plan::{Action, Origin, Plan, Step, StepCondition};
-use tanist_model::record::{Body, DecidedAction, OutcomeStatus, Record, StepStatus};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::PartitionSet;
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{BrokerId, NodeId, Term};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::plan::ChangeStep;
+use tanist_model::failover::decision::DecidedAction;
+use tanist_model::failover::outcome::{OutcomeStatus, StepStatus};
+use tanist_model::failover::plan::{Action, Origin, Plan, Step, StepCondition};
+use tanist_model::kafka::topology::PartitionSet;
+use tanist_model::settings::alert_level::AlertLevel;
 
 /// Operations that this module starts have IDs from here on.
 const FIRST_INJECTED_OPERATION: u64 = 1 << 60;
@@ -374,7 +376,7 @@ fn removes_throttle(action: &Action) -> bool {
         .any(|setting| setting.to.is_none() && setting.name.contains(".throttled."))
 }
 
-fn intent_plan(record: &Record) -> Option<(&Plan, tanist_model::plan::PlanDigest)> {
+fn intent_plan(record: &Record) -> Option<(&Plan, tanist_model::failover::plan::PlanDigest)> {
     let Body::Decided(decision) = &record.body else {
         return None;
     };

@@ -17,11 +17,12 @@ use tanist_core::control::timing::{LocalTimings, TICK_INTERVAL};
 use tanist_core::decide::review::user_message;
 use tanist_core::kafka::timing::PollIntervals;
 use tanist_core::monitor::{AnswerSettings, SharedMonitor};
-use tanist_model::ids::{NodeId, Person, RaftIndex, RequestId};
-use tanist_model::observation::{Fact, Observation, ProbeRequest};
-use tanist_model::operator::view::StatusView;
-use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
-use tanist_model::time::Timestamp;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::ids::{NodeId, Person, RaftIndex, RequestId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{Fact, Observation, ProbeRequest};
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
 
 use super::NodeSetup;
 use super::bug_injector::BugInjector;

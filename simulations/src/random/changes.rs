@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use crate::scenario::{ChangeAction, Command, ExternalChange, OperatorAction};
 use crate::sim_rng::SimRng;
-use tanist_model::change::BalanceGoal;
-use tanist_model::ids::{BrokerId, NodeId};
-use tanist_model::time::truncate_to_ms;
+use tanist_model::basics::ids::{BrokerId, NodeId};
+use tanist_model::basics::time::truncate_to_ms;
+use tanist_model::change::request::BalanceGoal;
 
 use super::RandomWorld;
 use super::episodes::{Episode, kafka_fault, node_fault};

@@ -9,8 +9,8 @@ use crate::net::{Cut, LinkFault};
 use crate::scenario::{Command, ExternalChange, NodeAction, OperatorAction, WorldSettings};
 use crate::sim_rng::SimRng;
 use tanist_core::control::event::PauseFile;
-use tanist_model::ids::{BrokerId, IncidentId, NodeId};
-use tanist_model::time::truncate_to_ms;
+use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId};
+use tanist_model::basics::time::truncate_to_ms;
 
 use super::RandomWorld;
 use super::changes::draw_changes;

@@ -9,8 +9,8 @@ use crate::kafka::fault::{Direction, Fault, FaultKind, TANIST_NODES};
 use crate::scenario::{ChangeAction, Command, NodeAction, OperatorAction};
 use crate::sim_rng::SimRng;
 use tanist_core::decide::policy::Mode;
-use tanist_model::ids::{BrokerId, NodeId};
-use tanist_model::time::truncate_to_ms;
+use tanist_model::basics::ids::{BrokerId, NodeId};
+use tanist_model::basics::time::truncate_to_ms;
 
 /// Of the worlds that allow a recovery. That is about a tenth of all worlds.
 const LOST_DISK_PERMILLE: u64 = 120;

@@ -12,8 +12,8 @@ use crate::net::Cut;
 use crate::scenario::NodeAction;
 use crate::sim_rng::SimRng;
 use tanist_core::decide::policy::Mode;
-use tanist_model::fast_failover::FastFailover;
-use tanist_model::ids::NodeId;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::failover::fast_failover::FastFailover;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RareSettings {

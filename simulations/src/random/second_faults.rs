@@ -13,8 +13,8 @@ use crate::kafka::fault::{AffectedListeners, Direction, Fault, FaultKind, FaultT
 use crate::scenario::{Command, Moment};
 use crate::sim_rng::SimRng;
 use tanist_core::decide::policy::Mode;
-use tanist_model::ids::BrokerId;
-use tanist_model::time::truncate_to_ms;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::time::truncate_to_ms;
 
 const SECOND_FAULTS_PERMILLE: u64 = 700;
 const WHOLE_RACK_PERMILLE: u64 = 200;

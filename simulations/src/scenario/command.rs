@@ -8,11 +8,11 @@ use crate::kafka::fault::Fault;
 use crate::kafka::protocol::ElectionKind;
 use crate::net::{Cut, LinkFault};
 use tanist_core::control::event::PauseFile;
-use tanist_model::change::BalanceGoal;
-use tanist_model::ids::{BrokerId, IncidentId, NodeId};
-use tanist_model::notification::AlertLevel;
-use tanist_model::operator::RequestBody;
-use tanist_model::operator::view::Mode;
+use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId};
+use tanist_model::change::request::BalanceGoal;
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::alert_level::AlertLevel;
+use tanist_model::settings::mode::Mode;
 
 use super::settings::WorldSettings;
 

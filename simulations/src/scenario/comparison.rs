@@ -5,7 +5,7 @@
 use crate::claims::RunDetails;
 use crate::outage_meter::OutageSummary;
 
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
 
 use super::command::Command;
 use super::play::Player;

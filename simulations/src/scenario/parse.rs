@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use crate::kafka::fault::{Fault, FaultKind, FaultParseError, FaultTarget};
 use crate::kafka::protocol::ElectionKind;
-use tanist_model::ids::BrokerId;
-use tanist_model::notification::AlertLevel;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::settings::alert_level::AlertLevel;
 
 use super::command::{Command, Expectation, ExternalChange, Question, Span};
 use super::parse_commands::{

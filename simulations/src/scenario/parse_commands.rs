@@ -7,15 +7,15 @@ use crate::checks::INVARIANTS;
 use crate::disk::DiskFault;
 use crate::net::{Cut, LinkFault};
 use tanist_core::control::event::PauseFile;
-use tanist_model::change::{BalanceGoal, ChangeCommand};
-use tanist_model::ids::NodeId;
-use tanist_model::operator::RequestBody;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::change::request::{BalanceGoal, ChangeCommand};
+use tanist_model::change::restart::Interruption;
 use tanist_model::operator::chat::{Focus, Meaning};
 use tanist_model::operator::dry_run::WhatIf;
-use tanist_model::operator::replication::{
-    PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
+use tanist_model::operator::query::{
+    PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery, RestartCheck,
 };
-use tanist_model::operator::restart_check::{Interruption, RestartCheck};
+use tanist_model::operator::request::RequestBody;
 use tanist_text::chat::{Context, Names, understand};
 
 use super::command::{ChangeAction, Command, NodeAction, OperatorAction};

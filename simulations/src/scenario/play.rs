@@ -12,14 +12,18 @@ use crate::kafka::protocol::{
 use crate::never_worse::harm;
 use crate::world::{NodeFaultError, TimelineEvent, World};
 use tanist_core::control::event::PauseFile;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{NodeId, PartitionId, RecordIndex, TopicId};
+use tanist_model::basics::input::{DigestPrefix, Reason, TopicName};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::demotion::DemotionEnd;
 use tanist_model::change::recovery::RecoveryScope;
-use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeStatus, PartitionCount};
-use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
-use tanist_model::demotion::DemotionEnd;
-use tanist_model::ids::{NodeId, PartitionId, RecordIndex, TopicId};
-use tanist_model::operator::{DigestPrefix, OperatorResponse, Reason, RequestBody, TopicName};
-use tanist_model::record::{Body, DecidedAction, Record};
-use tanist_model::time::Timestamp;
+use tanist_model::change::request::{ChangeCommand, ChangeRequest, PartitionCount};
+use tanist_model::failover::decision::DecidedAction;
+use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
+use tanist_model::operator::request::RequestBody;
 use tanist_text::render::{ReadFrom, Style, add_leadership, add_missing_leader, answer, why};
 
 use super::command::{

@@ -12,9 +12,9 @@ use crate::kafka::spec::{ClusterSpec, Settings, Version, WriteRate, isolated_con
 use crate::reviewer::{EXAMPLE_RULES, SimulatedReviewer};
 use crate::world::WorldSetup;
 use tanist_core::decide::policy::{Mode, Policy};
-use tanist_model::fast_failover::FastFailover;
-use tanist_model::ids::{BrokerId, ControllerId};
-use tanist_model::review::HouseRule;
+use tanist_model::basics::ids::{BrokerId, ControllerId};
+use tanist_model::failover::fast_failover::FastFailover;
+use tanist_model::failover::review::HouseRule;
 
 use super::command::Span;
 

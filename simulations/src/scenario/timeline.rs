@@ -8,17 +8,17 @@ use crate::inbox::AlertMessage;
 use crate::kafka::protocol::{ElectionKind, ReplicationFactorChange, Request};
 use crate::world::TimelineEvent;
 use tanist_core::kafka::NewSettings;
-use tanist_model::change::{ChangeId, ChangeRecord, SettingOwner};
-use tanist_model::finding::{Ballot, Finding};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
-use tanist_model::notification::AlertLevel;
-use tanist_model::observation::Reachability;
-use tanist_model::plan::{Action, Plan, Step, StepCondition};
-use tanist_model::record::{
-    Body, DecidedAction, Decision, NotSentReason, Outcome, OutcomeStatus, Record, StepStatus,
-    Withdrawal,
-};
-use tanist_model::time::Timestamp;
+use tanist_model::audit::change::ChangeRecord;
+use tanist_model::audit::record::{Body, Record, Withdrawal};
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::plan::SettingOwner;
+use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::finding::{Ballot, Finding};
+use tanist_model::failover::observation::Reachability;
+use tanist_model::failover::outcome::{NotSentReason, Outcome, OutcomeStatus, StepStatus};
+use tanist_model::failover::plan::{Action, Plan, Step, StepCondition};
+use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::formatting::{TopicNames, count_text, join_and, join_commas};
 use tanist_text::render::{
     Style, answer, change_line, change_record, fast_failover, no_review, restart_record,
@@ -351,11 +351,11 @@ fn step_status_text(status: &StepStatus) -> Option<String> {
     })
 }
 
-fn review_text(review: &tanist_model::review::Review) -> String {
+fn review_text(review: &tanist_model::failover::review::Review) -> String {
     match &review.answer {
         _ if review.breaks_rule() => review_lines(review).join(" "),
-        tanist_model::review::ReviewAnswer::Valid(reply) => reply.verdict.to_string(),
-        tanist_model::review::ReviewAnswer::NoReview(reason) => no_review(*reason),
+        tanist_model::failover::review::ReviewAnswer::Valid(reply) => reply.verdict.to_string(),
+        tanist_model::failover::review::ReviewAnswer::NoReview(reason) => no_review(*reason),
     }
 }
 
@@ -455,8 +455,8 @@ fn settings_text(settings: &NewSettings) -> String {
 }
 
 /// Returns whether this answers a question of the command `ask`, which shows the whole answer.
-fn is_about_the_cluster(response: &tanist_model::operator::OperatorResponse) -> bool {
-    use tanist_model::operator::OperatorResponse as A;
+fn is_about_the_cluster(response: &tanist_model::answer::response::OperatorResponse) -> bool {
+    use tanist_model::answer::response::OperatorResponse as A;
     matches!(
         response,
         A::Status(_)
@@ -471,8 +471,8 @@ fn is_about_the_cluster(response: &tanist_model::operator::OperatorResponse) -> 
     )
 }
 
-fn answer_text(response: &tanist_model::operator::OperatorResponse) -> String {
-    use tanist_model::operator::OperatorResponse as A;
+fn answer_text(response: &tanist_model::answer::response::OperatorResponse) -> String {
+    use tanist_model::answer::response::OperatorResponse as A;
     match response {
         A::Change(view) => change_line(&view.summary).plain(),
         A::Done { .. } | A::Maintenance(_) => "done".to_owned(),

@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::disk::DiskFault;
 use crate::injected_bug::InjectedBug;
 use crate::kafka::fault::{Fault, FaultKind, FaultTarget};
-use tanist_model::ids::{BrokerId, ControllerId, NodeId};
+use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};
 
 use super::command::{Command, ExternalChange, NodeAction, Span};
 use super::parse::{ScenarioError, parse_error};

@@ -13,15 +13,16 @@ use crate::world::World;
 use tanist_core::decide::policy::{Mode, Policy};
 use tanist_core::decide::review::build_brief;
 use tanist_core::decide::review::exam::{ExamQuestion, RightAnswer};
-use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest};
-use tanist_model::ids::BrokerId;
+use tanist_model::basics::ids::{BrokerId, ChangeId};
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 
-use tanist_model::operator::RequestBody;
-use tanist_model::plan::{Action, CandidateResult, Ineligible, Move, Plan};
-use tanist_model::record::{Body, Decision};
-use tanist_model::review::{ReviewBrief, RuleId};
-use tanist_model::snapshot::Snapshot;
-use tanist_model::time::LogTime;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::time::LogTime;
+use tanist_model::failover::decision::Decision;
+use tanist_model::failover::plan::{Action, CandidateResult, Ineligible, Move, Plan};
+use tanist_model::failover::review::{ReviewBrief, RuleId};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::operator::request::RequestBody;
 
 const RULES: [&str; 3] = [
     "Nothing that copies data may start between Friday noon and Monday morning.",

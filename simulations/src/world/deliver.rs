@@ -9,11 +9,11 @@ use crate::node::RunState;
 use crate::process_io::{CheckEvent, Frame, ProcessContext, ProcessInput, ProcessOutput};
 use crate::reviewer::{OpenReview, SimulatedReviewer};
 use tanist_core::control::event::{NodeRole, PeerMessage};
-use tanist_model::ids::NodeId;
-use tanist_model::operator::incident::finding_of;
-use tanist_model::plan::Action;
-use tanist_model::review::Review;
-use tanist_model::time::Timestamp;
+use tanist_model::audit::record::finding_of;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::plan::Action;
+use tanist_model::failover::review::Review;
 
 use super::{ScheduledInput, TimelineEvent, World, scene};
 

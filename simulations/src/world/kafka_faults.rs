@@ -11,8 +11,8 @@ use crate::kafka::fault::{Fault, FaultKind, FaultTarget, ImpossibleFault};
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint, Request};
 use crate::node::Machine;
 use tanist_core::decide::policy::DetectPolicy;
-use tanist_model::ids::{BrokerId, ControllerId};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, ControllerId};
+use tanist_model::basics::time::Timestamp;
 
 use super::{World, scene};
 
@@ -332,7 +332,7 @@ mod tests {
     use super::*;
     use crate::kafka::spec::{ClusterSpec, Version};
     use crate::world::WorldSetup;
-    use tanist_model::observation::{BrokerObservation, MetadataLagState, Reachability};
+    use tanist_model::failover::observation::{BrokerObservation, MetadataLagState, Reachability};
 
     /// Returns whether the trio has a leader and each node knows the reachability and metadata lag
     /// of all brokers.

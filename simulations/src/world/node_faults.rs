@@ -10,8 +10,8 @@ use crate::node::{RunState, StartError};
 use crate::process_io::{ProcessContext, ProcessInput};
 use tanist_core::consensus::raft_id;
 use tanist_core::control::event::PauseFile;
-use tanist_model::ids::{NodeId, Person, RequestId};
-use tanist_model::operator::{OperatorRequest, RequestBody};
+use tanist_model::basics::ids::{NodeId, Person, RequestId};
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
 
 use super::{ScheduledInput, World};
 

@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use crate::kafka::fault::Fault;
 use tanist_core::control::state::Incident;
-use tanist_model::change::{Change, ChangeCommand, ChangeId, ChangeStatus};
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::{DigestPrefix, RequestBody};
-use tanist_model::time::Timestamp;
+use tanist_model::audit::change::{Change, ChangeStatus};
+use tanist_model::basics::ids::{BrokerId, ChangeId};
+use tanist_model::basics::input::DigestPrefix;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::operator::request::RequestBody;
 
 use super::World;
 

@@ -19,10 +19,10 @@ use tanist_core::kafka::Client;
 use tanist_core::monitor::groups::{
     Commit, DescribedGroup, GroupsReading, LogRange, TimeAnswers, TimeQuestions,
 };
-use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
-use tanist_model::operator::group::{GroupState, ReadingCost, UnwatchedGroup};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::answer::group::{GroupState, ReadingCost, UnwatchedGroup};
+use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::kafka::topology::Topology;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

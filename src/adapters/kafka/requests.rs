@@ -14,23 +14,23 @@ use super::wire::{
 };
 use crate::adapters::clock;
 use tanist_core::kafka::{CallError, Cause, Peer, Reassignment, Reply, Request, TopicSettings};
-use tanist_model::broker_setting::{AUTHORIZER, BROKER_SETTINGS};
-use tanist_model::change::SettingOwner;
-use tanist_model::change::advice::KafkaTimeout;
-use tanist_model::ids::{
+use tanist_model::answer::advice::KafkaTimeout;
+use tanist_model::answer::risk::NoOffsetsTopic;
+use tanist_model::basics::ids::{
     BrokerId, ClusterId, ControllerEpoch, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
 };
-use tanist_model::lost_records::EpochQuery;
-use tanist_model::observation::{
+use tanist_model::change::plan::SettingOwner;
+use tanist_model::failover::observation::{
     BrokerSettings, LogDirState, LogDirsReading, LogEnd, OffsetsReading, ProbeError, QuorumReading,
 };
-use tanist_model::operator::risk::NoOffsetsTopic;
-use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
-use tanist_model::timeouts;
-use tanist_model::topic_setting::{
+use tanist_model::kafka::lost_records::EpochQuery;
+use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
+use tanist_model::kafka::timeouts;
+use tanist_model::kafka::topology::{OngoingReassignment, Topology};
+use tanist_model::settings::broker::{AUTHORIZER, BROKER_SETTINGS};
+use tanist_model::settings::topic::{
     LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, MIN_ISR, REMOTE_STORAGE, TOPIC_SETTINGS,
 };
-use tanist_model::topology::{OngoingReassignment, Topology};
 
 /// Number of partitions in one request, which then has about 400 kB.
 const PARTITIONS_PER_REQUEST: usize = 10_000;
@@ -775,7 +775,7 @@ fn known_offsets(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::topology::Topic;
+    use tanist_model::kafka::topology::Topic;
 
     #[test]
     fn deleted_topics_are_forgotten_once_they_are_the_majority() {

@@ -20,10 +20,9 @@ use super::wire::{
 use crate::adapters::clock;
 use crate::adapters::vital::vital;
 use tanist_core::kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request};
-use tanist_model::ids::{BrokerId, Term};
-use tanist_model::observation::{Fact, Observation, ProbeError};
-use tanist_model::time::Timestamp;
-use tanist_model::trio::NodeRole;
+use tanist_model::basics::ids::{BrokerId, NodeRole, Term};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{Fact, Observation, ProbeError};
 
 /// Reaches real brokers, and remembers the addresses and topic names in their replies.
 #[derive(Debug)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::wire::{ClusterView, PartitionView, TopicView};
-use tanist_model::ids::{BrokerId, ClusterId, LeaderEpoch, PartitionId, Rack, TopicId};
-use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::basics::ids::{BrokerId, ClusterId, LeaderEpoch, PartitionId, Rack, TopicId};
+use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 /// The answers do not say which partitions are being reassigned. Without `cluster`, the topology
 /// has no brokers.

@@ -26,8 +26,8 @@ use tower::ServiceExt as _;
 use super::answer::Answer;
 use super::failure::CallError;
 use crate::adapters::http_client::{http_client, read_body};
+use tanist_model::failover::review::NoReview;
 use tanist_model::operator::chat::ModelTurn;
-use tanist_model::review::NoReview;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::answer::text_at;
 use crate::adapters::http_client::root_cause;
-use tanist_model::review::{ModelFailure, NoReview};
+use tanist_model::failover::review::{ModelFailure, NoReview};
 
 /// The message goes into the audit log, and some servers send a whole web page.
 const MESSAGE_CHARS_MAX: usize = 300;

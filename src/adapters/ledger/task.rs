@@ -13,8 +13,7 @@ use crate::adapters::peers::handshake::Reason;
 use crate::adapters::peers::{LinkEvent, PeerFrame, PeerLinks, SendOutcome};
 use crate::ports::{LedgerEvent, PeerMessage};
 use tanist_core::consensus::{Input, Output, Peer, PeerFault, RaftProposal, Rejected};
-use tanist_model::ids::NodeId;
-use tanist_model::trio::NodeRole;
+use tanist_model::basics::ids::{NodeId, NodeRole};
 
 const MEMBERS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_model::notification::{AlertLevel, Notification};
-use tanist_model::sent_alert::{Delivery, SentAlert, SentAlerts};
+use tanist_model::operator::notification::Notification;
+use tanist_model::operator::sent_alert::{Delivery, SentAlert, SentAlerts};
+use tanist_model::settings::alert_level::AlertLevel;
 
 /// How long an alert is remembered after its end, if all receivers know that it has ended. The
 /// other nodes learn it in this time.

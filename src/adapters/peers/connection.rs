@@ -15,7 +15,7 @@ use tokio_util::codec::{Framed, LengthDelimitedCodec};
 use super::frame::{FRAME_BYTES_MAX, Frame, HELLO_BYTES_MAX, codec, decode, encode};
 use super::handshake::{Reason, Refusal};
 use super::tls::{LoadedTls, certificate_name, names_node, server_name};
-use tanist_model::ids::NodeId;
+use tanist_model::basics::ids::NodeId;
 
 /// Connecting takes only a few round trips. After this time, the other end is stuck or hostile.
 pub(super) const SETUP_TIMEOUT: Duration = Duration::from_secs(3);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use tanist_core::consensus::wire;
 pub use tanist_core::consensus::wire::refusal::Reason;
-use tanist_model::ids::{ClusterId, NodeId};
+use tanist_model::basics::ids::{ClusterId, NodeId};
 
 /// Increase this when a change of the frames would confuse older versions.
 const PROTOCOL_VERSION: u32 = 2;

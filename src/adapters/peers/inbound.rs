@@ -14,7 +14,7 @@ use super::frame::Frame;
 use super::handshake::{Reason, Refusal};
 use super::{LinkEvent, Shared, lock};
 use crate::places::Places;
-use tanist_model::ids::NodeId;
+use tanist_model::basics::ids::NodeId;
 
 /// How many connections may be in their handshake, and how many of them from one machine. A node
 /// needs one for some milliseconds, so strangers who open many cannot keep it out.

@@ -13,7 +13,7 @@ use super::handshake::{Reason, Refusal};
 use super::outbox::Outbox;
 use super::tls::certificate_refusal;
 use super::{LinkEvent, Shared};
-use tanist_model::ids::NodeId;
+use tanist_model::basics::ids::NodeId;
 
 /// The delay before reconnecting doubles from `BACKOFF_MIN` to `BACKOFF_MAX`. The maximum is short
 /// enough to reach a restarted node before the next election, and long enough to cost nothing while

@@ -18,7 +18,7 @@ use x509_parser::extensions::GeneralName;
 
 use super::handshake::{Reason, Refusal, RefusedBy};
 use crate::adapters::renewed::Renewed;
-use tanist_model::ids::NodeId;
+use tanist_model::basics::ids::NodeId;
 
 /// The PEM files that the settings `node.tls` name.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -34,9 +34,9 @@ pub use layout::IndexKeys;
 pub use offline::{export_folder, verify_folder};
 pub use query::{AuditQuery, PageLimit, RecordFilter, RecordsPage, SortOrder};
 use service::{Job, Service};
-use tanist_model::chain::gap::{AuditGap, remove_recorded};
-use tanist_model::chain::{ChainCheck, ChainHead, ChainedRecord, Tampering, verify};
-use tanist_model::ids::{ClusterId, NodeId, RecordIndex};
+use tanist_model::audit::gap::{AuditGap, remove_recorded};
+use tanist_model::basics::chain::{ChainCheck, ChainHead, ChainedRecord, Tampering, verify};
+use tanist_model::basics::ids::{ClusterId, NodeId, RecordIndex};
 
 /// Limits the queue of requests. If it is full, callers wait.
 const JOBS_MAX: usize = 64;

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use tanist_core::monitor::events::ClusterState;
-use tanist_model::operator::event::ClusterEvent;
+use tanist_model::answer::event::ClusterEvent;
 
 /// The oldest file is deleted when all files together are too large. So a single file must be much
 /// smaller.
@@ -202,8 +202,8 @@ fn ends_with_line_break(path: &Path) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::ids::BrokerId;
-    use tanist_model::operator::event::ClusterChange;
+    use tanist_model::answer::event::ClusterChange;
+    use tanist_model::basics::ids::BrokerId;
 
     const DAY_MS: u64 = 86_400_000;
     /// 2026-11-22 03:10:00 UTC.

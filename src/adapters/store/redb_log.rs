@@ -27,7 +27,7 @@ use self::write_counter::WriteCounter;
 use tanist_core::consensus::{
     LogEntry, LogPosition, Persist, RecoveredState, snapshot_from_wire, wire,
 };
-use tanist_model::ids::{ClusterId, NodeId, RaftIndex};
+use tanist_model::basics::ids::{ClusterId, NodeId, RaftIndex};
 
 const FORMAT_VERSION: u32 = 1;
 const DATABASE_FILE: &str = "raft.redb";

@@ -15,9 +15,10 @@ use crate::server::people::People;
 use crate::server::routes::routes;
 use crate::server::socket::SocketServer;
 use crate::server::tls::acceptor;
-use tanist_model::access::Login;
-use tanist_model::ids::Person;
-use tanist_model::operator::{OperatorRequest, UserRole};
+use tanist_model::basics::ids::Person;
+use tanist_model::operator::access::Login;
+use tanist_model::operator::request::OperatorRequest;
+use tanist_model::settings::people::UserRole;
 
 const DONE: OperatorResponse = OperatorResponse::Done {
     record: None,

@@ -4,8 +4,10 @@ use std::str::FromStr;
 
 use clap::Subcommand;
 
-use tanist_model::change::{ChangeCommand, ChangeId};
-use tanist_model::operator::{DigestPrefix, Reason, RequestBody};
+use tanist_model::basics::ids::ChangeId;
+use tanist_model::basics::input::{DigestPrefix, Reason};
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::operator::request::RequestBody;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PlanArguments {

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use tanist_model::chain::ChainHead;
-use tanist_model::ids::RecordIndex;
-use tanist_model::operator::RequestBody;
-use tanist_model::operator::audit::AuditSearch;
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::RecordIndex;
+use tanist_model::operator::audit_search::AuditSearch;
+use tanist_model::operator::request::RequestBody;
 
 use super::command::{Command, Query, Target};
 use super::sources::RecordSource;

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use clap::Args;
 
-use tanist_model::chain::ChainHead;
-use tanist_model::change::ChangeCommand;
-use tanist_model::ids::{BrokerId, IdError, Person, RecordIndex};
-use tanist_model::notification::AlertLevel;
-use tanist_model::operator::audit::AuditSearch;
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{BrokerId, IdError, Person, RecordIndex};
+use tanist_model::basics::input::TopicName;
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::chat::Sentence;
 use tanist_model::operator::dry_run::WhatIf;
+use tanist_model::operator::query::{PartitionFilter, PartitionProblem, RestartCheck};
 use tanist_model::operator::question::QuestionError;
-use tanist_model::operator::replication::{PartitionFilter, PartitionProblem};
-use tanist_model::operator::restart_check::RestartCheck;
-use tanist_model::operator::{RequestBody, TopicName};
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::alert_level::AlertLevel;
 
 use crate::command_language::address::{ApiAddress, TlsFiles};
 use crate::command_language::restart::RestartCall;

@@ -2,8 +2,8 @@
 
 use clap::Args;
 
-use tanist_model::operator::TopicName;
-use tanist_model::operator::replication::{PartitionFilter, PartitionProblem};
+use tanist_model::basics::input::TopicName;
+use tanist_model::operator::query::{PartitionFilter, PartitionProblem};
 
 use super::command::{ListAmount, Listing, Query};
 

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
-use tanist_model::ids::BrokerId;
-use tanist_model::maintenance::MAINTENANCE_MAX;
-use tanist_model::operator::{Reason, RequestBody};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::input::Reason;
+use tanist_model::failover::maintenance::MAINTENANCE_MAX;
+use tanist_model::operator::request::RequestBody;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MaintenanceArguments {

@@ -4,7 +4,8 @@ use clap::Subcommand;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use strum::VariantNames as _;
 
-use tanist_model::operator::{RequestBody, UserRole};
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::people::UserRole;
 
 use super::command::Query;
 use crate::command_language::people::{PersonName, role_request, token_request};

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use tanist_model::operator::moment::{Day, Moment};
+use tanist_model::basics::moment::{Day, Moment};
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct PeriodArguments {

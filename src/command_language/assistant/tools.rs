@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use crate::command_language::arguments::{Arguments, read_words};
 use crate::command_language::change::parse_request;
-use tanist_model::change::ChangeCommand;
-use tanist_model::operator::RequestBody;
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::operator::request::RequestBody;
 
 /// The commands that are tools, each with the arguments that assistants may use.
 const COMMANDS: [(&str, &[&str]); 11] = [
@@ -245,14 +245,13 @@ fn text(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::checkup::BrokerFailure;
-    use tanist_model::ids::BrokerId;
-    use tanist_model::operator::UserRole;
+    use tanist_model::basics::ids::BrokerId;
+    use tanist_model::failover::outlook::BrokerFailure;
     use tanist_model::operator::dry_run::WhatIf;
-    use tanist_model::operator::event::EventFilter;
-    use tanist_model::operator::replication::{
-        PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
+    use tanist_model::operator::query::{
+        EventFilter, PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
     };
+    use tanist_model::settings::people::UserRole;
 
     fn call(tool: &str, arguments: Value) -> Result<RequestBody, String> {
         let Value::Object(arguments) = arguments else {

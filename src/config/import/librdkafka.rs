@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use tanist_model::login::SaslMechanism;
+use tanist_model::kafka::login::SaslMechanism;
 
 use super::{Import, ImportError, Sources, read_values};
 

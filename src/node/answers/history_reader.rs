@@ -19,15 +19,16 @@ use crate::node::services::alerts::receiver_problems;
 use crate::node::services::permissions::PermissionProblem;
 use tanist_core::consensus::{Members, name_of};
 use tanist_core::control::event::AuditReport;
-use tanist_model::canonical_json::from_canonical_bytes;
-use tanist_model::chain::export::ExportHeader;
-use tanist_model::chain::{ChainHead, ChainedRecord};
-use tanist_model::ids::{ClusterId, NodeId, RecordIndex};
-use tanist_model::operator::audit::AuditSearch;
-use tanist_model::operator::moment::Period;
-use tanist_model::operator::{
-    AuditEntry, MissingRecords, NotFound, OperatorResponse, RequestBody, RequestRefusal,
-};
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
+use tanist_model::answer::verification::MissingRecords;
+use tanist_model::audit::export::ExportHeader;
+use tanist_model::basics::canonical_json::from_canonical_bytes;
+use tanist_model::basics::chain::{ChainHead, ChainedRecord};
+use tanist_model::basics::ids::{ClusterId, NodeId, RecordIndex};
+use tanist_model::basics::moment::Period;
+use tanist_model::operator::audit_search::AuditSearch;
+use tanist_model::operator::request::RequestBody;
 
 /// How many of the newest records are always read. In a calm cluster this is about a day.
 const RECENT_RECORDS_MAX: usize = 500;

@@ -9,11 +9,11 @@ use tokio::sync::Mutex;
 
 use super::request_handler::RequestHandler;
 use crate::node::recent::Recent;
-use tanist_model::change::ChangeCommand;
-use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::operator::{
-    AnsweredBy, OperatorRequest, OperatorResponse, RequestBody, RequestRule, UserRole,
-};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::ids::{BrokerId, IncidentId};
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::operator::request::{AnsweredBy, OperatorRequest, RequestBody, RequestRule};
+use tanist_model::settings::people::UserRole;
 
 const REUSE_FOR: Duration = Duration::from_millis(900);
 

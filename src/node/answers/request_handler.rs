@@ -24,22 +24,22 @@ use crate::server::people::People;
 use tanist_core::decide::policy::Mode;
 use tanist_core::monitor::risks::expiring_certificates;
 use tanist_core::monitor::{AnswerSettings, SharedMonitor};
-use tanist_model::change::{ChangeCommand, ChangeWait};
-use tanist_model::checkup::{CheckupSettings, ModeSource};
-use tanist_model::ids::IncidentId;
-use tanist_model::observation::ProbeError;
+use tanist_model::answer::change::ChangeWait;
+use tanist_model::answer::checkup::{CheckupSettings, ModeSource};
+use tanist_model::answer::event::PastState;
+use tanist_model::answer::impact::Impact;
+use tanist_model::answer::incident::affected_topics;
+use tanist_model::answer::response::{AnswerFound, NotFound, OperatorResponse, RequestRefusal};
+use tanist_model::answer::status::{PlanSummary, StatusView};
+use tanist_model::basics::ids::IncidentId;
+use tanist_model::basics::input::DigestPrefix;
+use tanist_model::basics::moment::Period;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::failover::observation::ProbeError;
 use tanist_model::operator::chat::{Focus, ModelTurn, Sentence};
-use tanist_model::operator::event::{PastPartition, PastState};
-use tanist_model::operator::group::GroupQuery;
-use tanist_model::operator::impact::Impact;
-use tanist_model::operator::incident::affected_topics;
-use tanist_model::operator::moment::Period;
-use tanist_model::operator::view::{PlanSummary, StatusView};
-use tanist_model::operator::{
-    AnswerFound, AnsweredBy, DigestPrefix, NotFound, OperatorRequest, OperatorResponse,
-    RequestBody, RequestRefusal,
-};
-use tanist_model::time::Timestamp;
+use tanist_model::operator::query::{GroupQuery, PastPartition};
+use tanist_model::operator::request::{AnsweredBy, OperatorRequest, RequestBody};
 use tanist_text::chat::{Context, Names, understand};
 use tanist_text::render::alerts::OTHER_CLUSTER_REMEDY;
 use tanist_text::render::{add_leadership, add_missing_leader, consumer_groups, past_partition};

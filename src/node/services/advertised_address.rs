@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use crate::node::checkup::{ConnectError, try_connect};
 use crate::node::kafka_access::KafkaAccess;
 use tanist_core::monitor::SharedMonitor;
-use tanist_model::observation::ProbeKind;
+use tanist_model::failover::observation::ProbeKind;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

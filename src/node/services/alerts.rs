@@ -13,10 +13,11 @@ use crate::adapters::notifier::{
 use crate::config::Settings;
 use crate::config::sections::AlertsSection;
 use crate::ports::PeerMessage;
-use tanist_model::maintenance::Maintenances;
-use tanist_model::notification::{AlertLevel, Notification};
-use tanist_model::operator::SampleResult;
-use tanist_model::sent_alert::SentAlerts;
+use tanist_model::answer::response::SampleResult;
+use tanist_model::failover::maintenance::Maintenances;
+use tanist_model::operator::notification::Notification;
+use tanist_model::operator::sent_alert::SentAlerts;
+use tanist_model::settings::alert_level::AlertLevel;
 
 const PEER_MESSAGES_MAX: usize = 16;
 

@@ -21,7 +21,7 @@ use tanist_core::control::event::GroupSummary;
 use tanist_core::kafka::Client;
 use tanist_core::monitor::SharedMonitor;
 use tanist_core::monitor::groups::{GroupContext, GroupMonitor, GroupReport};
-use tanist_model::trio::NodeRole;
+use tanist_model::basics::ids::NodeRole;
 
 /// Consumers commit every 5 s by default, so more readings would show little news.
 const PAUSE_MIN: Duration = Duration::from_secs(10);

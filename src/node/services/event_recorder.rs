@@ -12,13 +12,13 @@ use tanist_core::decide::policy::Mode;
 use tanist_core::monitor::SharedMonitor;
 use tanist_core::monitor::events::{ClusterState, LateReadings, changes, past_state, select};
 use tanist_core::monitor::pauses::PauseHistory;
-use tanist_model::change::advice::Advice;
-use tanist_model::operator::event::{
-    ClusterChange, ClusterEvent, EventFilter, EventsView, PastPartition, PastPartitionView,
-    PastState,
+use tanist_model::answer::advice::Advice;
+use tanist_model::answer::event::{
+    ClusterChange, ClusterEvent, EventsView, PastPartitionView, PastState,
 };
-use tanist_model::operator::moment::{Moment, Period};
-use tanist_model::operator::{OperatorResponse, RequestRefusal};
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::basics::moment::{Moment, Period};
+use tanist_model::operator::query::{EventFilter, PastPartition};
 use tanist_text::render::moment_ms;
 
 /// Changes that are undone within this time may not be recorded.

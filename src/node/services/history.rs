@@ -23,11 +23,11 @@ use crate::adapters::store::audit::{
 use crate::driver::HistoryUpdate;
 use tanist_core::consensus::wire::{HistoryChunk, HistoryRequest};
 use tanist_core::control::event::{AuditReport, CommittedRecord};
-use tanist_model::canonical_json::from_canonical_bytes;
-use tanist_model::chain::gap::AuditGap;
-use tanist_model::chain::{ChainHead, ChainedRecord};
-use tanist_model::ids::{NodeId, RaftIndex, RecordIndex};
-use tanist_model::record::Record;
+use tanist_model::audit::gap::AuditGap;
+use tanist_model::audit::record::Record;
+use tanist_model::basics::canonical_json::from_canonical_bytes;
+use tanist_model::basics::chain::{ChainHead, ChainedRecord};
+use tanist_model::basics::ids::{NodeId, RaftIndex, RecordIndex};
 
 /// How often the audit log is synced to disk. After each sync, Raft can drop the log entries that
 /// it covers.

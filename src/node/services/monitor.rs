@@ -10,7 +10,7 @@ use crate::adapters::clock;
 use crate::driver::HistoryUpdate;
 use crate::node::node_clock::NodeClock;
 use tanist_core::monitor::SharedMonitor;
-use tanist_model::observation::Observation;
+use tanist_model::failover::observation::Observation;
 
 /// If the monitor falls behind by more than this, it misses observations.
 const OBSERVATIONS_MAX: usize = 1_024;

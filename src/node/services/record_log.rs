@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 
 use crate::driver::HistoryUpdate;
 use tanist_core::control::event::CommittedRecord;
-use tanist_model::ids::RecordIndex;
+use tanist_model::basics::ids::RecordIndex;
 use tanist_text::render;
 
 /// Collectors select lines by this name, so it must not change with the name of the module.
@@ -79,10 +79,10 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use tanist_model::chain::ChainHead;
+    use tanist_model::audit::record::Body;
+    use tanist_model::basics::chain::ChainHead;
+    use tanist_model::basics::ids::RaftIndex;
     use tanist_model::fixture::history;
-    use tanist_model::ids::RaftIndex;
-    use tanist_model::record::Body;
 
     #[tokio::test]
     async fn new_records_are_logged_with_index_and_hash() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::server::refusals::RefusalCounter;
-use tanist_model::access::Refusals;
+use tanist_model::operator::access::Refusals;
 
 /// A single refusal should show at once.
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -84,8 +84,8 @@ mod tests {
     use futures::FutureExt as _;
 
     use super::*;
-    use tanist_model::access::{Login, RefusalCause};
-    use tanist_model::ids::Person;
+    use tanist_model::basics::ids::Person;
+    use tanist_model::operator::access::{Login, RefusalCause};
 
     #[test]
     fn records_stay_rare_until_an_hour_is_quiet() {

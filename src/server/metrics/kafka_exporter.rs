@@ -7,9 +7,9 @@ use std::fmt;
 use super::{MetricsWriter, NO_LABELS};
 use tanist_core::monitor::TopicMetrics;
 use tanist_core::monitor::groups::GroupReport;
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::group::GroupPartition;
-use tanist_model::topology::Partition;
+use tanist_model::answer::group::GroupPartition;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::kafka::topology::Partition;
 
 struct PartitionRow<'a> {
     topic: &'a str,

@@ -11,17 +11,18 @@ use tanist_core::control::state::State;
 use tanist_core::control::{Controller, ControllerOptions, LlmReview, Now};
 use tanist_core::decide::policy::Policy;
 use tanist_core::monitor::Monitor;
-use tanist_model::fixture::history;
-use tanist_model::ids::{
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::ids::{
     LeaderEpoch, Listener, NodeId, Offset, PartitionId, Person, Rack, RequestId, TopicId,
 };
-use tanist_model::observation::{
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{
     Fact, LogDirsReading, LogEnd, Observation, OffsetsReading, PingOutcome, QuorumReading,
     TopologyReading,
 };
-use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::fixture::history;
+use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
 
 const NOW: Timestamp = Timestamp(100_000_000);
 
@@ -221,7 +222,7 @@ fn metrics(silence: Duration) -> Metrics {
         logins,
         version: "1.2.3",
         dropped_log_lines: 5,
-        stored_record: Some(tanist_model::ids::RecordIndex(12)),
+        stored_record: Some(tanist_model::basics::ids::RecordIndex(12)),
         reviews: vec![("approved", 2), ("doubted", 1), ("failed", 0)],
         topics: monitor.topic_metrics(),
         groups: None,

@@ -5,22 +5,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 
-use super::cluster;
 use super::controls::with_controls;
 use super::frame::Tab;
 use super::partitions::{self, count_link, only, topic_links};
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
-use super::what_if;
+use super::{cluster, what_if};
 use crate::server::access::Visitor;
-use tanist_model::change::ChangeCommand;
-use tanist_model::change::advice::{AdviceView, Remedy};
-use tanist_model::notification::{AlertLevel, Notification};
-use tanist_model::operator::audit::AuditSearch;
-use tanist_model::operator::risk::{FailureForecast, FailureTarget, Risk, RisksView};
-use tanist_model::operator::view::{Quorum, StatusView};
-use tanist_model::operator::{OperatorResponse, RequestBody};
-use tanist_model::record::Body;
+use tanist_model::answer::advice::{AdviceView, Remedy};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::risk::{FailureForecast, Risk, RisksView};
+use tanist_model::answer::status::{Quorum, StatusView};
+use tanist_model::audit::record::Body;
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::operator::audit_search::AuditSearch;
+use tanist_model::operator::notification::Notification;
+use tanist_model::operator::query::FailureTarget;
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::AlertText;
 use tanist_text::{Text, actions, render};
 

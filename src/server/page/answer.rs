@@ -12,8 +12,12 @@ use super::frame::{self, Tab};
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
 use crate::command_language::exit::ExitStatus;
-use tanist_model::change::{ChangeCommand, ChangeRefusal, ChangeView, ChangeWait};
-use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal, UserRole};
+use tanist_model::answer::change::{ChangeView, ChangeWait};
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::people::UserRole;
 use tanist_text::render::{self, RefusalParts, Style};
 use tanist_text::{Text, text};
 

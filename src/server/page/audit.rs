@@ -15,10 +15,12 @@ use maud::{Markup, html};
 use super::frame::Tab;
 use super::parts::{self, Sign};
 use super::site::{Page, PageError, Site, parameter};
-use tanist_model::ids::RecordIndex;
-use tanist_model::operator::audit::{AuditSearch, RecordList, incident_or_change};
-use tanist_model::operator::view::StatusView;
-use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::answer::audit::RecordList;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::ids::RecordIndex;
+use tanist_model::operator::audit_search::{AuditSearch, incident_or_change};
+use tanist_model::operator::request::RequestBody;
 use tanist_text::render::audit_list::{CSV_HEADER, csv_missing_rows, csv_page, notes};
 use tanist_text::render::{self, RecordText, count_text};
 

@@ -11,20 +11,22 @@ use super::parts::{self, Sign, dot, view};
 use super::site::{Page, PageError, Site};
 use super::{chart, topics, what_if};
 use crate::server::access::Visitor;
+use tanist_model::answer::impact::Availability;
+use tanist_model::answer::replication::{BrokerReplicasView, BrokersView};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::restart_check::RestartCheckView;
+use tanist_model::answer::status::{BrokerView, StatusView};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::input::Reason;
+use tanist_model::basics::moment::Moment;
+use tanist_model::change::demotion::DemotionEnd;
 use tanist_model::change::recovery::RecoveryScope;
-use tanist_model::change::{ChangeCommand, ChangeRequest};
-use tanist_model::demotion::DemotionEnd;
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::capacity::Traffic;
-use tanist_model::operator::event::EventFilter;
-use tanist_model::operator::impact::Availability;
-use tanist_model::operator::moment::Moment;
-use tanist_model::operator::replication::{BrokerReplicasView, BrokersView, PartitionQuery};
-use tanist_model::operator::restart_check::{Interruption, RestartCheck, RestartCheckView};
-use tanist_model::operator::risk::FailureTarget;
-use tanist_model::operator::trend::TrendQuery;
-use tanist_model::operator::view::{BrokerView, StatusView};
-use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::change::restart::Interruption;
+use tanist_model::operator::query::{
+    EventFilter, FailureTarget, PartitionQuery, RestartCheck, Traffic, TrendQuery,
+};
+use tanist_model::operator::request::RequestBody;
 use tanist_text::render;
 
 /// How far back the history goes.

@@ -8,11 +8,15 @@ use super::partitions;
 use super::parts::{self, Sign, with_reason};
 use super::site::{Page, PageError, Site};
 use crate::server::access::Visitor;
-use tanist_model::change::{
-    ChangeCommand, ChangeId, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView,
-};
-use tanist_model::operator::view::{PlanState, PlanView, StatusView};
-use tanist_model::operator::{OperatorResponse, Reason, RequestBody, UserRole};
+use tanist_model::answer::change::{ChangeSummary, ChangeView};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::{PlanState, PlanView, StatusView};
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::ids::ChangeId;
+use tanist_model::basics::input::Reason;
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::people::UserRole;
 use tanist_text::render::{self, Style};
 use tanist_text::text;
 

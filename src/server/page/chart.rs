@@ -4,13 +4,14 @@ use maud::{Markup, html};
 
 use super::parts;
 use super::site::Site;
-use tanist_model::change::{ChangeCommand, ChangeStatus};
-use tanist_model::operator::event::{ClusterChange, EventFilter};
-use tanist_model::operator::moment::Moment;
-use tanist_model::operator::trend::{
-    KEPT_FOR, Measure, POINTS, STEP_MS, Trend, TrendQuery, TrendsView,
-};
-use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::answer::event::ClusterChange;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::trend::{KEPT_FOR, Measure, POINTS, STEP_MS, Trend, TrendsView};
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::moment::Moment;
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::operator::query::{EventFilter, TrendQuery};
+use tanist_model::operator::request::RequestBody;
 use tanist_text::render::{self, sentences, trends as text};
 
 /// The numbers of points that a chart can show. After a start, a shorter time axis leaves less of

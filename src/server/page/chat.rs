@@ -23,7 +23,8 @@ use crate::command_language::conversation::Conversation;
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent;
 use crate::server::routes::CONVERSATION_BYTES_MAX;
-use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::operator::request::RequestBody;
 use tanist_text::render::Style;
 
 /// The width of the answers.

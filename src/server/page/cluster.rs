@@ -9,20 +9,20 @@ use super::controls::with_controls;
 use super::frame::Tab;
 use super::partitions::{self, count_link, only};
 use super::parts::{self, Sign, broker_link, dot, view};
-use super::single_node;
 use super::site::{Page, Site};
-use super::what_if;
+use super::{single_node, what_if};
 use crate::server::access::Visitor;
-use tanist_model::ids::{NodeId, Rack};
-use tanist_model::observation::Reachability;
-use tanist_model::operator::impact::Availability;
-use tanist_model::operator::replication::{
-    BrokerReplicasView, BrokersView, PartitionCounts, PartitionPage, PartitionProblem,
-    PartitionQuery,
+use tanist_model::answer::impact::Availability;
+use tanist_model::answer::replication::{BrokerReplicasView, BrokersView, PartitionCounts};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::risk::RisksView;
+use tanist_model::answer::status::{BrokerView, NodeView, Quorum, StatusView};
+use tanist_model::basics::ids::{NodeId, Rack};
+use tanist_model::failover::observation::Reachability;
+use tanist_model::operator::query::{
+    FailureTarget, PartitionPage, PartitionProblem, PartitionQuery,
 };
-use tanist_model::operator::risk::{FailureTarget, RisksView};
-use tanist_model::operator::view::{BrokerView, NodeView, Quorum, StatusView};
-use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::operator::request::RequestBody;
 use tanist_text::Text;
 use tanist_text::render::formatting::join_commas;
 use tanist_text::render::{self, Overview, Urgency};

@@ -4,8 +4,8 @@ use maud::{Markup, html};
 
 use super::{groups, partitions, parts, what_if};
 use crate::server::access::Visitor;
-use tanist_model::change::ChangeCommand;
-use tanist_model::operator::RequestBody;
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::operator::request::RequestBody;
 use tanist_text::render::formatting::join_and;
 use tanist_text::render::request_text;
 use tanist_text::{Part, Text};
@@ -131,9 +131,9 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use tanist_model::change::ChangeRequest;
-    use tanist_model::ids::Person;
-    use tanist_model::operator::UserRole;
+    use tanist_model::basics::ids::Person;
+    use tanist_model::change::request::ChangeRequest;
+    use tanist_model::settings::people::UserRole;
     use tanist_text::{actions, text};
 
     #[test]

@@ -11,8 +11,12 @@ use sha2::{Digest, Sha256};
 
 use super::site::Site;
 use super::{Sender, Server, answer, frame, parts};
-use tanist_model::change::{ChangeCommand, ChangeStatus, ChangeView};
-use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
+use tanist_model::answer::change::ChangeView;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::input::Reason;
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::operator::request::RequestBody;
 
 /// What a form has sent. The page with the answer can send it again.
 #[derive(Debug, Clone)]

@@ -10,9 +10,11 @@ use super::controls::with_code;
 use super::parts;
 use super::site::{Page, Site};
 use crate::server::access::Visitor;
-use tanist_model::change::ChangeStatus;
-use tanist_model::operator::view::{PauseView, PlanState, StatusView};
-use tanist_model::operator::{Reason, RequestBody, UserRole};
+use tanist_model::answer::status::{PauseView, PlanState, StatusView};
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::input::Reason;
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::people::UserRole;
 
 /// The shapes that all pages use. Each state has its own shape, because not everybody sees its
 /// colour.

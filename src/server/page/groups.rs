@@ -8,9 +8,11 @@ use super::frame::Tab;
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
 use crate::server::access::Visitor;
-use tanist_model::operator::group::{GroupQuery, GroupView, GroupsView, Progress, Standing};
-use tanist_model::operator::trend::TrendQuery;
-use tanist_model::operator::{OperatorResponse, RequestBody, TopicName};
+use tanist_model::answer::group::{GroupView, GroupsView, Progress, Standing};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::input::TopicName;
+use tanist_model::operator::query::{GroupQuery, TrendQuery};
+use tanist_model::operator::request::RequestBody;
 use tanist_text::Text;
 use tanist_text::render::{self, Style, groups as text};
 

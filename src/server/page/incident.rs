@@ -11,13 +11,16 @@ use super::partitions::{count_link, only};
 use super::parts::{self, Sign, broker_link, dot};
 use super::site::{Page, PageError, Site};
 use crate::server::access::Visitor;
-use tanist_model::checkup::{BrokerFailure, Outage};
-use tanist_model::ids::{IncidentId, RecordIndex};
-use tanist_model::operator::audit::AuditSearch;
-use tanist_model::operator::incident::{IncidentReport, IncidentResponse, IncidentsView};
-use tanist_model::operator::moment::Moment;
-use tanist_model::operator::view::{IncidentView, Mode, StatusView};
-use tanist_model::operator::{AuditEntry, NotFound, OperatorResponse, RequestBody};
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::answer::incident::{IncidentReport, IncidentResponse, IncidentsView};
+use tanist_model::answer::response::{NotFound, OperatorResponse};
+use tanist_model::answer::status::{IncidentView, StatusView};
+use tanist_model::basics::ids::{IncidentId, RecordIndex};
+use tanist_model::basics::moment::Moment;
+use tanist_model::failover::outlook::{BrokerFailure, Outage};
+use tanist_model::operator::audit_search::AuditSearch;
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::mode::Mode;
 use tanist_text::render::choices::{CANDIDATES_HEAD, CANDIDATES_LEGEND};
 use tanist_text::render::{
     self, IncidentStory, Stage, WaitedFor, incident_markdown, incident_story, kafka_alone_text,

@@ -12,15 +12,19 @@ use super::parts::{self, Sign, broker_link};
 use super::site::{Page, PageError, Site, parameter};
 use super::topic;
 use crate::server::access::Visitor;
-use tanist_model::change::ChangeRequest;
-use tanist_model::change::recovery::RecoveryScope;
-use tanist_model::ids::{BrokerId, Rack};
-use tanist_model::operator::replication::{
-    PartitionCounts, PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
-    PartitionView, PartitionsView, ReplicaView,
+use tanist_model::answer::replication::{
+    PartitionCounts, PartitionView, PartitionsView, ReplicaView,
 };
-use tanist_model::operator::view::StatusView;
-use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, TopicName};
+use tanist_model::answer::response::{NotFound, OperatorResponse};
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::ids::{BrokerId, Rack};
+use tanist_model::basics::input::TopicName;
+use tanist_model::change::recovery::RecoveryScope;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::operator::query::{
+    PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
+};
+use tanist_model::operator::request::RequestBody;
 use tanist_text::render::formatting::join_and;
 use tanist_text::render::{self, count_text};
 use tanist_text::{actions, text};

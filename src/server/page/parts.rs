@@ -3,11 +3,12 @@
 use maud::{Markup, Render, html};
 
 use crate::server::access::Visitor;
-use tanist_model::change::{ChangeCommand, ChangeRequest};
-use tanist_model::ids::BrokerId;
-use tanist_model::observation::Reachability;
-use tanist_model::operator::{DigestPrefix, Reason, RequestBody};
-use tanist_model::plan::PlanDigest;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::input::{DigestPrefix, Reason};
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::failover::observation::Reachability;
+use tanist_model::failover::plan::PlanDigest;
+use tanist_model::operator::request::RequestBody;
 use tanist_text::Text;
 use tanist_text::render::formatting;
 

@@ -13,10 +13,11 @@ use super::parts::{self, Sign};
 use super::site::{Page, Site};
 use super::{Sender, Server, answer, forms};
 use crate::command_language::people::{PersonName, create_token, role_request, token_request};
-use tanist_model::change::ChangeStatus;
-use tanist_model::ids::Person;
-use tanist_model::operator::{OperatorResponse, RequestBody, UserRole};
-use tanist_model::people::{PeopleView, PersonView};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::ids::Person;
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::people::{PeopleView, PersonView, UserRole};
 use tanist_text::render;
 
 /// What a form does, in its field `do`.

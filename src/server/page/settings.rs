@@ -8,12 +8,15 @@ use super::parts::{self, Sign};
 use super::people;
 use super::site::{Page, Site};
 use crate::server::access::Visitor;
-use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeSummary};
-use tanist_model::notification::AlertLevel;
-use tanist_model::operator::view::{Mode, StatusView};
-use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
-use tanist_model::review::HOUSE_RULES;
-use tanist_model::tanist_setting::TANIST_SETTINGS;
+use tanist_model::answer::change::ChangeSummary;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::input::Reason;
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::alert_level::AlertLevel;
+use tanist_model::settings::changeable::{HOUSE_RULES, TANIST_SETTINGS};
+use tanist_model::settings::mode::Mode;
 use tanist_text::render::{self, Style};
 
 /// The page lists so many changes of settings.

@@ -17,9 +17,9 @@ use crate::server::access::{
     session_cookie,
 };
 use crate::server::http::Client;
-use tanist_model::access::{LoginKind, RefusalCause};
-use tanist_model::ids::Person;
-use tanist_model::operator::UserRole;
+use tanist_model::basics::ids::Person;
+use tanist_model::operator::access::{LoginKind, RefusalCause};
+use tanist_model::settings::people::UserRole;
 
 /// Keeps the secrets of a sign-in while the person is at the identity provider.
 const SECRETS_COOKIE: &str = "tanist-sign-in";

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use super::parts;
 use super::site::Site;
-use tanist_model::operator::view::StatusView;
+use tanist_model::answer::status::StatusView;
 use tanist_text::render;
 
 const SETTINGS_FILE: &str = "/etc/tanist/tanist.toml";

@@ -14,15 +14,15 @@ use super::{
     settings, topic, topics, what_if,
 };
 use crate::server::access::Visitor;
-use tanist_model::change::ChangeId;
-use tanist_model::ids::{BrokerId, IncidentId, NodeId, RequestId};
-use tanist_model::notification::AlertLevel;
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::answer::status::StatusView;
+use tanist_model::answer::verification::MissingRecords;
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, NodeId, RequestId};
+use tanist_model::basics::input::TopicName;
 use tanist_model::operator::dry_run::WhatIf;
-use tanist_model::operator::replication::PartitionQuery;
-use tanist_model::operator::view::StatusView;
-use tanist_model::operator::{
-    MissingRecords, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal, TopicName,
-};
+use tanist_model::operator::query::PartitionQuery;
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
+use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render;
 
 /// Answers a request with the code that also answers the command line.

@@ -8,19 +8,22 @@ use super::forms::{Attempt, carry_out, fingerprint};
 use super::site::{Screen, Site, SiteOptions};
 use crate::server::access::Visitor;
 use tanist_core::monitor::{AnswerSettings, SharedMonitor};
-use tanist_model::change::{
-    ChangeCommand, ChangePlan, ChangePreview, ChangeRequest, ChangeStatus, ChangeSummary,
-    ChangeView,
+use tanist_model::answer::change::{ChangeSummary, ChangeView};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::{BrokerView, ObservationView, StatusView};
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::ids::{
+    BrokerId, LeaderEpoch, NodeId, PartitionId, Person, Rack, TopicId,
 };
-use tanist_model::ids::{BrokerId, LeaderEpoch, NodeId, PartitionId, Person, Rack, TopicId};
-use tanist_model::observation::{
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::change::plan::{ChangePlan, ChangePreview, Risk};
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::failover::observation::{
     Fact, MetadataLagState, Observation, Reachability, TopologyReading,
 };
-use tanist_model::operator::view::{BrokerView, ObservationView, StatusView};
-use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, UserRole};
-use tanist_model::plan::Risk;
-use tanist_model::time::{LogTime, Timestamp};
-use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
+use tanist_model::settings::people::UserRole;
 
 const BROKERS: i32 = 200;
 const TOPICS: i32 = 4000;

@@ -7,11 +7,11 @@ use super::frame::Tab;
 use super::partitions;
 use super::parts::{self, Sign, broker_link};
 use super::site::{Page, PageError, Site};
-use tanist_model::operator::capacity::{CapacityView, DiskView, TopicSize, Traffic};
-use tanist_model::operator::replication::PartitionQuery;
-use tanist_model::operator::{OperatorResponse, RequestBody};
-use tanist_text::Text;
-use tanist_text::render;
+use tanist_model::answer::capacity::{CapacityView, DiskView, TopicSize};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::operator::query::{PartitionQuery, Traffic};
+use tanist_model::operator::request::RequestBody;
+use tanist_text::{Text, render};
 
 pub(super) async fn page(site: &Site) -> Result<Page, PageError> {
     let view = match site.ask(RequestBody::Capacity(Traffic::PRESENT)).await {

@@ -11,14 +11,14 @@ use super::frame::Tab;
 use super::parts::{self, Sign, broker_link};
 use super::site::{Page, PageError, Site, parameter};
 use crate::server::access::Visitor;
-use tanist_model::checkup::BrokerFailure;
-use tanist_model::ids::Rack;
-use tanist_model::operator::dry_run::{
-    BrokerFate, BrokerForecast, SingleFailuresView, WhatIf, WhatIfView,
-};
-use tanist_model::operator::risk::FailureTarget;
-use tanist_model::operator::view::StatusView;
-use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::answer::dry_run::{BrokerFate, BrokerForecast, SingleFailuresView, WhatIfView};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::ids::Rack;
+use tanist_model::failover::outlook::BrokerFailure;
+use tanist_model::operator::dry_run::WhatIf;
+use tanist_model::operator::query::FailureTarget;
+use tanist_model::operator::request::RequestBody;
 use tanist_text::Text;
 use tanist_text::render::{self, what_if as text};
 

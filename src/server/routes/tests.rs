@@ -11,10 +11,12 @@ use crate::server::access::{Sessions, Visitor};
 use crate::server::page::site::SiteOptions;
 use crate::server::people::People;
 use crate::server::people::tests::one_person;
-use tanist_model::ids::Person;
-use tanist_model::operator::view::StatusView;
-use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, UserRole};
-use tanist_model::tanist_setting::ChangedSettings;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::ids::Person;
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
+use tanist_model::settings::changeable::ChangedSettings;
+use tanist_model::settings::people::UserRole;
 
 const HERE: &str = "127.0.0.1:5000";
 const ELSEWHERE: &str = "192.0.2.1:5000";

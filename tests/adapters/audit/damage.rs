@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use tanist::adapters::store::audit::{AuditError, OpenedStore, StoreCondition};
-use tanist_model::chain::{ChainCheck, ChainHead};
+use tanist_model::basics::chain::{ChainCheck, ChainHead};
 
 use crate::audit::fixture::{TestRng, after, all, copy, files, head_of, make, open, run};
 

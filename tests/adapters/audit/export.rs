@@ -11,10 +11,10 @@ use tanist::adapters::store::audit::{
     AuditQuery, AuditStore, IndexKeys, NewRecord, RecordFilter, StoreCondition, export_folder,
     verify_folder,
 };
-use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::chain::export::{read_lines, verify_export};
-use tanist_model::chain::gap::{AuditGap, AuditGapReason};
-use tanist_model::chain::{ChainCheck, ChainHead, ChainedRecord};
+use tanist_model::audit::export::{read_lines, verify_export};
+use tanist_model::audit::gap::{AuditGap, AuditGapReason};
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::chain::{ChainCheck, ChainHead, ChainedRecord};
 
 use crate::audit::fixture::{after, head_of, open, run};
 

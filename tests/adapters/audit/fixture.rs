@@ -10,11 +10,11 @@ use tanist::adapters::store::audit::{
     AuditOptions, AuditQuery, AuditStore, Identity, IndexKeys, NewRecord, OpenError, OpenedStore,
     PageLimit,
 };
-use tanist_model::chain::{ChainHead, ChainedRecord};
-use tanist_model::ids::{
+use tanist_model::basics::chain::{ChainHead, ChainedRecord};
+use tanist_model::basics::ids::{
     BrokerId, ClusterId, IncidentId, NodeId, PartitionId, RecordIndex, TopicId,
 };
-use tanist_model::time::LogTime;
+use tanist_model::basics::time::LogTime;
 
 pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread()

@@ -8,7 +8,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use tanist::adapters::store::audit::StoreCondition;
-use tanist_model::chain::{ChainCheck, ChainHead};
+use tanist_model::basics::chain::{ChainCheck, ChainHead};
 
 use crate::audit::fixture::{TestRng, after, all, open, run};
 

@@ -7,11 +7,11 @@ use tanist::adapters::store::audit::{
     AuditError, AuditQuery, AuditStore, OpenError, PageLimit, RecordFilter, SortOrder,
     StoreCondition,
 };
-use tanist_model::chain::{ChainCheck, ChainHead, ChainedRecord};
-use tanist_model::ids::{
+use tanist_model::basics::chain::{ChainCheck, ChainHead, ChainedRecord};
+use tanist_model::basics::ids::{
     BrokerId, ClusterId, IncidentId, NodeId, PartitionId, RecordIndex, TopicId,
 };
-use tanist_model::time::LogTime;
+use tanist_model::basics::time::LogTime;
 
 use crate::audit::fixture::{after, all, files, head_of, keys, make, open, options, run};
 
@@ -270,7 +270,10 @@ fn foreign_store_is_refused_and_not_changed() {
 
         // The version must be checked before the head, which this store does not have.
         let line = r#"{"cluster":"cluster-1","format":2,"node":1}"#;
-        let text = format!("{line}\n{}\n", tanist_model::chain::sha256(line.as_bytes()));
+        let text = format!(
+            "{line}\n{}\n",
+            tanist_model::basics::chain::sha256(line.as_bytes())
+        );
         fs::write(dir.path().join("store/identity"), text).expect("written");
         let error = open(dir.path(), head_of(9))
             .await

@@ -8,8 +8,8 @@ use tanist::adapters::clock;
 use tanist::adapters::language_model::{LanguageModel, ModelOptions};
 use tanist::command_language::assistant::chat_tools;
 use tanist::ports::Reviewer as _;
+use tanist_model::failover::review::{ModelFailure, NoReview, ReviewBrief};
 use tanist_model::operator::chat::{ChatMessage, ModelTurn};
-use tanist_model::review::{ModelFailure, NoReview, ReviewBrief};
 
 use super::mock::{Manner, Mock, body, completion, events, said, status, streamed};
 use super::{PATIENCE, next_turn, options, reviewer};

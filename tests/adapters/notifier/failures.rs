@@ -8,7 +8,8 @@ use std::time::Duration;
 use serde_json::Value as Json;
 use tanist::adapters::clock;
 use tanist::adapters::notifier::{Receiver, ReceiverKind};
-use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::operator::notification::Notification;
+use tanist_model::settings::alert_level::AlertLevel;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 

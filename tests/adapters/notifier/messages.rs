@@ -3,7 +3,7 @@
 use expect_test::{ExpectFile, expect_file};
 use serde_json::{Value as Json, json};
 use tanist::adapters::notifier::{Receiver, ReceiverKind};
-use tanist_model::notification::AlertLevel;
+use tanist_model::settings::alert_level::AlertLevel;
 use tempfile::TempDir;
 
 use crate::notifier::server::{OK, Received, Reply, Server};

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
 use tanist::adapters::peers::TlsFiles;
 use tanist::adapters::peers::tls::certificate_name;
-use tanist_model::ids::NodeId;
+use tanist_model::basics::ids::NodeId;
 
 /// Returns a certificate of the authority that most tests share.
 pub(crate) fn certificate(node: NodeId) -> TlsFiles {

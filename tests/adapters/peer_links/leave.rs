@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use tanist::adapters::ledger::transfer_leadership;
 use tanist_core::consensus::{Members, RaftRole, RecoveredState};
 use tanist_core::control::event::NodeRole;
-use tanist_model::ids::NodeId;
-use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::operator::request::RequestBody;
 
 use crate::peer_links::nodes::{Homes, Node, Settings, leader, until};
 use crate::peer_links::trio::free_address;

@@ -19,11 +19,12 @@ use tanist_core::control::state::State;
 use tanist_core::control::{Controller, ControllerOptions, LlmReview, Now};
 use tanist_core::decide::policy::Policy;
 use tanist_core::kafka::ApplyError;
-use tanist_model::ids::{BrokerId, ClusterId, Listener, NodeId, Person, RequestId, Term};
-use tanist_model::observation::{Observation, ProbeRequest};
-use tanist_model::operator::view::StatusView;
-use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
-use tanist_model::plan::Step;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::ids::{BrokerId, ClusterId, Listener, NodeId, Person, RequestId, Term};
+use tanist_model::failover::observation::{Observation, ProbeRequest};
+use tanist_model::failover::plan::Step;
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 

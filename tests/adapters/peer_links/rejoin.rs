@@ -1,8 +1,10 @@
 //! Tests the replacement of a lost node. The nodes are complete except for Kafka.
 
 use tanist_core::consensus::{Members, RecoveredState};
-use tanist_model::ids::NodeId;
-use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::basics::input::Reason;
+use tanist_model::operator::request::RequestBody;
 
 use crate::peer_links::nodes::{Homes, Node, Settings, leader, until};
 use crate::peer_links::trio::free_address;

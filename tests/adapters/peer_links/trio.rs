@@ -7,7 +7,7 @@ use tanist::adapters::peers::{
     LinkEvent, LinkOptions, PeerFrame, PeerIdentity, PeerLinks, Refusal, TlsFiles,
 };
 use tanist_core::consensus::Admission;
-use tanist_model::ids::{ClusterId, NodeId};
+use tanist_model::basics::ids::{ClusterId, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 

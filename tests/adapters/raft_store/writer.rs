@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tanist::adapters::store::redb_log::{RaftStore, StoreError, StoreOwner};
 use tanist_core::consensus::wire::EntryKind;
 use tanist_core::consensus::{HardState, LogEntry, Members, Persist, PersistToken, RecoveredState};
-use tanist_model::ids::{ClusterId, NodeId, RaftIndex, Term};
+use tanist_model::basics::ids::{ClusterId, NodeId, RaftIndex, Term};
 
 pub(crate) struct First {
     pub(crate) recovered: RecoveredState,

@@ -7,17 +7,16 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::secrets;
 use crate::wait::Wait;
-use crate::{BrokerId, LabError, LabRequests, Listener};
+use crate::{BrokerId, LabError, LabRequests, Listener, secrets};
 use tanist::adapters::kafka::wire::{
     Configured, Connection, ElectionKind, Endpoint, Options, Order, PartitionOutcome,
     PartitionView, Reassigning, ReplicationFactorChange, ResponseError, Rights, TopicFilter,
     TopicPartition, TopicView, WireError,
 };
-use tanist_model::change::TopicToCreate;
-use tanist_model::ids::BrokerEpoch;
-use tanist_model::login::SaslMechanism;
+use tanist_model::basics::ids::BrokerEpoch;
+use tanist_model::change::plan::TopicToCreate;
+use tanist_model::kafka::login::SaslMechanism;
 
 /// A controller needs up to 0.6 s for a request that changes 2,000 partitions.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -9,7 +9,7 @@ use tokio::time;
 use crate::LabError;
 use crate::trio::{CommandOutput, Trio};
 use tanist::adapters::clock;
-use tanist_model::operator::AuditEntry;
+use tanist_model::answer::audit::AuditEntry;
 
 /// The most records that one `audit list` returns.
 const RECORDS_LISTED_MAX: &str = "200";

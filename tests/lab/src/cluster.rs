@@ -15,7 +15,6 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::disk::Volume;
 use crate::folder::Folder;
-use crate::format;
 use crate::haproxy::Haproxy;
 use crate::hosts::{Host, Hosts};
 use crate::jars::Jars;
@@ -25,9 +24,9 @@ use crate::process::{HIGH_PRIORITY, Process, ProcessSpawner};
 use crate::secrets::Secrets;
 use crate::settings::{self, ProcessRoles};
 use crate::wait::Wait;
-use crate::{BrokerId, ControllerId, LabError, Listener, NodeId};
+use crate::{BrokerId, ControllerId, LabError, Listener, NodeId, format};
 use tanist::adapters::clock;
-use tanist_model::ids::BrokerEpoch;
+use tanist_model::basics::ids::BrokerEpoch;
 
 /// A Kafka cluster on this machine. Dropping it kills its processes and removes its temporary
 /// files.

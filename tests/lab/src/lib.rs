@@ -62,7 +62,7 @@ pub use options::{
     Authorization, ClusterOptions, DiskKind, KafkaTimeouts, KraftMode, Login, NetworkKind,
 };
 pub use requests::LabRequests;
-pub use tanist_model::ids::{BrokerId, ControllerId, NodeId};
+pub use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};
 pub use tanist_sim::kafka::fault::{
     AffectedListeners, Direction, Fault, FaultKind, FaultTarget, Listener, TANIST_NODES,
 };

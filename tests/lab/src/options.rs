@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use crate::{HaproxyOptions, Host, LabError, NodeId};
-use tanist_model::login::SaslMechanism;
+use tanist_model::kafka::login::SaslMechanism;
 
 /// The newest release that the benchmarks cover.
 pub const KAFKA_DEFAULT: &str = "4.4.0";

@@ -34,7 +34,7 @@ use tanist::adapters::kafka::wire::{
     Answer, Api, Connection, Decoded, Malformed, ResponseError, TopicPartition, WireError, millis,
     salt_password, topic_name,
 };
-use tanist_model::login::SaslMechanism;
+use tanist_model::kafka::login::SaslMechanism;
 
 /// The fixed ID that Kafka gives to `__cluster_metadata`.
 pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);

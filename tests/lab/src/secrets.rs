@@ -12,7 +12,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 
 use crate::options::Login;
 use crate::{LabError, Listener};
-use tanist_model::login::SaslMechanism;
+use tanist_model::kafka::login::SaslMechanism;
 
 /// The user of Tanist's nodes in Kafka.
 pub const USER: &str = "tanist";

@@ -6,7 +6,7 @@ use tanist_core::consensus::{
     DropReason, Input, MemberChange, Output, Peer, PeerOptions, RaftProposal, RaftRole,
     RecoveredState,
 };
-use tanist_model::ids::{NodeId, RaftIndex, Term};
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
 use crate::consensus::single_peer::{
     SinglePeer, asks_for_vote, follower, from_node_2, leader, message, record, sent_message, trio,

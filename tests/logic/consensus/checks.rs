@@ -6,7 +6,7 @@ use std::fmt;
 
 use sha2::{Digest as _, Sha256};
 use tanist_core::consensus::{CommittedEntries, Leadership, RaftRole};
-use tanist_model::ids::{NodeId, RaftIndex, Term};
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
 /// A broken invariant.
 #[derive(Debug)]

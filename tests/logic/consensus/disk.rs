@@ -6,7 +6,7 @@
 
 use tanist_core::consensus::wire::EntryKind;
 use tanist_core::consensus::{Persist, PersistToken, RecoveredState};
-use tanist_model::ids::RaftIndex;
+use tanist_model::basics::ids::RaftIndex;
 
 /// Whether the disk syncs writes before it confirms them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

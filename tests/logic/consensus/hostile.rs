@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tanist_core::consensus::wire::{LogEntry, Members as WireMembers, RaftPeerMessage, Snapshot};
 use tanist_core::consensus::{Input, Members, Output, PeerFault, Rejected};
-use tanist_model::ids::{NodeId, RaftIndex};
+use tanist_model::basics::ids::{NodeId, RaftIndex};
 
 use crate::consensus::random::Random;
 use crate::consensus::single_peer::{

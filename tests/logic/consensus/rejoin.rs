@@ -3,7 +3,7 @@
 use tanist_core::consensus::{
     Admission, Input, MemberChange, Members, NotAdmitted, RecoveredState, raft_id,
 };
-use tanist_model::ids::NodeId;
+use tanist_model::basics::ids::NodeId;
 
 use crate::consensus::disk::Honesty;
 use crate::consensus::world::{Chaos, Event, World, millis};

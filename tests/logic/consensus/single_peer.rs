@@ -5,7 +5,7 @@ use tanist_core::consensus::wire::{LogEntry, MessageKind, RaftPeerMessage};
 use tanist_core::consensus::{
     Input, Members, Output, Peer, PeerOptions, RaftProposal, RaftRole, RecoveredState,
 };
-use tanist_model::ids::{NodeId, RaftIndex};
+use tanist_model::basics::ids::{NodeId, RaftIndex};
 
 pub(crate) struct SinglePeer {
     pub(crate) peer: Peer,

@@ -10,7 +10,7 @@ use tanist_core::consensus::{
     Input, Members, Output, Peer, PeerOptions, PersistToken, RaftRole, RecoveredState, Rejected,
     name_of, raft_id,
 };
-use tanist_model::ids::{NodeId, RaftIndex, Term};
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
 use crate::consensus::checks::{Checks, Machine, Violation};
 use crate::consensus::disk::{Disk, Honesty, Torn};

@@ -14,10 +14,12 @@ use tanist_core::kafka::ApplyError;
 use tanist_lab::{
     Acks, BrokerId, ClusterOptions, KraftMode, LabRequests, Listener, NodeId, Testbed,
 };
-use tanist_model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner, TopicToCreate};
-use tanist_model::ids::{PartitionId, Term, TopicId};
-use tanist_model::plan::{Action, Step, StepCondition};
-use tanist_model::record::{StepRefusal, StepStatus};
+use tanist_model::basics::ids::{PartitionId, Term, TopicId};
+use tanist_model::change::plan::{
+    ChangeStep, ReplicaChange, SettingChange, SettingOwner, TopicToCreate,
+};
+use tanist_model::failover::outcome::{StepRefusal, StepStatus};
+use tanist_model::failover::plan::{Action, Step, StepCondition};
 use tokio::sync::watch;
 
 use crate::alone;

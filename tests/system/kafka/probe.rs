@@ -15,13 +15,13 @@ use tanist::adapters::kafka::{KafkaOptions, KafkaProbe};
 use tanist::ports::Probe;
 use tanist_core::kafka::{Network, Peer, Purpose, Reply, Request};
 use tanist_lab::{self, Acks, Cluster, ClusterOptions, Fault, LabRequests, Listener, NodeId};
-use tanist_model::change::TopicToCreate;
-use tanist_model::ids::{BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, TopicId};
-use tanist_model::observation::{
+use tanist_model::basics::ids::{BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::plan::TopicToCreate;
+use tanist_model::failover::observation::{
     ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeRequest,
 };
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{BrokerState, Topology};
+use tanist_model::kafka::topology::{BrokerState, Topology};
 
 use crate::alone;
 

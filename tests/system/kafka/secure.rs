@@ -18,13 +18,12 @@ use tanist_lab::{
 };
 #[cfg(feature = "soak")]
 use tanist_lab::{BrokerId, Fault};
-use tanist_model::login::{LoginFailure, SaslMechanism};
+use tanist_model::kafka::login::{LoginFailure, SaslMechanism};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::task::JoinHandle;
 
-use crate::acls;
-use crate::alone;
 use crate::measure::{NOTHING_LOST, measure};
+use crate::{acls, alone};
 
 const PATIENCE: Duration = Duration::from_secs(90);
 /// How long nothing may happen while the sessions end again and again.

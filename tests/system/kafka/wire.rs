@@ -19,10 +19,9 @@ use tanist::adapters::kafka::wire::{
     TopicPartition, TopicView, WireError,
 };
 use tanist_lab::requests::{FetchFrom, METADATA_TOPIC_ID};
-use tanist_lab::{Acks, LabRequests};
-use tanist_lab::{BrokerId, Cluster, ClusterOptions, Fault, Listener, NodeId};
-use tanist_model::change::TopicToCreate;
-use tanist_model::topic_setting::TOPIC_SETTINGS;
+use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, LabRequests, Listener, NodeId};
+use tanist_model::change::plan::TopicToCreate;
+use tanist_model::settings::topic::TOPIC_SETTINGS;
 
 use crate::alone;
 

@@ -8,11 +8,12 @@ use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
     Configured, Connection, Endpoint, Options, Rights, TopicPartition,
 };
-use tanist_lab::{Acks, LabRequests};
-use tanist_lab::{BrokerId, Listener, TopicPlan};
-use tanist_model::change::{ChangeId, ChangeStatus, ChangeStep, ChangeView};
-use tanist_model::ids::NodeId;
-use tanist_model::plan::Action;
+use tanist_lab::{Acks, BrokerId, LabRequests, Listener, TopicPlan};
+use tanist_model::answer::change::ChangeView;
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::ids::{ChangeId, NodeId};
+use tanist_model::change::plan::ChangeStep;
+use tanist_model::failover::plan::Action;
 
 use crate::testbed::{AutoTestbed, LoadedTopic, VICTIM, intents, until};
 

@@ -7,10 +7,10 @@ use serde::de::DeserializeOwned;
 use tanist::adapters::kafka::wire::{PartitionView, TopicView};
 use tanist_lab::client::Probe;
 use tanist_lab::{Acks, BrokerId, Fault, Listener, TopicPlan};
-use tanist_model::ids::TopicId;
-use tanist_model::operator::dry_run::WhatIfView;
-use tanist_model::operator::risk::TopicCounts;
-use tanist_model::plan::{Candidate, CandidateResult, Ineligible, Lag, Plan};
+use tanist_model::answer::dry_run::WhatIfView;
+use tanist_model::answer::impact::TopicCounts;
+use tanist_model::basics::ids::TopicId;
+use tanist_model::failover::plan::{Candidate, CandidateResult, Ineligible, Lag, Plan};
 
 use crate::testbed::{AutoTestbed, LoadedTopic, PATIENCE, until};
 

@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 use tanist::adapters::clock;
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{Acks, Fault, FaultKind};
-use tanist_model::ids::BrokerEpoch;
-use tanist_model::operator::view::StatusView;
-use tanist_model::plan::Origin;
-use tanist_model::record::{Body, OutcomeStatus, Resolution};
-use tanist_model::topology::BrokerState;
+use tanist_model::answer::status::StatusView;
+use tanist_model::audit::record::{Body, Resolution};
+use tanist_model::basics::ids::BrokerEpoch;
+use tanist_model::failover::outcome::OutcomeStatus;
+use tanist_model::failover::plan::Origin;
+use tanist_model::kafka::topology::BrokerState;
 
 use crate::dry_runs::Forecast;
 use crate::testbed::{AutoTestbed, Intent, LoadedTopic, VICTIM, intents, opened, until};

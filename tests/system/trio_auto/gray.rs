@@ -8,10 +8,10 @@ use tanist::adapters::kafka::wire::TopicPartition;
 use tanist_lab::client::RawProducer;
 use tanist_lab::trio::TrioOptions;
 use tanist_lab::{Acks, Cluster, Fault, Listener, TopicPlan};
-use tanist_model::broker_record::Transition;
-use tanist_model::finding::FindingKind;
-use tanist_model::notification::Notification;
-use tanist_model::record::Body;
+use tanist_model::audit::record::Body;
+use tanist_model::failover::broker_record::Transition;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::operator::notification::Notification;
 
 use crate::testbed::{AutoTestbed, LoadedTopic, PARTITIONS, VICTIM, intents, mode_auto, until};
 

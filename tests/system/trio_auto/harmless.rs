@@ -12,7 +12,8 @@ use tanist::adapters::kafka::wire::TopicPartition;
 use tanist_lab::client::RawProducer;
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{BrokerId, Fault, FaultKind, Listener, TopicPlan};
-use tanist_model::record::{Body, DecidedAction};
+use tanist_model::audit::record::Body;
+use tanist_model::failover::decision::DecidedAction;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

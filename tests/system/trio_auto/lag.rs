@@ -3,7 +3,7 @@
 
 use tanist_lab::client::{BatchLoad, SurvivingLog, Traffic};
 use tanist_lab::{BrokerId, Fault};
-use tanist_model::record::OutcomeStatus;
+use tanist_model::failover::outcome::OutcomeStatus;
 
 use crate::gray::{SEEN_TO_GROW, spread_load};
 use crate::testbed::{AutoTestbed, LoadedTopic, intents};

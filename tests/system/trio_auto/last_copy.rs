@@ -21,10 +21,12 @@ use tanist_lab::client::{Probe, RecordLocation, final_read};
 use tanist_lab::{
     Acks, Authorization, BrokerId, Cluster, ClusterOptions, Fault, Listener, TopicPlan,
 };
+use tanist_model::answer::change::{ChangeSummary, ChangeView};
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::ids::{ChangeId, Offset};
 use tanist_model::change::recovery::{Loss, MissingCopy, PartitionRecovery, RecoveryObstacle};
-use tanist_model::change::{ChangeId, ChangeRefusal, ChangeStatus, ChangeSummary, ChangeView};
-use tanist_model::ids::Offset;
-use tanist_model::snapshot::MissingData;
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::failover::snapshot::MissingData;
 
 use crate::acls::{allow, create_acls};
 use crate::testbed::{AutoTestbed, PATIENCE, until};

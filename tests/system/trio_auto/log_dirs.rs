@@ -4,7 +4,8 @@ use std::fs;
 
 use tanist::adapters::clock;
 use tanist_lab::{Fault, TopicPlan};
-use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::operator::notification::Notification;
+use tanist_model::settings::alert_level::AlertLevel;
 
 use crate::testbed::{AutoTestbed, PATIENCE, VICTIM};
 

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tanist_lab::trio::TrioOptions;
 use tanist_lab::{Cluster, ClusterOptions, Host, KraftMode, Listener, NetworkKind, TopicPlan};
 use tanist_measure::{Activity, Measurement, Options, PAUSE_MIN, Pause};
-use tanist_model::timeouts;
+use tanist_model::kafka::timeouts;
 
 use crate::late_requests::forget_pauses;
 use crate::replicas::{await_replicas, replicas};

@@ -5,9 +5,9 @@ use std::time::Duration;
 use tanist::adapters::kafka::wire::{Configured, Connection, Endpoint, Options, Rights};
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{Acks, ClusterOptions, Fault, HaproxyOptions, Listener};
-use tanist_model::finding::FindingKind;
-use tanist_model::observation::Reachability;
-use tanist_model::plan::{Action, Origin};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::Reachability;
+use tanist_model::failover::plan::{Action, Origin};
 use tokio::time::sleep;
 
 use crate::faults::{BEFORE_KAFKA, KILL_WITHIN, await_done, killed_leader_is_replaced};

@@ -4,10 +4,9 @@
 use std::collections::BTreeSet;
 
 use tanist::adapters::clock;
-use tanist_lab::Acks;
-use tanist_lab::{BrokerId, Cluster, ClusterOptions, Fault, KraftMode, TopicPlan};
-use tanist_model::ids::Rack;
-use tanist_model::notification::Notification;
+use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, KraftMode, TopicPlan};
+use tanist_model::basics::ids::Rack;
+use tanist_model::operator::notification::Notification;
 
 use crate::faults::{BEFORE_KAFKA, KILL_WITHIN};
 use crate::testbed::{AutoTestbed, LoadedTopic, PARTITIONS, PATIENCE, VICTIM, intents, opened};

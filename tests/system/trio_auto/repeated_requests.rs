@@ -14,7 +14,7 @@ use tanist::adapters::clock;
 use tanist_lab::{
     Cluster, ClusterOptions, ControllerId, Fault, FaultKind, TANIST_NODES, TopicPlan,
 };
-use tanist_model::snapshot::MissingData;
+use tanist_model::failover::snapshot::MissingData;
 
 use crate::lost_host::{elect_preferred_leaders, recommended_settings};
 use crate::replicas::{Replicas, await_no_open_request, await_replicas, replicas};

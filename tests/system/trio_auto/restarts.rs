@@ -5,8 +5,8 @@ use std::time::Duration;
 use tanist::adapters::kafka::wire::PartitionView;
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{Acks, Fault, FaultKind};
-use tanist_model::finding::FindingKind;
-use tanist_model::record::Body;
+use tanist_model::audit::record::Body;
+use tanist_model::failover::finding_kind::FindingKind;
 
 use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, intents, until};
 

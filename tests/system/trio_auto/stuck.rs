@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use tanist::adapters::clock;
 use tanist_lab::{Acks, BrokerId, Fault, FaultKind};
-use tanist_model::finding::FindingKind;
-use tanist_model::observation::LOG_END_INTERVAL;
-use tanist_model::record::{Body, WriteOutage};
+use tanist_model::audit::record::Body;
+use tanist_model::audit::write_outage::WriteOutage;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::LOG_END_INTERVAL;
 
 use crate::gray::{cut_off_followers, inject, spread_load};
 use crate::testbed::{AutoTestbed, LoadedTopic, PATIENCE, VICTIM, intents};

@@ -3,7 +3,7 @@
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::Configured;
 use tanist_lab::{Acks, BrokerId, TopicPlan};
-use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
+use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 
 use crate::testbed::{AutoTestbed, VICTIM, until};
 

@@ -383,7 +383,7 @@ fn people_change_topics_while_clients_use_them() {
         let advice = nodes.run_expecting(follower, &["advise"], 0).await;
         println!("{}", advice.stdout);
         let doctor = nodes.run_expecting(follower, &["doctor"], 0).await.stdout;
-        for (name, _) in tanist_model::timeouts::BROKER {
+        for (name, _) in tanist_model::kafka::timeouts::BROKER {
             assert!(
                 doctor.contains(&format!("{name} is too long on b1")),
                 "{doctor}"

@@ -27,7 +27,7 @@ use tanist_lab::trio::Trio;
 use tanist_lab::{
     Authorization, BrokerId, Cluster, ClusterOptions, Fault, KraftMode, Listener, TopicPlan,
 };
-use tanist_model::operator::group::{GroupsView, LagCause, MissingEvidence, Standing};
+use tanist_model::answer::group::{GroupsView, LagCause, MissingEvidence, Standing};
 use tokio::net::TcpStream;
 
 use crate::acls::{allow, create_acls, exchange};

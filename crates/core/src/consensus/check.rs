@@ -3,13 +3,12 @@
 //! The sender does not have to be a member: a node that lags may not know the current leader yet.
 //! The TLS connection decides which nodes may send messages.
 
-use super::convert;
 use super::identity::name_of;
 use super::log::MemLog;
-use super::members;
 use super::start::SnapshotData;
 use super::wire::{self, EntryKind, MessageKind, RaftPeerMessage};
-use tanist_model::ids::{NodeId, RaftIndex, Term};
+use super::{convert, members};
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
 /// Higher indexes and terms are refused, because raft-rs adds to them without checking for
 /// overflow. At a million entries per second it takes 142 years to reach this limit.

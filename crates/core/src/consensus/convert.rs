@@ -8,7 +8,7 @@ use super::io::{HardState, LogEntry};
 use super::members::Members;
 use super::start::SnapshotData;
 use super::wire::{self, EntryKind, MessageKind, RaftPeerMessage};
-use tanist_model::ids::{NodeId, RaftIndex, Term};
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
 /// The kinds of messages that nodes send each other. The other kinds of raft-rs never leave a node.
 const MESSAGE_KINDS: [(MessageKind, MessageType); 10] = [

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use super::members::Members;
-use tanist_model::chain::sha256;
-use tanist_model::ids::{NodeId, RaftIndex};
+use tanist_model::basics::chain::sha256;
+use tanist_model::basics::ids::{NodeId, RaftIndex};
 
 /// The lowest bits of a Raft ID are the name. The other 48 come from the store.
 const NAME_BITS: u32 = 16;

@@ -6,8 +6,7 @@ use super::check::Rejected;
 use super::members::{MemberChange, Members};
 use super::start::SnapshotData;
 use super::wire::{EntryKind, RaftPeerMessage};
-use tanist_model::ids::{NodeId, RaftIndex, Term};
-use tanist_model::trio;
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
 /// Something that a peer reacts to: time, a message, a request or the result of a disk write.
 #[derive(Debug, Clone, PartialEq)]
@@ -211,18 +210,18 @@ pub struct Leadership {
 
 impl Leadership {
     /// Converts to the role that the controller works with.
-    pub fn to_node_role(self, me: NodeId) -> trio::NodeRole {
+    pub fn to_node_role(self, me: NodeId) -> tanist_model::basics::ids::NodeRole {
         match (self.role, self.leader) {
-            (RaftRole::Leading, _) => trio::NodeRole::Leader(self.term),
+            (RaftRole::Leading, _) => tanist_model::basics::ids::NodeRole::Leader(self.term),
             // An elected node may still lack entries that earlier leaders have committed, so it
             // does not lead yet.
             (RaftRole::Elected | RaftRole::Candidate, _) | (RaftRole::Follower, None) => {
-                trio::NodeRole::Leaderless(self.term)
+                tanist_model::basics::ids::NodeRole::Leaderless(self.term)
             }
             (RaftRole::Follower, Some(leader)) if leader == me => {
-                trio::NodeRole::Leaderless(self.term)
+                tanist_model::basics::ids::NodeRole::Leaderless(self.term)
             }
-            (RaftRole::Follower, Some(leader)) => trio::NodeRole::Follower {
+            (RaftRole::Follower, Some(leader)) => tanist_model::basics::ids::NodeRole::Follower {
                 leader,
                 term: self.term,
             },

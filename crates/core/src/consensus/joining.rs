@@ -12,7 +12,7 @@ use super::members::{MemberChange, TRIO_SIZE, next_change};
 use super::peer::{Peer, start_raft};
 use super::start::RecoveredState;
 use super::wire::{MessageKind, RaftPeerMessage};
-use tanist_model::ids::{NodeId, RaftIndex, Term};
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
 /// A learner that misses more heartbeats gets no vote. A dead second voter would stop the trio.
 const MISSED_HEARTBEATS_MAX: usize = 4;

@@ -12,8 +12,8 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use super::convert;
 use super::io::{HardState, LogPosition};
 use super::start::SnapshotData;
-use tanist_model::exact::Minus;
-use tanist_model::ids::{NodeId, RaftIndex, Term};
+use tanist_model::basics::exact::Minus;
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
 /// The part of the log that is in memory.
 #[derive(Debug)]

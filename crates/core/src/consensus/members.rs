@@ -15,7 +15,7 @@ use super::log::MemLog;
 use super::wire::MemberChanges;
 use super::wire::member_changes::single::Kind as SingleKind;
 use super::wire::member_changes::{Single, Transition};
-use tanist_model::ids::NodeId;
+use tanist_model::basics::ids::NodeId;
 
 /// Longer member lists are refused. The trio needs at most four voters and two learners.
 pub const MEMBERS_MAX: usize = 16;

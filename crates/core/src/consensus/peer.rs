@@ -19,7 +19,7 @@ use super::members::{MemberChange, Members, plan_change};
 use super::ready::PendingWrite;
 use super::start::{PeerOptions, RecoveredState, StartError};
 use super::wire::{MessageKind, RaftPeerMessage};
-use tanist_model::ids::{NodeId, RaftIndex, Term};
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
 /// This node's part in Raft. It does no I/O: the caller sends its messages and stores its writes.
 pub struct Peer {

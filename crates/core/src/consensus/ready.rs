@@ -5,14 +5,12 @@
 
 use raft::{Ready, StateRole, eraftpb};
 
-use super::convert;
 use super::io::{CommittedEntries, DropReason, Output, Persist, PersistToken, SnapshotWrite};
-use super::log;
-use super::members;
 use super::peer::{LogGrowth, Peer};
 use super::start::SnapshotData;
 use super::wire::EntryKind;
-use tanist_model::ids::{RaftIndex, Term};
+use super::{convert, log, members};
+use tanist_model::basics::ids::{RaftIndex, Term};
 
 /// A disk write that is not finished, and what follows it.
 pub(super) struct PendingWrite {

@@ -10,8 +10,8 @@ use super::convert;
 use super::io::{Output, Persist, SnapshotWrite};
 use super::peer::{LogGrowth, Peer};
 use super::start::SnapshotData;
-use tanist_model::exact::Minus;
-use tanist_model::ids::{NodeId, RaftIndex, Term};
+use tanist_model::basics::exact::Minus;
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
 /// After this many election timeouts without progress, a snapshot counts as lost. raft-rs would
 /// wait forever.

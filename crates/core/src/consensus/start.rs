@@ -10,7 +10,7 @@ use super::identity::{Admission, Standing, TrioId};
 use super::io::{HardState, LogEntry, LogPosition, Persist, SnapshotWrite};
 use super::members::Members;
 use super::wire::EntryKind;
-use tanist_model::ids::{NodeId, RaftIndex, Term};
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
 /// The identity, timeouts and limits with which a peer starts.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use crate::decide::timing::FENCED_WITHIN;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::impact::BrokerTrouble;
-use tanist_model::operator::view::{BrokerView, ObservationView};
-use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::BrokerState;
+use tanist_model::answer::impact::BrokerTrouble;
+use tanist_model::answer::status::{BrokerView, ObservationView};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::BrokerState;
 
 /// Returns each broker as the nodes see it.
 pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {

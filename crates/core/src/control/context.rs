@@ -13,13 +13,15 @@ use super::state::State;
 use crate::decide::assemble::{SnapshotInputs, assemble};
 use crate::decide::change::{plan_change, readings_after};
 use crate::decide::policy::{Mode, Policy};
-use tanist_model::change::{ChangeRequest, ChangeWait};
-use tanist_model::ids::{BrokerId, ControllerId, Digest, Listener, NodeId};
-use tanist_model::observation::Report;
-use tanist_model::operator::{OperatorRequest, OperatorResponse};
-use tanist_model::snapshot::{ActiveConstraints, IsolationLimits, Snapshot};
-use tanist_model::time::{LogTime, Timestamp};
-use tanist_model::topology::Topology;
+use tanist_model::answer::change::ChangeWait;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::ids::{BrokerId, ControllerId, Digest, Listener, NodeId};
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::observation::Report;
+use tanist_model::failover::snapshot::{ActiveConstraints, IsolationLimits, Snapshot};
+use tanist_model::kafka::topology::Topology;
+use tanist_model::operator::request::OperatorRequest;
 
 /// The time of one step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

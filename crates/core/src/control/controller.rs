@@ -19,17 +19,16 @@ use super::state::{State, UnappliedEntry};
 use crate::decide::policy::{Mode, Policy};
 use crate::decide::tanist_settings::with_changed_settings;
 use crate::decide::tracker::{BrokerTracker, TrackerUpdate};
-use tanist_model::chain::ChainHead;
-use tanist_model::chain::chunk::ChunkError;
-use tanist_model::change::ChangeCommand;
-use tanist_model::ids::{Digest, NodeId, RaftIndex, Term};
-use tanist_model::node_settings::NodeSettings;
-use tanist_model::observation::{Fact, Observation, ProbeRequest};
-use tanist_model::operator::{
-    AnsweredBy, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
-};
-use tanist_model::record::{Body, Record};
-use tanist_model::time::Timestamp;
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::audit::chunk::ChunkError;
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{Digest, NodeId, RaftIndex, Term};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::failover::observation::{Fact, Observation, ProbeRequest};
+use tanist_model::operator::request::{AnsweredBy, OperatorRequest, RequestBody};
+use tanist_model::settings::node::NodeSettings;
 use tanist_text::render::alerts::alert_log_line;
 
 /// The whole controller of one node.

@@ -13,18 +13,22 @@ use super::event::{Effect, OperationId, ReadBackResult, StepResult};
 use super::state::returns_leadership;
 use crate::decide::guard::recheck;
 use crate::decide::timing::TRIAL_TIMEOUT;
-use tanist_model::broker_record::Phase;
-use tanist_model::fast_failover::OpenRequest;
-use tanist_model::ids::{BrokerId, IncidentId, Term};
-use tanist_model::observation::ProbeRequest;
-use tanist_model::plan::{Action, HEAD_START, Origin, Plan, PlanDigest, Step, StepCondition};
-use tanist_model::record::{
-    Body, Decision, FailoverStage, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal,
-    StepStatus, TimelineEntry,
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{BrokerId, IncidentId, Term};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::broker_record::Phase;
+use tanist_model::failover::decision::Decision;
+use tanist_model::failover::fast_failover::OpenRequest;
+use tanist_model::failover::observation::ProbeRequest;
+use tanist_model::failover::outcome::{
+    FailoverStage, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
+    TimelineEntry,
 };
-use tanist_model::ruling::Objection;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::failover::plan::{
+    Action, HEAD_START, Origin, Plan, PlanDigest, Step, StepCondition,
+};
+use tanist_model::failover::ruling::Objection;
+use tanist_model::kafka::topology::{PartitionSet, Topology};
 use verification::{MissingEffects, missing_effects, outcome_status};
 
 /// How often the leader reads the result back until it is as planned.

@@ -34,21 +34,23 @@ use crate::decide::detect::ClusterHealth;
 use crate::decide::evaluate::evaluate_judged;
 use crate::decide::timing::ROUND_INTERVAL;
 use crate::decide::together::awaits_neighbour;
-use tanist_model::chain::ChainHead;
-use tanist_model::change::{ChangeId, ChangeRefusal, ChangeStatus};
-use tanist_model::cost::time_until_shown;
-use tanist_model::ids::{BrokerId, IncidentId, Term};
-use tanist_model::notification::Notification;
-use tanist_model::observation::ProbeRequest;
-use tanist_model::operator::{OperatorRequest, OperatorResponse};
-use tanist_model::plan::PlanDigest;
-use tanist_model::record::{
-    Body, DecidedAction, Decision, JointFailover, Outcome, OutcomeStatus, Record, Withdrawal,
-};
-use tanist_model::review::Review;
-use tanist_model::snapshot::Snapshot;
-use tanist_model::time::{LogTime, Timestamp};
-use tanist_model::topology::Topology;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::audit::cost::time_until_shown;
+use tanist_model::audit::record::{Body, Record, Withdrawal};
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, Term};
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::observation::ProbeRequest;
+use tanist_model::failover::outcome::{JointFailover, Outcome, OutcomeStatus};
+use tanist_model::failover::plan::PlanDigest;
+use tanist_model::failover::review::Review;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::Topology;
+use tanist_model::operator::notification::Notification;
+use tanist_model::operator::request::OperatorRequest;
 
 /// How long the leader does not decide after it made a plan, for each partition of the cluster.
 /// Planning takes 0.4 µs per partition, and after a failure in a large cluster, many reports arrive

@@ -7,9 +7,9 @@ use std::time::Duration;
 use super::context::StepContext;
 use super::records::{IncidentRef, RecordWriter};
 use crate::decide::transfer_target::{transfer_target, unfit_to_lead};
-use tanist_model::ids::NodeId;
-use tanist_model::record::{Body, LeaderFitness, UnfitToLead};
-use tanist_model::time::{Timestamp, truncate_to_ms};
+use tanist_model::audit::record::{Body, LeaderFitness, UnfitToLead};
+use tanist_model::basics::ids::NodeId;
+use tanist_model::basics::time::{Timestamp, truncate_to_ms};
 
 /// How long a leader may be unhealthy while another node is healthy. After a short overload, the
 /// health score falls from 8 to below 4 in 5 s.

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 
 use super::event::Unrecorded;
 use super::state::State;
-use tanist_model::access::{RefusalBatch, Refusals};
-use tanist_model::fast_failover::OpenRequest;
-use tanist_model::ids::NodeId;
-use tanist_model::node_settings::NodeSettings;
-use tanist_model::record::Body;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::failover::fast_failover::OpenRequest;
+use tanist_model::operator::access::{RefusalBatch, Refusals};
+use tanist_model::settings::node::NodeSettings;
 use tanist_text::render::access::settings_difference;
 
 /// What this node wants to see in the audit log.

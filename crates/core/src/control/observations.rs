@@ -11,14 +11,15 @@ use super::unreviewed::UnreviewedPlans;
 use crate::decide::fresh_log_ends::FreshLogEnds;
 use crate::decide::timing::ROUND_INTERVAL;
 use crate::decide::tracker::BrokerTracker;
-use tanist_model::chain::ChainHead;
-use tanist_model::chain::gap::{AuditGap, AuditGapReason};
-use tanist_model::fast_failover::OpenRequest;
-use tanist_model::ids::{Digest, NodeId};
-use tanist_model::login::LoginProblems;
-use tanist_model::observation::{ProbeKind, Report};
-use tanist_model::record::{ChangesDenied, RECORD_VERSION, StepRefusal, StepStatus};
-use tanist_model::time::Timestamp;
+use tanist_model::audit::gap::{AuditGap, AuditGapReason};
+use tanist_model::audit::record::{ChangesDenied, RECORD_VERSION};
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{Digest, NodeId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::fast_failover::OpenRequest;
+use tanist_model::failover::observation::{ProbeKind, Report};
+use tanist_model::failover::outcome::{StepRefusal, StepStatus};
+use tanist_model::kafka::login::LoginProblems;
 use tanist_text::render::probe_error_line;
 
 /// How long `status` shows a report. For decisions, the policy sets a shorter limit.

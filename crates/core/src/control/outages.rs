@@ -15,12 +15,13 @@ use super::records::{IncidentRef, RecordWriter};
 use super::state::State;
 use crate::decide::detect::ClusterHealth;
 use crate::decide::timing::{PERSISTENT_AFTER, SETTLES_WITHIN};
-use tanist_model::cost::DEFINITE_PARTITIONS_MAX;
-use tanist_model::ids::{IncidentId, PartitionId};
-use tanist_model::observation::LOG_END_INTERVAL;
-use tanist_model::record::{Body, Unseen, WriteOutage};
-use tanist_model::snapshot::{MissingData, Snapshot};
-use tanist_model::time::{Timestamp, truncate_to_ms};
+use tanist_model::audit::cost::DEFINITE_PARTITIONS_MAX;
+use tanist_model::audit::record::Body;
+use tanist_model::audit::write_outage::{Unseen, WriteOutage};
+use tanist_model::basics::ids::{IncidentId, PartitionId};
+use tanist_model::basics::time::{Timestamp, truncate_to_ms};
+use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::snapshot::{MissingData, Snapshot};
 
 /// The regular metadata shows a change within this time.
 const SHOWN_WITHIN: Duration = Duration::from_secs(1);

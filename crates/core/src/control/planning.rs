@@ -11,10 +11,14 @@ use crate::decide::change::{PlannedWork, advise, plan_change, readings_after};
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
 use crate::decide::what_if::{self, ClusterSnapshot};
-use tanist_model::change::advice::AdviceView;
-use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ChangeRequest};
+use tanist_model::answer::advice::AdviceView;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::ids::ChangeId;
+use tanist_model::change::plan::ChangePlan;
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
 use tanist_model::operator::dry_run::WhatIf;
-use tanist_model::operator::{OperatorRequest, OperatorResponse};
+use tanist_model::operator::request::OperatorRequest;
 
 /// Who has made a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,18 +12,19 @@ use super::context::StepContext;
 use super::event::Effect;
 use super::planning::RequestSender;
 use super::state::State;
-use tanist_model::access::Login;
-use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
-use tanist_model::chain::chunk::to_entries;
-use tanist_model::change::{ChangeId, ChangeRecord, ChangeStatus};
-use tanist_model::exact::Minus;
-use tanist_model::ids::{IncidentId, RecordIndex, Term};
-use tanist_model::operator::OperatorResponse;
-use tanist_model::plan::{Origin, PlanDigest};
-use tanist_model::record::{
-    Body, DecidedAction, OLDEST_RECORD_VERSION, RECORD_VERSION, Record, Withdrawal,
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
+use tanist_model::audit::chunk::to_entries;
+use tanist_model::audit::record::{
+    Body, OLDEST_RECORD_VERSION, RECORD_VERSION, Record, Withdrawal,
 };
-use tanist_model::time::{LogTime, Timestamp};
+use tanist_model::basics::canonical_json::{from_canonical_bytes, to_canonical_bytes};
+use tanist_model::basics::exact::Minus;
+use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex, Term};
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::failover::decision::DecidedAction;
+use tanist_model::failover::plan::{Origin, PlanDigest};
+use tanist_model::operator::access::Login;
 
 /// After this time without the commit of its batch, a leader counts as stuck.
 ///
@@ -506,7 +507,7 @@ fn is_intent(body: &Body) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::ids::{Digest, NodeId};
+    use tanist_model::basics::ids::{Digest, NodeId};
 
     #[test]
     fn new_version_is_written_once_all_nodes_can_read_it() {

@@ -17,34 +17,40 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::decide::partition_health::lost_replicas_by_broker;
-use tanist_model::broker_record::{BrokerRecord, Proof, Transition};
-use tanist_model::canonical_json::{CanonicalError, from_canonical_bytes, to_canonical_bytes};
-use tanist_model::chain::ChainHead;
-use tanist_model::chain::chunk::Assembler;
-use tanist_model::chain::gap::{AuditGap, AuditGapReason};
-use tanist_model::change::{Change, ChangeId};
-use tanist_model::demotion::{Demotions, ReplicaOrders};
-use tanist_model::node_settings::NodeSettings;
+use tanist_model::audit::change::Change;
+use tanist_model::audit::chunk::Assembler;
+use tanist_model::audit::gap::{AuditGap, AuditGapReason};
+use tanist_model::basics::canonical_json::{
+    CanonicalError, from_canonical_bytes, to_canonical_bytes,
+};
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::ChangeId;
+use tanist_model::change::demotion::{Demotions, ReplicaOrders};
+use tanist_model::failover::broker_record::{BrokerRecord, Proof, Transition};
+use tanist_model::settings::node::NodeSettings;
 
-use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{
+use tanist_model::audit::record::{
+    Body, OLDEST_RECORD_VERSION, PauseFile, RECORD_VERSION, Record, Resolution, Withdrawal,
+};
+use tanist_model::audit::write_outage::WriteOutage;
+use tanist_model::basics::ids::{
     Actor, BrokerId, ClusterId, Digest, IncidentId, NodeId, PartitionId, Person, RaftIndex,
     RequestId,
 };
-use tanist_model::maintenance::{Maintenance, Maintenances};
-use tanist_model::notification::Notification;
-use tanist_model::operator::view::Mode;
-use tanist_model::plan::{Origin, PlanDigest};
-use tanist_model::record::{
-    Body, DecidedAction, Decision, Inaction, OLDEST_RECORD_VERSION, Outcome, PauseFile,
-    RECORD_VERSION, Record, Resolution, Withdrawal, WriteOutage,
-};
-use tanist_model::restart::Restart;
-use tanist_model::review::{CheckedPlan, Review};
-use tanist_model::snapshot::{ActiveConstraints, Snapshot};
-use tanist_model::tanist_setting::ChangedSettings;
-use tanist_model::time::LogTime;
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::basics::time::LogTime;
+use tanist_model::change::restart::Restart;
+use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::maintenance::{Maintenance, Maintenances};
+use tanist_model::failover::outcome::Outcome;
+use tanist_model::failover::plan::{Origin, PlanDigest};
+use tanist_model::failover::review::{CheckedPlan, Review};
+use tanist_model::failover::snapshot::{ActiveConstraints, Snapshot};
+use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::operator::notification::Notification;
+use tanist_model::settings::changeable::ChangedSettings;
+use tanist_model::settings::mode::Mode;
 
 use super::event::CommittedRecord;
 use brokers::ImpossibleTransition;

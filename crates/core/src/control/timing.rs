@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tanist_model::observation::LocalHealthSample;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::LocalHealthSample;
 
 /// Measures the timer lag and the disk of this node. The controller learns the result with each
 /// tick.
@@ -49,8 +49,8 @@ mod tests {
     use super::*;
     use crate::decide::policy::Policy;
     use crate::decide::tracker::BrokerTracker;
-    use tanist_model::ids::{Listener, NodeId};
-    use tanist_model::observation::{Fact, Observation};
+    use tanist_model::basics::ids::{Listener, NodeId};
+    use tanist_model::failover::observation::{Fact, Observation};
 
     /// Returns the highest health score after one sync to disk, and the score after 10 s.
     fn health_score_after_sync(took: Duration) -> (u8, u8) {

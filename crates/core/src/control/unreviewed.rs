@@ -8,11 +8,13 @@
 use std::time::Duration;
 
 use crate::decide::review::new_leaders;
-use tanist_model::ids::IncidentId;
-use tanist_model::plan::Origin;
-use tanist_model::record::{Body, DecidedAction, Decision, OutcomeStatus, Record};
-use tanist_model::review::{NoReview, PlanStage, ProceedReason, ReviewOutcome};
-use tanist_model::time::LogTime;
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::IncidentId;
+use tanist_model::basics::time::LogTime;
+use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::outcome::OutcomeStatus;
+use tanist_model::failover::plan::Origin;
+use tanist_model::failover::review::{NoReview, PlanStage, ProceedReason, ReviewOutcome};
 
 /// Limits the memory. If more plans lack an answer at once, the oldest can lose its review.
 const PLANS_MAX: usize = 16;

@@ -11,17 +11,17 @@ use super::detect::BrokerHealth;
 use super::policy::{METADATA_LAG_AGE_MAX, Policy};
 use super::readings::{BrokerLogEnds, Readings, per_replica};
 use super::votes;
-use tanist_model::copying::{CopyObstacle, Cure};
-use tanist_model::fast_failover::KafkaRelease;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, NodeId, PartitionId};
-use tanist_model::observation::{BrokerObservation, ProbeError, ProbeKind, Report};
-use tanist_model::per_replica::PerReplica;
-use tanist_model::snapshot::{
+use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
+use tanist_model::basics::time::{LogTime, Timestamp, truncate_to_ms};
+use tanist_model::failover::copying::{CopyObstacle, Cure};
+use tanist_model::failover::fast_failover::KafkaRelease;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{BrokerObservation, ProbeError, ProbeKind, Report};
+use tanist_model::failover::snapshot::{
     ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot,
 };
-use tanist_model::time::{LogTime, Timestamp, truncate_to_ms};
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::kafka::per_replica::PerReplica;
+use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 /// A broker opens its client ports right after Kafka has unfenced it. This leaves time for a busy
 /// machine.

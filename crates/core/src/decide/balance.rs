@@ -22,8 +22,8 @@ pub use place::place_replicas;
 use self::relieve::Scope;
 pub use self::search::NEGLIGIBLE_BYTES_PER_SEC;
 use self::search::{Search, SmallLoads};
-pub use tanist_model::change::advice::Goal;
-use tanist_model::ids::{BrokerId, PartitionId, Rack};
+pub use tanist_model::answer::advice::Goal;
+use tanist_model::basics::ids::{BrokerId, PartitionId, Rack};
 
 /// What the optimiser knows about a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

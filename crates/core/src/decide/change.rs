@@ -40,15 +40,14 @@ use super::balance::{Balance, Placement, PlacementRefusal, place_replicas};
 use super::count;
 use super::policy::Policy;
 use super::readings::Readings;
-use tanist_model::change::{
-    ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning,
-    ReplicaChange, SettingChange,
+use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId, TopicId};
+use tanist_model::change::demotion::ReplicaOrders;
+use tanist_model::change::plan::{
+    ChangePlan, ChangePreview, ChangeStep, ChangeWarning, ReplicaChange, Risk, SettingChange,
 };
-use tanist_model::demotion::ReplicaOrders;
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::operator::restart_check::NamedPartitions;
-use tanist_model::plan::Risk;
-use tanist_model::topology::{PartitionSet, Topic};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::kafka::topology::{NamedPartitions, PartitionSet, Topic};
 
 /// Above this share of used space, a disk is too full for more replicas.
 const DISK_PERCENT_MAX: u8 = 85;

@@ -16,12 +16,13 @@ use super::policy::Policy;
 use super::votes::{self, VoteCount};
 use crate::decide::timing::{COPIED_WITHIN, FENCED_WITHIN};
 pub use health::{BrokerHealth, ClusterHealth, Contact, Process};
-use tanist_model::broker_record::BrokerOutage;
-use tanist_model::finding::{CatchUpResult, Finding, FindingKind};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
-use tanist_model::snapshot::{BrokerLoad, Snapshot};
-use tanist_model::topology::{BrokerState, Partition, Topology};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::broker_record::BrokerOutage;
+use tanist_model::failover::finding::{CatchUpResult, Finding};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
+use tanist_model::failover::snapshot::{BrokerLoad, Snapshot};
+use tanist_model::kafka::topology::{BrokerState, Partition, Topology};
 
 /// What a snapshot says about one broker. The rules read nothing else.
 struct BrokerEvidence {

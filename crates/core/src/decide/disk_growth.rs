@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::readings::{Readings, Volume};
-use tanist_model::ids::{BrokerId, TopicId};
-use tanist_model::operator::capacity::Traffic;
-use tanist_model::topic_setting::{
+use tanist_model::basics::ids::{BrokerId, TopicId};
+use tanist_model::operator::query::Traffic;
+use tanist_model::settings::topic::{
     CLEANUP_POLICY, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_STORAGE, RETENTION_BYTES,
     RETENTION_MS,
 };

@@ -12,14 +12,15 @@ use super::plan::{plan_digest, plan_for, plan_for_several};
 use super::policy::Policy;
 use super::together::group;
 use super::votes::count_votes;
-use tanist_model::finding::{Ballot, Finding, FindingKind};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::operator::dry_run::{ActionSummary, DecisionSummary};
-use tanist_model::plan::{Action, Plan, PlanDigest};
-use tanist_model::record::Inaction;
-use tanist_model::ruling::{GuardRuling, Objection};
-use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::answer::dry_run::{ActionSummary, DecisionSummary};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::finding::{Ballot, Finding};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::plan::{Action, Plan, PlanDigest};
+use tanist_model::failover::ruling::{GuardRuling, Objection};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::{PartitionSet, Topology};
 use tanist_text::render::step_text;
 
 /// A finding, and what the planner and the guard make of it.

@@ -23,24 +23,24 @@ use std::time::Duration;
 
 use super::policy::{Mode, Policy, PromotionRule};
 use super::readings::broker_loads;
-use tanist_model::broker_record::{BrokerOutage, CoolDown, Phase, Suspicion};
-use tanist_model::fast_failover::{KafkaRelease, OpenRequest};
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{
+use tanist_model::basics::ids::{
     BrokerId, ControllerId, IncidentId, LeaderEpoch, Listener, NodeId, Offset, PartitionId, Rack,
     TopicId,
 };
-use tanist_model::login::LoginFailure;
-use tanist_model::observation::{
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::failover::broker_record::{BrokerOutage, CoolDown, Phase, Suspicion};
+use tanist_model::failover::fast_failover::{KafkaRelease, OpenRequest};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, LogDirState, LogDirsReading, LogEnd, MetadataLag,
     MetadataLagState, OffsetsReading, ProbeError, ProbeKind, Reachability, Report, TopologyReading,
 };
-use tanist_model::per_replica::PerReplica;
-use tanist_model::snapshot::{
+use tanist_model::failover::snapshot::{
     ActiveConstraints, IsolationLimits, MissingData, ReceivedReport, Snapshot,
 };
-use tanist_model::time::{LogTime, Timestamp};
-use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::kafka::login::LoginFailure;
+use tanist_model::kafka::per_replica::PerReplica;
+use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 /// Three brokers in three racks and six partitions that b1 leads. Everything is healthy.
 pub(crate) const PLAIN: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n\

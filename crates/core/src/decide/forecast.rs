@@ -7,11 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::partition_health::{FreshFailures, Outlook};
-use tanist_model::ids::{BrokerId, PartitionId, Rack};
-use tanist_model::operator::NotFound;
-use tanist_model::operator::impact::{Availability, BrokerTrouble};
-use tanist_model::operator::risk::{FailureForecast, FailureTarget, TopicCounts};
-use tanist_model::topology::{PartitionWithTopic, Topology};
+use tanist_model::answer::impact::{Availability, BrokerTrouble, TopicCounts};
+use tanist_model::answer::response::NotFound;
+use tanist_model::answer::risk::FailureForecast;
+use tanist_model::basics::ids::{BrokerId, PartitionId, Rack};
+use tanist_model::kafka::topology::{PartitionWithTopic, Topology};
+use tanist_model::operator::query::FailureTarget;
 
 /// What a failure changes. Partitions whose state stays the same are not included.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -19,13 +19,15 @@ use super::score::ineligible_broker;
 use super::timing::NOTICED_TOGETHER_WITHIN;
 use super::tracker::BrokerTracker;
 use super::votes::broker_observations;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId};
-use tanist_model::observation::{FreshLogEndsReading, LOG_END_INTERVAL, LogEnd, ProbeRequest};
-use tanist_model::per_replica::PerReplica;
-use tanist_model::snapshot::Snapshot;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{
+    FreshLogEndsReading, LOG_END_INTERVAL, LogEnd, ProbeRequest,
+};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::per_replica::PerReplica;
+use tanist_model::kafka::topology::Topology;
 
 /// A failover waits for a follower for this many of its usual round trips, and for
 /// [`ANSWER_MARGIN`].

@@ -19,16 +19,17 @@ use self::context::{
 };
 use super::policy::{Mode, Policy};
 use super::timing::COPIED_WITHIN;
-use tanist_model::broker_record::Suspicion;
-use tanist_model::change::ChangeStep;
-use tanist_model::fast_failover::OpenRequest;
-use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::ClientTraffic;
-use tanist_model::plan::{Action, Origin, Plan, Precondition, Risk, Step};
-use tanist_model::ruling::{GuardRuling, Objection};
-use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::{Partition, PartitionSet};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::change::plan::{ChangeStep, Risk};
+use tanist_model::failover::broker_record::Suspicion;
+use tanist_model::failover::fast_failover::OpenRequest;
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::ClientTraffic;
+use tanist_model::failover::plan::{Action, Origin, Plan, Precondition, Step};
+use tanist_model::failover::ruling::{GuardRuling, Objection};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::{Partition, PartitionSet};
 
 /// How many different people must approve what can lose records.
 pub const DATA_LOSS_APPROVERS: u8 = 2;

@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::readings::Readings;
 use super::settings::pairs;
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::operator::impact::{Availability, BrokerTrouble};
-use tanist_model::operator::view::BrokerView;
-use tanist_model::topology::{Partition, PartitionSet, PartitionWithTopic, Topology};
+use tanist_model::answer::impact::{Availability, BrokerTrouble};
+use tanist_model::answer::status::BrokerView;
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::kafka::topology::{Partition, PartitionSet, PartitionWithTopic, Topology};
 
 /// Failures that Tanist has noticed, but that Kafka's metadata may not show yet. The default judges
 /// by the metadata alone.

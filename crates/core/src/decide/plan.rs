@@ -22,14 +22,16 @@ pub use self::restore::{is_all_restored, is_stable, write_rate};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
 use super::policy::{Policy, digest_of};
 pub use super::votes::healthy_for;
-use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
-use tanist_model::plan::{
-    Action, Origin, OriginalAssignment, Plan, PlanDigest, Precondition, Risk, Step, StepCondition,
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId, Person};
+use tanist_model::change::plan::Risk;
+use tanist_model::failover::decision::NoPlan;
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::plan::{
+    Action, Origin, OriginalAssignment, Plan, PlanDigest, Precondition, Step, StepCondition,
 };
-use tanist_model::record::NoPlan;
-use tanist_model::snapshot::{BrokerLoad, MissingData, Snapshot};
-use tanist_model::topology::{BrokerState, Partition, PartitionSet};
+use tanist_model::failover::snapshot::{BrokerLoad, MissingData, Snapshot};
+use tanist_model::kafka::topology::{BrokerState, Partition, PartitionSet};
 
 /// Returns the plan for a finding, or the reason why there is none.
 pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Result<Plan, NoPlan> {

@@ -10,17 +10,17 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::settings::{flatten, pairs, unflatten};
-use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::chain::sha256;
-use tanist_model::change::TopicOwner;
-use tanist_model::fast_failover::FastFailover;
-use tanist_model::ids::{BrokerId, Digest};
-pub use tanist_model::operator::view::Mode;
-use tanist_model::review::{Doubts, HouseRule};
-use tanist_model::setting::{
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::chain::sha256;
+use tanist_model::basics::ids::{BrokerId, Digest};
+use tanist_model::basics::time::Millis;
+use tanist_model::change::request::TopicOwner;
+use tanist_model::failover::fast_failover::FastFailover;
+use tanist_model::failover::review::{Doubts, HouseRule};
+use tanist_model::settings::definition::{
     Bytes, DAY, Permille, Presence, Setting, SettingValue, ms, secs, settings,
 };
-use tanist_model::time::Millis;
+pub use tanist_model::settings::mode::Mode;
 
 /// All settings that can change a decision. Each record names its policy by [`Policy::digest`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -1,10 +1,10 @@
 //! Whether a failover could work now. `status` and dry runs tell people; no decision depends on it.
 
 use super::policy::Policy;
-use tanist_model::ids::NodeId;
-use tanist_model::observation::Reachability;
-use tanist_model::operator::view::FailoverObstacle;
-use tanist_model::snapshot::Snapshot;
+use tanist_model::answer::status::FailoverObstacle;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::failover::observation::Reachability;
+use tanist_model::failover::snapshot::Snapshot;
 
 /// Returns what would keep this leader from replacing a broker that failed now.
 pub fn failover_obstacle(

@@ -27,24 +27,24 @@ use self::lost_records::Acknowledged;
 pub(super) use self::waiting_writes::UncopiedRecords;
 pub use self::waiting_writes::WaitingPartition;
 use self::waiting_writes::WaitingWrites;
-use tanist_model::change::advice::KafkaTimeout;
+use tanist_model::answer::advice::KafkaTimeout;
+use tanist_model::answer::risk::{NoOffsetsTopic, UnavailableProbe};
+use tanist_model::basics::ids::{
+    BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
+};
+use tanist_model::basics::time::Timestamp;
 use tanist_model::change::recovery::SurvivingCopy;
-use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
-use tanist_model::fast_failover::KafkaRelease;
-use tanist_model::ids::{BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId};
-use tanist_model::lost_records::{LeaderEpochEnd, LostRecords};
-use tanist_model::observation::{
+use tanist_model::failover::fast_failover::KafkaRelease;
+use tanist_model::failover::observation::{
     BrokerSettings, CopiesReading, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading,
     ProbeError, ProbeKind, ProbeRequest, QuorumReading, TopicSettings, TopologyReading,
 };
-use tanist_model::operator::risk::NoOffsetsTopic;
-use tanist_model::operator::view::UnavailableProbe;
-use tanist_model::per_replica::{BrokerValues, PerReplica};
-use tanist_model::snapshot::BrokerLoad;
-use tanist_model::throttle::THROTTLED_REPLICAS;
-use tanist_model::time::Timestamp;
-use tanist_model::timeouts::BrokerTimeout;
-use tanist_model::topology::{OngoingReassignment, Topology};
+use tanist_model::failover::snapshot::BrokerLoad;
+use tanist_model::kafka::lost_records::{LeaderEpochEnd, LostRecords};
+use tanist_model::kafka::per_replica::{BrokerValues, PerReplica};
+use tanist_model::kafka::throttle::THROTTLED_REPLICAS;
+use tanist_model::kafka::timeouts::{BrokerTimeout, DEFAULT_SESSION_TIMEOUT};
+use tanist_model::kafka::topology::{OngoingReassignment, Topology};
 
 /// An alert shows lost records for this time.
 const LOST_RECORDS_KEPT_FOR: Duration = Duration::from_hours(1);

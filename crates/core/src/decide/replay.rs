@@ -12,16 +12,19 @@ use serde_json::Value as Json;
 use super::evaluate::{PlanningResult, apply_guard, evaluate_broker, summarize};
 use super::plan::{plan_digest, plan_failback, plan_leader_moves, plan_undo};
 use super::policy::Policy;
-use tanist_model::finding::Finding;
-use tanist_model::ids::{BrokerId, Digest, PartitionId};
-use tanist_model::operator::dry_run::{
-    ActionSummary, DecisionSummary, DifferenceCause, OtherLeaders, Replay, ReplayDifference,
-    ReplayRefusal, ReplayView, ReplayedDecision, TriedSetting,
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::answer::dry_run::{
+    ActionSummary, DecisionSummary, DifferenceCause, OtherLeaders, ReplayDifference, ReplayRefusal,
+    ReplayView, ReplayedDecision,
 };
-use tanist_model::operator::{AuditEntry, OperatorResponse, RequestRefusal};
-use tanist_model::plan::{Origin, Plan, PlanDigest};
-use tanist_model::record::{Body, DecidedAction, Decision, Inaction, NoPlan};
-use tanist_model::snapshot::Snapshot;
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{BrokerId, Digest, PartitionId};
+use tanist_model::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::operator::dry_run::{Replay, TriedSetting};
 
 /// The settings whose effect the records can show. The others decide when a decision is made, or
 /// belong to changes.

@@ -17,13 +17,13 @@ pub use brief::{build_brief, hindsight, new_leaders};
 pub use change::build_change_brief;
 pub use reply::{REPLY_BYTES_MAX, evaluate_reply, reply_schema};
 pub use rules::{change_checked_as, plan_checked_as};
-pub use tanist_model::review::{HoldReason, ProceedReason, ReviewOutcome};
+pub use tanist_model::failover::review::{HoldReason, ProceedReason, ReviewOutcome};
 pub use tanist_text::render::prompt::{system_message, user_message};
 
 use sha2::{Digest as _, Sha256};
 
-use tanist_model::ids::Digest;
-use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief};
+use tanist_model::basics::ids::Digest;
+use tanist_model::failover::review::{NoReview, Review, ReviewAnswer, ReviewBrief};
 
 /// Returns the review of a plan about which the model was not asked or did not answer.
 pub fn skipped_review(brief: &ReviewBrief, why: NoReview) -> Review {

@@ -18,16 +18,16 @@ pub(super) use self::lag::noise_records;
 use super::policy::{Policy, PromotionRule, ScorePolicy};
 use super::timing::FENCED_WITHIN;
 use super::votes;
-use tanist_model::broker_record::Eligibility;
-use tanist_model::copying::Cure;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, PartitionId, Rack};
-use tanist_model::observation::{LogEnd, Reachability};
-use tanist_model::plan::{
+use tanist_model::basics::ids::{BrokerId, PartitionId, Rack};
+use tanist_model::failover::broker_record::Eligibility;
+use tanist_model::failover::copying::Cure;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{LogEnd, Reachability};
+use tanist_model::failover::plan::{
     Candidate, CandidateResult, FailedRack, Ineligible, Lag, LogEndsAge, Promotion, Score,
 };
-use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::{BrokerState, Partition};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::{BrokerState, Partition};
 
 /// Scores candidates, and counts the partitions that the plan has assigned to each broker so far.
 #[derive(Debug, Clone)]

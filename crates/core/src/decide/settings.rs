@@ -89,8 +89,8 @@ pub(super) mod pairs {
 #[cfg(test)]
 mod tests {
     use super::super::policy::{Policy, PromotionRule};
-    use tanist_model::change::TopicOwner;
-    use tanist_model::ids::BrokerId;
+    use tanist_model::basics::ids::BrokerId;
+    use tanist_model::change::request::TopicOwner;
 
     #[test]
     fn policy_can_be_restored_from_its_recorded_settings() {

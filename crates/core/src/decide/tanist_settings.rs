@@ -7,17 +7,18 @@ use serde_json::Value as Json;
 
 use super::change::{invalid_value, unknown_setting};
 use super::policy::{Mode, Policy};
-use tanist_model::change::{
-    Change, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep,
-    ChangeWarning,
+use tanist_model::audit::change::Change;
+use tanist_model::basics::ids::ChangeId;
+use tanist_model::change::plan::{ChangePlan, ChangePreview, ChangeStep, ChangeWarning, Risk};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::fast_failover::FastFailover;
+use tanist_model::settings::changeable::{
+    BolderValue, ChangedSettings, FAST_FAILOVER, HOUSE_RULES, TANIST_SETTINGS, tanist_setting,
 };
-use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover};
-use tanist_model::people::PersonSetting;
-use tanist_model::plan::Risk;
-use tanist_model::review::HOUSE_RULES;
-use tanist_model::setting::Setting;
-use tanist_model::tanist_setting::{BolderValue, ChangedSettings, TANIST_SETTINGS, tanist_setting};
-use tanist_model::topic_setting::parse_bytes;
+use tanist_model::settings::definition::Setting;
+use tanist_model::settings::people::PersonSetting;
+use tanist_model::settings::topic::parse_bytes;
 
 /// The name of the setting for the mode.
 pub const MODE: &str = "act.mode";
@@ -227,8 +228,8 @@ fn amount(value: &str) -> u128 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::ids::{IncidentId, Person};
-    use tanist_model::tanist_setting::ChangedSetting;
+    use tanist_model::basics::ids::{IncidentId, Person};
+    use tanist_model::settings::changeable::ChangedSetting;
 
     fn changed(values: &[(&str, &str)]) -> ChangedSettings {
         let setting = |value: &str| ChangedSetting {

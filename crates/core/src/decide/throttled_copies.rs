@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::readings::Readings;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS, ThrottledCopies};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS, ThrottledCopies};
 
 /// People who limit a copy on purpose expect that it takes days, but not weeks.
 const TOO_LONG: Duration = Duration::from_hours(24 * 7);
@@ -142,8 +142,8 @@ mod tests {
 
     use super::*;
     use crate::decide::fixture::{log_dirs_reading, partition, topic, topology_reading};
-    use tanist_model::observation::BrokerSettings;
-    use tanist_model::time::Timestamp;
+    use tanist_model::basics::time::Timestamp;
+    use tanist_model::failover::observation::BrokerSettings;
 
     const GB: u64 = 1_000_000_000;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
-use tanist_model::observation::{LOG_END_INTERVAL, PING_INTERVAL};
+use tanist_model::failover::observation::{LOG_END_INTERVAL, PING_INTERVAL};
+use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 
 /// How often a node judges the brokers and sends its report, and the leader decides, if nothing
 /// changes.

@@ -11,10 +11,11 @@ use super::plan::{FailoverKind, failover_kind};
 use super::policy::{ATTEMPTS_MAX, Policy};
 use super::timing::NOTICED_TOGETHER_WITHIN;
 use super::votes::broker_observations;
-use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, Rack};
-use tanist_model::observation::{BrokerObservation, PING_INTERVAL, Reachability};
-use tanist_model::snapshot::Snapshot;
+use tanist_model::basics::ids::{BrokerId, Rack};
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{BrokerObservation, PING_INTERVAL, Reachability};
+use tanist_model::failover::snapshot::Snapshot;
 
 /// One plan covers at most this many partitions, unless a single broker has more. Its record then
 /// has about 3 MB.

@@ -25,13 +25,13 @@ use self::local_health::LocalHealth;
 use self::metadata_lag::MetadataLagTracker;
 use super::policy::{DetectPolicy, METADATA_LAG_AGE_MAX, Policy};
 use super::readings::{CurrentTopology, Readings};
-use tanist_model::ids::{BrokerId, Listener, NodeId, PartitionId};
-use tanist_model::observation::{
+use tanist_model::answer::status::DetectionView;
+use tanist_model::basics::ids::{BrokerId, Listener, NodeId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, ConnectionEvent, Fact, Observation, PingOutcome, ProbeError,
     ProbeKind, ProbeRequest, Reachability, Report,
 };
-use tanist_model::operator::view::DetectionView;
-use tanist_model::time::Timestamp;
 
 /// The most partitions that one extra offset probe names. Above this number, a request for all
 /// partitions is smaller.

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::policy::{Limits, METADATA_LAG_AGE_MAX};
-use tanist_model::ids::NodeId;
-use tanist_model::record::{ChangesDenied, LeaderFitness, UnfitToLead};
+use tanist_model::audit::record::{ChangesDenied, LeaderFitness, UnfitToLead};
+use tanist_model::basics::ids::NodeId;
 
 /// How recently the new leader must have reached the active controller: two readings and two
 /// reports. A node that reached it only a little later than the old leader has the same problem.

@@ -7,13 +7,14 @@
 use std::time::Duration;
 
 use super::policy::{Limits, Policy};
-use tanist_model::exact::Minus;
-use tanist_model::finding::{Ballot, CatchUpResult, FindingKind, Vote};
-use tanist_model::ids::{BrokerId, NodeId};
-use tanist_model::observation::{
+use tanist_model::basics::exact::Minus;
+use tanist_model::basics::ids::{BrokerId, NodeId};
+use tanist_model::failover::finding::{Ballot, CatchUpResult, Vote};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, MetadataLag, MetadataLagState, ProbeError, Reachability,
 };
-use tanist_model::snapshot::{ReceivedReport, Snapshot};
+use tanist_model::failover::snapshot::{ReceivedReport, Snapshot};
 
 /// A broker that pauses this often within some minutes will probably do so again.
 pub(super) const LONG_PAUSES_MIN: u32 = 3;

@@ -19,20 +19,22 @@ pub use self::cluster_snapshot::{ClusterSnapshot, SnapshotFileError};
 use self::failovers::Failovers;
 use super::forecast::{Consequence, Forecast, brokers_of, racks, topic_counts};
 use super::score::larger_lag;
-use tanist_model::checkup::{BrokerFailure, OutageFactors, Outlook};
-use tanist_model::ids::{BrokerId, NodeId, PartitionId};
-use tanist_model::operator::dry_run::{
+use tanist_model::answer::checkup::OutageFactors;
+use tanist_model::answer::dry_run::{
     ActionSummary, ApplicationWait, BrokerFate, BrokerForecast, ControllersAfter, ForecastBasis,
     ForecastDecision, LeaderLoad, NewLeaders, ScoredReplica, SingleFailure, SingleFailuresView,
-    UnknownFact, WhatIf, WhatIfView,
+    UnknownFact, WhatIfView,
 };
-use tanist_model::operator::impact::Availability;
-use tanist_model::operator::risk::{FailureTarget, TopicCounts};
-use tanist_model::operator::{NotFound, OperatorResponse};
-use tanist_model::record::Inaction;
-use tanist_model::similar::meant_rack;
-use tanist_model::snapshot::{BrokerLoad, MissingData};
-use tanist_model::topology::{BrokerState, Partition, PartitionWithTopic, Topology};
+use tanist_model::answer::impact::{Availability, TopicCounts};
+use tanist_model::answer::response::{NotFound, OperatorResponse};
+use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
+use tanist_model::basics::similar::meant_rack;
+use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::outlook::{BrokerFailure, Outlook};
+use tanist_model::failover::snapshot::{BrokerLoad, MissingData};
+use tanist_model::kafka::topology::{BrokerState, Partition, PartitionWithTopic, Topology};
+use tanist_model::operator::dry_run::WhatIf;
+use tanist_model::operator::query::FailureTarget;
 
 /// An answer lists this many groups of partitions with their new leaders. That is enough for any
 /// one broker.

@@ -14,10 +14,10 @@ use super::request::{
     NewSettings, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request,
 };
 use super::step_sender::{ApplyError, PeerPreference, SendLease, refusal_from};
-use tanist_model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner};
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::record::{StepRefusal, StepStatus};
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::change::plan::{ChangeStep, ReplicaChange, SettingChange, SettingOwner};
+use tanist_model::failover::outcome::{StepRefusal, StepStatus};
+use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 /// Kafka's controllers refuse requests that lead to more than 10,000 metadata records. Each setting
 /// is one.
@@ -409,8 +409,8 @@ mod tests {
 
     use super::ReplicaState::{AlreadyDone, AsPlanned, Changed};
     use super::*;
-    use tanist_model::ids::LeaderEpoch;
-    use tanist_model::topology::Partition;
+    use tanist_model::basics::ids::LeaderEpoch;
+    use tanist_model::kafka::topology::Partition;
 
     const PARTITION: PartitionId = PartitionId {
         topic: TopicId([1; 16]),

@@ -14,9 +14,9 @@ use super::known_cluster::KnownCluster;
 use super::network::{CallError, Cause, Network, Peer, Purpose};
 use super::request::{Reply, Request};
 use super::timing::PollIntervals;
-use tanist_model::ids::{BrokerId, Listener};
-use tanist_model::observation::ProbeError;
-use tanist_model::topology::Topology;
+use tanist_model::basics::ids::{BrokerId, Listener};
+use tanist_model::failover::observation::ProbeError;
+use tanist_model::kafka::topology::Topology;
 
 type Connections<C> = BTreeMap<(BrokerId, Purpose), Arc<C>>;
 

@@ -34,11 +34,11 @@ use super::preflight::ReadyPartition;
 use super::request::{Reassignment, ReplicationFactorChange, Reply, Request, is_denial};
 use super::step_sender::{ApplyError, Responder, SendLease, StepSender, refusal_from, refusals};
 use super::timing::CANCEL_KEPT_FOR;
-use tanist_model::fast_failover::OpenRequest;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::{Fact, ProbeError};
-use tanist_model::record::StepRefusal;
-use tanist_model::topology::PartitionSet;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::fast_failover::OpenRequest;
+use tanist_model::failover::observation::{Fact, ProbeError};
+use tanist_model::failover::outcome::StepRefusal;
+use tanist_model::kafka::topology::PartitionSet;
 
 /// The partitions for which Kafka has begun to remove a replica instead of failing over.
 #[derive(Debug, Default)]

@@ -13,12 +13,12 @@ use futures::task::AtomicWaker;
 use super::peer_selector;
 use super::rate_limiter::RateLimiter;
 use super::timing::{METADATA_DELAY_MAX, PollIntervals, TakeoverPause};
-use tanist_model::change::ReplicaChange;
-use tanist_model::fast_failover::KafkaRelease;
-use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
-use tanist_model::observation::QuorumReading;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{OngoingReassignment, Topology, has_same_brokers};
+use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::plan::ReplicaChange;
+use tanist_model::failover::fast_failover::KafkaRelease;
+use tanist_model::failover::observation::QuorumReading;
+use tanist_model::kafka::topology::{OngoingReassignment, Topology, has_same_brokers};
 
 /// After this time without a reading of the metadata log, the list of its followers is too old.
 const LOG_FOLLOWERS_AGE_MAX: Duration = Duration::from_secs(10);

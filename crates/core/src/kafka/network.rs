@@ -8,10 +8,10 @@ use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 
 use super::request::{Reply, Request, is_denial};
-use tanist_model::fast_failover::KafkaRelease;
-use tanist_model::ids::{BrokerId, Term};
-use tanist_model::observation::{Fact, ProbeError};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, Term};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::fast_failover::KafkaRelease;
+use tanist_model::failover::observation::{Fact, ProbeError};
 
 /// One node's way to the brokers. Production opens TCP connections, and the simulator asks its
 /// model of a cluster.

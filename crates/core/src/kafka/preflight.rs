@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{Action, Move};
-use tanist_model::record::{StepRefusal, StepStatus};
-use tanist_model::topology::{Partition, Topology};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::outcome::{StepRefusal, StepStatus};
+use tanist_model::failover::plan::{Action, Move};
+use tanist_model::kafka::topology::{Partition, Topology};
 
 use super::request::Reassignment;
 
@@ -170,8 +170,8 @@ fn classify_move(moved: &Move, action: &Action, partition: &Partition) -> MoveSt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::ids::{LeaderEpoch, TopicId};
-    use tanist_model::topology::Topic;
+    use tanist_model::basics::ids::{LeaderEpoch, TopicId};
+    use tanist_model::kafka::topology::Topic;
 
     fn cluster(replicas: [i32; 3], isr: &[i32], leader: i32, epoch: i32) -> Topology {
         let topic = TopicId([1; 16]);

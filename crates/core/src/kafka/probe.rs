@@ -21,9 +21,9 @@ use super::client::Client;
 use super::network::Network;
 use super::peer_selector::rotation_offset;
 use super::request::Reply;
-use tanist_model::ids::BrokerId;
-use tanist_model::observation::{Fact, ProbeError, ProbeKind, ProbeRequest};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind, ProbeRequest};
 
 impl<N: Network> Client<N> {
     /// Starts the regular probes.

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use tanist_model::exact::Minus;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::exact::Minus;
+use tanist_model::basics::time::Timestamp;
 
 /// The rate, and the size of the bucket.
 const REQUESTS_PER_SECOND: u32 = 8;

@@ -18,10 +18,10 @@ use super::preflight::step_status;
 use super::request::{ElectionKind, Reassignment, ReplicationFactorChange, Reply, Request};
 use super::step_sender::{ApplyError, PeerPreference, SendLease, after_reorder};
 use super::timing::RECHECK_TIMEOUT;
+use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::change::recovery::{MissingCopy, PartitionRecovery, RecoveryProgress};
-use tanist_model::ids::{BrokerId, Offset, PartitionId};
-use tanist_model::record::{StepRefusal, StepStatus};
-use tanist_model::topology::{Registration, Topology};
+use tanist_model::failover::outcome::{StepRefusal, StepStatus};
+use tanist_model::kafka::topology::{Registration, Topology};
 
 /// Between two readings of the new order. Brokers usually show it after some milliseconds.
 const ORDER_CHECK_INTERVAL: Duration = Duration::from_millis(20);

@@ -9,12 +9,14 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use super::network::Pong;
-use tanist_model::change::{SettingOwner, TopicToCreate};
-use tanist_model::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
-use tanist_model::lost_records::{EpochQuery, LeaderEpochEnd};
-use tanist_model::observation::{BrokerSettings, LogDirsReading, OffsetsReading, QuorumReading};
-pub use tanist_model::topology::OngoingReassignment;
-use tanist_model::topology::{BrokerState, Topology};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
+use tanist_model::change::plan::{SettingOwner, TopicToCreate};
+use tanist_model::failover::observation::{
+    BrokerSettings, LogDirsReading, OffsetsReading, QuorumReading,
+};
+use tanist_model::kafka::lost_records::{EpochQuery, LeaderEpochEnd};
+pub use tanist_model::kafka::topology::OngoingReassignment;
+use tanist_model::kafka::topology::{BrokerState, Topology};
 
 /// A request to one broker. [`Self::is_change`] tells which ones can change the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -168,7 +170,7 @@ pub struct FetchedEpochEnd {
     pub high_watermark: Offset,
 }
 
-/// See [`Fact::TopicSettings`](tanist_model::observation::Fact).
+/// See [`Fact::TopicSettings`](tanist_model::failover::observation::Fact).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TopicSettings {
     pub effective: BTreeMap<TopicId, BTreeMap<String, String>>,

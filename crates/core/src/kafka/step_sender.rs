@@ -28,12 +28,12 @@ use super::timing::{
     BROKERS_PER_QUERY, CONNECT_TIMEOUT, HEDGE_AFTER, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT,
     RECHECK_TIMEOUT, RECONNECT_INTERVAL, REQUEST_TIMEOUT_MIN, SECOND_REPLY_WITHIN,
 };
-use tanist_model::fast_failover::OpenRequest;
-use tanist_model::ids::{BrokerId, PartitionId, Term, TopicId};
-use tanist_model::plan::{Action, Move, Step};
-use tanist_model::record::{StepRefusal, StepStatus};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::basics::ids::{BrokerId, PartitionId, Term, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::fast_failover::OpenRequest;
+use tanist_model::failover::outcome::{StepRefusal, StepStatus};
+use tanist_model::failover::plan::{Action, Move, Step};
+use tanist_model::kafka::topology::Topology;
 
 /// Why a step was not applied. Each variant tells the caller what to do next.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use tanist_model::observation::{LOG_END_INTERVAL, PING_INTERVAL, ProbeError};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{LOG_END_INTERVAL, PING_INTERVAL, ProbeError};
 
 /// How often each probe runs, and how long it waits for an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,15 +4,18 @@
 use std::time::Duration;
 
 use super::Monitor;
-use tanist_model::change::advice::{AdviceView, Problem};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::operator::impact::Availability;
+use tanist_model::answer::advice::{AdviceView, Problem};
+use tanist_model::answer::impact::Availability;
+use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
+use tanist_model::answer::risk::Risk;
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::input::TopicName;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::kafka::timeouts::{self, BrokerTimeout};
+use tanist_model::operator::query::FailureTarget;
 use tanist_model::operator::question::{NamedPartition, WhyQuestion};
-use tanist_model::operator::risk::{FailureTarget, Risk};
-use tanist_model::operator::view::StatusView;
-use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal, TopicName};
-use tanist_model::time::Timestamp;
-use tanist_model::timeouts::{self, BrokerTimeout};
+use tanist_model::operator::request::RequestBody;
 
 const NO_METADATA: OperatorResponse = OperatorResponse::Refused(RequestRefusal::NoMetadata);
 
@@ -183,7 +186,7 @@ impl Monitor {
 mod tests {
     use super::*;
     use crate::monitor::tests::monitor_at;
-    use tanist_model::time::Timestamp;
+    use tanist_model::basics::time::Timestamp;
     use tanist_text::render::{Style, answer};
 
     #[test]
@@ -198,7 +201,7 @@ mod tests {
             });
             found.map(|what| {
                 answer(
-                    &tanist_model::operator::OperatorResponse::NotFound(what),
+                    &tanist_model::answer::response::OperatorResponse::NotFound(what),
                     Style::plain(200),
                 )
             })

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 
 use super::Monitor;
 use crate::decide::disk_growth::{DiskOutlook, Retention, disk_outlooks};
-use tanist_model::ids::{PartitionId, TopicId};
-use tanist_model::operator::capacity::{CapacityView, DiskFilling, DiskView, TopicSize, Traffic};
-use tanist_model::topic_setting::RETENTION_MS;
-use tanist_model::topology::Topic;
+use tanist_model::answer::capacity::{CapacityView, DiskFilling, DiskView, TopicSize};
+use tanist_model::basics::ids::{PartitionId, TopicId};
+use tanist_model::kafka::topology::Topic;
+use tanist_model::operator::query::Traffic;
+use tanist_model::settings::topic::RETENTION_MS;
 
 /// An answer lists at most this many topics.
 const TOPICS_MAX: usize = 300;

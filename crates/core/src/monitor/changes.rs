@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::decide::readings::Readings;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{Partition, Topology, has_same_brokers};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::kafka::topology::{Partition, Topology, has_same_brokers};
 
 /// If two readings are further apart, a replica may have joined the ISR and become leader between
 /// them.
@@ -126,8 +126,8 @@ mod tests {
     use super::*;
     use crate::decide::fixture::topology_reading;
     use crate::monitor::Monitor;
-    use tanist_model::ids::BrokerId;
-    use tanist_model::observation::{Fact, Observation, ProbeError, ProbeKind};
+    use tanist_model::basics::ids::BrokerId;
+    use tanist_model::failover::observation::{Fact, Observation, ProbeError, ProbeKind};
 
     const BROKERS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
 

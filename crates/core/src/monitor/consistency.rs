@@ -11,14 +11,17 @@ use super::{AnswerSettings, Monitor};
 use crate::decide::fixture::parse;
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::what_if::{self, ClusterSnapshot};
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::OperatorResponse;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::restart_check::RestartObjection;
+use tanist_model::answer::risk::FailureForecast;
+use tanist_model::answer::status::{BrokerView, StatusView};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::restart::Interruption;
 use tanist_model::operator::dry_run::WhatIf;
-use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionQuery};
-use tanist_model::operator::restart_check::{Interruption, RestartCheck, RestartObjection};
-use tanist_model::operator::risk::{FailureForecast, FailureTarget};
-use tanist_model::operator::view::{BrokerView, StatusView};
-use tanist_model::time::Timestamp;
+use tanist_model::operator::query::{
+    FailureTarget, PartitionFilter, PartitionPage, PartitionQuery, RestartCheck,
+};
 
 const BROKERS: i32 = 4;
 const NOW: Timestamp = Timestamp(100_000_000);

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use strum::{IntoStaticStr, VariantArray};
 
-use tanist_model::cost::CostMeter;
-use tanist_model::record::{FailoverStage, Outcome, TimelineEntry};
+use tanist_model::audit::cost::CostMeter;
+use tanist_model::failover::outcome::{FailoverStage, Outcome, TimelineEntry};
 
 /// The upper ends of all buckets but the last one.
 pub const BUCKETS: [Duration; 10] = [

@@ -10,15 +10,14 @@ use super::Monitor;
 use super::changes::partitions_in_both;
 use crate::decide::readings::Readings;
 use crate::kafka::timing::METADATA_DELAY_MAX;
-use tanist_model::ids::{BrokerId, ControllerId, PartitionId, TopicId};
-use tanist_model::observation::{ConnectionEvent, TopicSettings};
-use tanist_model::operator::TopicName;
-use tanist_model::operator::event::{
-    ClusterChange, ClusterEvent, EventFilter, NamedPartitions, PastState,
-};
+use tanist_model::answer::event::{ClusterChange, ClusterEvent, NamedPartitions, PastState};
+use tanist_model::basics::ids::{BrokerId, ControllerId, PartitionId, TopicId};
+use tanist_model::basics::input::TopicName;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{ConnectionEvent, TopicSettings};
+use tanist_model::kafka::topology::{BrokerState, Partition, PartitionRange, Topology};
+use tanist_model::operator::query::EventFilter;
 use tanist_model::operator::question::NamedPartition;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{BrokerState, Partition, PartitionRange, Topology};
 
 /// A broker that is cut off from the controllers can show a deleted topic for a long time.
 const DELETED_KEPT_FOR: Duration = Duration::from_hours(1);

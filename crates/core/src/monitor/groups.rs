@@ -28,15 +28,15 @@ use members::{Membership, Readers};
 use position::{Position, Reader, Tolerance};
 pub use report::GroupReport;
 pub(super) use report::ROWS_MAX;
-use tanist_model::broker_setting::AUTHORIZER;
-use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
-use tanist_model::observation::TopicSettings;
-use tanist_model::operator::group::{
+use tanist_model::answer::group::{
     GroupState, GroupsView, JumpKind, Member, ReadingCost, UnwatchedGroup,
 };
-use tanist_model::operator::risk::NoOffsetsTopic;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topology};
+use tanist_model::answer::risk::NoOffsetsTopic;
+use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::TopicSettings;
+use tanist_model::kafka::topology::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topology};
+use tanist_model::settings::broker::AUTHORIZER;
 use unread::{Transactions, UnreadEvidence};
 
 /// After a longer gap between two readings, or a jump of the clock, the earlier ones say nothing

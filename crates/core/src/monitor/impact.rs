@@ -7,13 +7,13 @@ use std::time::Duration;
 use super::Monitor;
 use crate::decide::partition_health::{Blame, FreshFailures, UnhealthyPartition};
 use crate::decide::readings::Readings;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::lost_records::brokers_with_lost_records;
-use tanist_model::observation::LOG_END_INTERVAL;
-use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact, PartitionsAtRisk};
-use tanist_model::operator::view::{BrokerView, StatusView};
-use tanist_model::time::{Timestamp, millis};
-use tanist_model::topology::Topology;
+use tanist_model::answer::impact::{Availability, BrokerTrouble, Impact, PartitionsAtRisk};
+use tanist_model::answer::status::{BrokerView, StatusView};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::{Timestamp, millis};
+use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::kafka::lost_records::brokers_with_lost_records;
+use tanist_model::kafka::topology::Topology;
 
 /// A broker that is merely slow fails and recovers several times a minute. So a failure counts as
 /// over only after this time.

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::decide::readings::Readings;
-use tanist_model::exact::Minus;
-use tanist_model::ids::{BrokerId, Offset, PartitionId};
-use tanist_model::observation::OffsetsReading;
-use tanist_model::operator::replication::Lag;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::Partition;
+use tanist_model::answer::replication::Lag;
+use tanist_model::basics::exact::Minus;
+use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::OffsetsReading;
+use tanist_model::kafka::topology::Partition;
 
 /// The most positions that are kept for one partition. Only partitions with a lagging follower need
 /// more than two.

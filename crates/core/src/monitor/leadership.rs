@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::Monitor;
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::leadership::LeadershipView;
+use tanist_model::answer::leadership::LeadershipView;
+use tanist_model::basics::ids::BrokerId;
 
 impl Monitor {
     /// Returns why the broker leads many more or fewer partitions than the others. `None` if it
@@ -47,7 +47,7 @@ impl Monitor {
 mod tests {
     use super::*;
     use crate::monitor::tests::monitor_at;
-    use tanist_model::time::Timestamp;
+    use tanist_model::basics::time::Timestamp;
     use tanist_text::render::leadership_text;
 
     fn explain(partitions: &str) -> Option<String> {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tanist_model::ids::{BrokerId, Offset};
-use tanist_model::observation::QuorumReading;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, Offset};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::QuorumReading;
 
 #[derive(Debug, Default)]
 pub(super) struct MetadataLog {

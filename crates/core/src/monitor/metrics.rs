@@ -11,12 +11,12 @@ use super::changes::ChangeCounts;
 use super::durations::{DurationCounts, FailoverPhase};
 use super::replication::problems;
 use crate::decide::partition_health::FreshFailures;
-use tanist_model::ids::BrokerId;
-use tanist_model::observation::{LogDirState, LogEnd, ProbeError, ProbeKind};
-use tanist_model::operator::replication::{BrokerReplicasView, Lag, PartitionCounts};
-use tanist_model::per_replica::PerReplica;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::answer::replication::{BrokerReplicasView, Lag, PartitionCounts};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{LogDirState, LogEnd, ProbeError, ProbeKind};
+use tanist_model::kafka::per_replica::PerReplica;
+use tanist_model::kafka::topology::Topology;
 
 /// Older metadata is not shown. Otherwise a node that has lost its connection to Kafka could keep
 /// an alert alive that the other nodes no longer confirm.

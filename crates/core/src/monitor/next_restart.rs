@@ -7,16 +7,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Monitor;
-use tanist_model::ids::{BrokerId, ControllerId};
-use tanist_model::operator::restart_check::{Interruption, RestartCheck, RestartObjection};
-use tanist_model::operator::view::{Quorum, StatusView};
-use tanist_model::operator::{OperatorResponse, RequestRefusal};
-use tanist_model::restart::{
-    KafkaProcess, Restart, RestartNext, RestartPhase, RestartRefusal, RestartStatus, RestartStep,
-    RestartStop, RestartView,
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::answer::restart::{RestartNext, RestartRefusal, RestartView};
+use tanist_model::answer::restart_check::RestartObjection;
+use tanist_model::answer::status::{Quorum, StatusView};
+use tanist_model::basics::ids::{BrokerId, ControllerId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::restart::{
+    Interruption, KafkaProcess, Restart, RestartPhase, RestartStatus, RestartStep, RestartStop,
 };
-use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::kafka::topology::Topology;
+use tanist_model::operator::query::RestartCheck;
 
 /// Tanist asks the active controller several times a second. An older answer says nothing about the
 /// controllers now.
@@ -271,8 +272,8 @@ mod tests {
 
     use super::*;
     use crate::monitor::tests::monitor_at;
-    use tanist_model::ids::Offset;
-    use tanist_model::observation::{Fact, Observation, QuorumReading};
+    use tanist_model::basics::ids::Offset;
+    use tanist_model::failover::observation::{Fact, Observation, QuorumReading};
     use tanist_text::render::restart_next;
 
     const AT: Timestamp = Timestamp(100_000_000);

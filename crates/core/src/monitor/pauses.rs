@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_model::change::advice::{Advice, KafkaTimeout, Problem, Remedy};
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::event::{ClusterChange, ClusterEvent};
-use tanist_model::operator::view::Mode;
-use tanist_model::topology::BrokerState;
+use tanist_model::answer::advice::{Advice, KafkaTimeout, Problem, Remedy};
+use tanist_model::answer::event::{ClusterChange, ClusterEvent};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::kafka::topology::BrokerState;
+use tanist_model::settings::mode::Mode;
 
 /// After a longer time, the broker had failed.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -138,7 +138,7 @@ impl PauseHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::operator::event::NamedPartitions;
+    use tanist_model::answer::event::NamedPartitions;
 
     const B2: BrokerId = BrokerId(2);
 

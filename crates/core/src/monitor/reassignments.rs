@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::decide::readings::Readings;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
 
 /// The reassignments in progress, and when each of them last made progress.
 #[derive(Debug, Default)]

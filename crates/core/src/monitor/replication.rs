@@ -9,18 +9,21 @@ use super::Monitor;
 use crate::decide::forecast::brokers_of;
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::CurrentTopology;
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::operator::impact::Availability;
-use tanist_model::operator::question::NamedPartition;
-use tanist_model::operator::replication::{
-    BrokerReplicasView, BrokersView, LAGGING_AFTER, Lag, PartitionCounts, PartitionFilter,
-    PartitionPage, PartitionProblem, PartitionQuery, PartitionView, PartitionsView, ReplicaView,
+use tanist_model::answer::impact::Availability;
+use tanist_model::answer::replication::{
+    BrokerReplicasView, BrokersView, LAGGING_AFTER, Lag, PartitionCounts, PartitionView,
+    PartitionsView, ReplicaView,
 };
-use tanist_model::operator::view::StatusView;
-use tanist_model::operator::{NotFound, OperatorResponse, RequestRefusal};
-use tanist_model::snapshot::BrokerLoad;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{BrokerState, Partition, PartitionWithTopic, Topic, Topology};
+use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::snapshot::BrokerLoad;
+use tanist_model::kafka::topology::{BrokerState, Partition, PartitionWithTopic, Topic, Topology};
+use tanist_model::operator::query::{
+    PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery,
+};
+use tanist_model::operator::question::NamedPartition;
 
 /// The most partitions in one answer. Such an answer has a few hundred kilobytes, so it does not
 /// delay the messages between the nodes.
@@ -494,8 +497,8 @@ mod tests {
 
     use super::*;
     use crate::monitor::tests::monitor_at;
-    use tanist_model::ids::Offset;
-    use tanist_model::observation::{Fact, LogEnd, Observation, OffsetsReading};
+    use tanist_model::basics::ids::Offset;
+    use tanist_model::failover::observation::{Fact, LogEnd, Observation, OffsetsReading};
 
     const AGE_MAX: Duration = Duration::from_secs(12);
 

@@ -7,17 +7,17 @@ use super::Monitor;
 use super::replication::LagReader;
 use crate::decide::forecast::Consequence;
 use crate::decide::partition_health::FreshFailures;
-use tanist_model::change::{ChangeStatus, ChangeSummary, ChangeWait};
-use tanist_model::ids::{BrokerId, ControllerId};
-use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact};
-use tanist_model::operator::replication::{LAGGING_AFTER, Lag};
-use tanist_model::operator::restart_check::{
-    Interruption, NamedPartitions, RestartCheck, RestartCheckView, RestartObjection,
-};
-use tanist_model::operator::risk::TopicCounts;
-use tanist_model::operator::view::{BrokerView, PlanState, Quorum, StatusView};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{PartitionWithTopic, Topology};
+use tanist_model::answer::change::{ChangeSummary, ChangeWait};
+use tanist_model::answer::impact::{Availability, BrokerTrouble, Impact, TopicCounts};
+use tanist_model::answer::replication::{LAGGING_AFTER, Lag};
+use tanist_model::answer::restart_check::{RestartCheckView, RestartObjection};
+use tanist_model::answer::status::{BrokerView, PlanState, Quorum, StatusView};
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::ids::{BrokerId, ControllerId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::restart::Interruption;
+use tanist_model::kafka::topology::{NamedPartitions, PartitionWithTopic, Topology};
+use tanist_model::operator::query::RestartCheck;
 
 /// Until then, the readings may show only a part of a failure.
 const CAUSE_UNCLEAR_FOR_MS: u64 = 30_000;
@@ -358,10 +358,10 @@ mod tests {
     use super::*;
     use crate::decide::fixture::{offsets_reading, partition};
     use crate::monitor::tests::monitor_at;
-    use tanist_model::change::{ChangeId, ChangeRequest};
-    use tanist_model::ids::{IncidentId, Offset};
-    use tanist_model::observation::{Fact, LogEnd, Observation, QuorumReading};
-    use tanist_model::operator::view::BrokerView;
+    use tanist_model::answer::status::BrokerView;
+    use tanist_model::basics::ids::{ChangeId, IncidentId, Offset};
+    use tanist_model::change::request::ChangeRequest;
+    use tanist_model::failover::observation::{Fact, LogEnd, Observation, QuorumReading};
 
     const BROKERS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
     const AT: Timestamp = Timestamp(100_000_000);

@@ -10,18 +10,16 @@ use crate::decide::disk_growth::{NEARLY_FULL_PERCENT, disk_outlooks, tiered_topi
 use crate::decide::forecast::{Forecast, racks, single_brokers, topic_counts};
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::{CurrentTopology, Readings};
-use tanist_model::exact::Minus;
-use tanist_model::ids::{BrokerId, Rack};
-use tanist_model::login::CertificateExpiry;
-use tanist_model::operator::capacity::Traffic;
-use tanist_model::operator::impact::Availability;
-use tanist_model::operator::risk::{
-    FailureForecast, FailureTarget, LeaderRemedy, Risk, RisksView, TopicCounts,
-};
-use tanist_model::operator::view::StatusView;
-use tanist_model::time::Timestamp;
-use tanist_model::topic_setting::CLEANUP_POLICY;
-use tanist_model::topology::{BrokerState, Topic, Topology};
+use tanist_model::answer::impact::{Availability, TopicCounts};
+use tanist_model::answer::risk::{FailureForecast, LeaderRemedy, Risk, RisksView};
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::exact::Minus;
+use tanist_model::basics::ids::{BrokerId, Rack};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::kafka::login::CertificateExpiry;
+use tanist_model::kafka::topology::{BrokerState, Topic, Topology};
+use tanist_model::operator::query::{FailureTarget, Traffic};
+use tanist_model::settings::topic::CLEANUP_POLICY;
 
 /// A copy that waits for a throttle or for a restarting broker continues within minutes.
 const STALLED_AFTER: Duration = Duration::from_secs(600);

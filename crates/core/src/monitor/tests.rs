@@ -11,17 +11,17 @@ use super::{AnswerSettings, Monitor};
 use crate::decide::fixture::{
     log_dir, log_dirs_reading, offsets_reading, partition, topic, topology_reading,
 };
-use tanist_model::ids::{BrokerId, ControllerId, LeaderEpoch, Offset};
-use tanist_model::login::CertificateExpiry;
-use tanist_model::observation::{
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::risk::{Risk, RisksView};
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::ids::{BrokerId, ControllerId, LeaderEpoch, Offset};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{
     Fact, LogDirState, LogEnd, Observation, ProbeError, ProbeKind, QuorumReading,
 };
-use tanist_model::operator::OperatorResponse;
-use tanist_model::operator::capacity::Traffic;
-use tanist_model::operator::risk::{Risk, RisksView};
-use tanist_model::operator::view::StatusView;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::OngoingReassignment;
+use tanist_model::kafka::login::CertificateExpiry;
+use tanist_model::kafka::topology::OngoingReassignment;
+use tanist_model::operator::query::Traffic;
 use tanist_text::render::{Style, answer};
 
 const THREE_RACKS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";

@@ -12,12 +12,13 @@ use super::groups::ROWS_MAX;
 use super::metrics::METADATA_AGE_MAX;
 use super::{DurationCounts, Monitor};
 use crate::decide::readings::BrokerLogDirs;
-use tanist_model::chain::sha256;
-use tanist_model::ids::{BrokerId, Digest, TopicId};
-use tanist_model::operator::group::{GroupView, Progress};
-use tanist_model::operator::trend::{Measure, POINTS, STEP_MS, Trend, TrendQuery, TrendsView};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::answer::group::{GroupView, Progress};
+use tanist_model::answer::trend::{Measure, POINTS, STEP_MS, Trend, TrendsView};
+use tanist_model::basics::chain::sha256;
+use tanist_model::basics::ids::{BrokerId, Digest, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::kafka::topology::Topology;
+use tanist_model::operator::query::TrendQuery;
 
 /// How many topics, and how many groups, have series. Together they then need about 16 MB.
 const TRACKED_MAX: usize = 10_000;

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::record::{Body, Record, Unseen, WriteOutage};
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::write_outage::{Unseen, WriteOutage};
+use tanist_model::basics::ids::{BrokerId, IncidentId};
 
 #[derive(Debug, Default)]
 pub(super) struct WriteOutages {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::BrokerId;
-use crate::time::Millis;
+use crate::basics::ids::BrokerId;
+use crate::basics::time::Millis;
 
 /// What a change can make better or worse.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]

@@ -6,10 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
-use crate::operator::TopicName;
-use crate::operator::restart_check::NamedPartitions;
-use crate::topology::{Topology, has_same_brokers};
+use crate::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use crate::basics::input::TopicName;
+use crate::kafka::topology::{NamedPartitions, Topology, has_same_brokers};
 
 /// Which partitions without a leader to recover.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -6,9 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::change::ChangeId;
-use crate::ids::{BrokerId, IdError};
-use crate::review::ModelFailure;
+use crate::basics::ids::{BrokerId, ChangeId, IdError};
+use crate::failover::review::ModelFailure;
 
 /// The longest sentence, in characters. Two names of topics fit into it.
 const SENTENCE_CHARS_MAX: usize = 600;

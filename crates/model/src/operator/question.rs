@@ -6,10 +6,10 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::TopicName;
-use super::moment::{Day, Moment};
-use crate::ids::{BrokerId, IncidentId};
-use crate::json::serde_as_text;
+use crate::basics::ids::{BrokerId, IncidentId};
+use crate::basics::input::TopicName;
+use crate::basics::json::serde_as_text;
+use crate::basics::moment::{Day, Moment};
 
 /// The longest question, in bytes. A topic name can have 249.
 const QUESTION_BYTES_MAX: usize = 512;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use tanist_model::ids::Rack;
-use tanist_model::similar::meant_rack;
-use tanist_model::topology::Topology;
+use tanist_model::basics::ids::Rack;
+use tanist_model::basics::similar::meant_rack;
+use tanist_model::kafka::topology::Topology;
 
 /// The names that sentences can refer to.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -2,8 +2,8 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::render::{Style, answer_text};
-use tanist_model::ids::Rack;
-use tanist_model::operator::OperatorResponse;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::ids::Rack;
 
 const TOPICS: [&str; 13] = [
     "orders",

@@ -5,12 +5,12 @@ use jiff::civil::{Date, DateTime, Time};
 
 use super::Context;
 use super::memory::Memory;
-use tanist_model::broker_setting::BROKER_SETTINGS;
-use tanist_model::operator::TopicName;
-use tanist_model::operator::moment::Day;
+use tanist_model::basics::input::TopicName;
+use tanist_model::basics::moment::Day;
 use tanist_model::operator::question::NamedPartition;
-use tanist_model::tanist_setting::TANIST_SETTINGS;
-use tanist_model::topic_setting::TOPIC_SETTINGS;
+use tanist_model::settings::broker::BROKER_SETTINGS;
+use tanist_model::settings::changeable::TANIST_SETTINGS;
+use tanist_model::settings::topic::TOPIC_SETTINGS;
 
 /// A part of a sentence.
 #[derive(Debug, Clone, PartialEq, Eq)]

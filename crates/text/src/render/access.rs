@@ -2,11 +2,11 @@
 
 use super::alerts::AlertText;
 use super::formatting::{count_text, escape, join_and, texts, utc_text};
-use tanist_model::access::{
+use tanist_model::basics::ids::NodeId;
+use tanist_model::operator::access::{
     Login, LoginKind, RefusalBatch, RefusalCause, Refusals, RefusedRequests,
 };
-use tanist_model::ids::NodeId;
-use tanist_model::node_settings::{ComparedSetting, NodeSettings};
+use tanist_model::settings::node::{ComparedSetting, NodeSettings};
 
 /// Returns a part of a sentence, such as "with a token from 192.0.2.1 at n2".
 pub fn login_text(login: &Login) -> String {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::formatting::shell_word;
 use crate::{Text, actions, text};
-use tanist_model::acl::{AclResource, ResourceType};
-use tanist_model::operator::view::Mode;
+use tanist_model::kafka::acl::{AclResource, ResourceType};
+use tanist_model::settings::mode::Mode;
 
 /// Operations that a user needs on a resource.
 struct Grant<'a> {

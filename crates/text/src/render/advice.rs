@@ -8,13 +8,13 @@ use super::impact::impact_lines;
 use super::risks::risk_text;
 use super::timeouts::timeout_advice;
 use crate::{Text, actions, text};
-use tanist_model::change::ChangeRequest;
-use tanist_model::change::advice::{
+use tanist_model::answer::advice::{
     Advice, AdviceView, Goal, HotPartition, KafkaTimeout, Problem, Remedy, UncheckedLoad,
 };
-use tanist_model::ids::BrokerId;
-use tanist_model::plan::Risk;
-use tanist_model::topic_setting::MIN_ISR;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::change::plan::Risk;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::settings::topic::MIN_ISR;
 
 pub(super) fn advice(view: &AdviceView, style: Style) -> Text {
     let mut text = impact_lines(&view.impacts, view.now_wall_ms, style);
@@ -338,7 +338,9 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use tanist_model::change::{BalanceGoal, ChangePreview, ChangeRefusal, ExcludedBrokers};
+    use tanist_model::change::plan::ChangePreview;
+    use tanist_model::change::refusal::{ChangeRefusal, ExcludedBrokers};
+    use tanist_model::change::request::BalanceGoal;
 
     fn few_replicas(replicas: u16, failures_before: u16) -> Problem {
         let topic = "orders".parse().unwrap();

@@ -10,7 +10,7 @@ mod outages;
 mod partitions;
 mod tanist;
 
-use tanist_model::notification::Notification;
+use tanist_model::operator::notification::Notification;
 
 use crate::{Text, text};
 

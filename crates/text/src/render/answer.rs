@@ -1,17 +1,17 @@
 //! Every answer of a node as text for people.
 
 use super::audit_list::records;
-use tanist_model::change::{ChangeId, ChangeRefusal};
-use tanist_model::operator::chat::{Interpretation, Meaning, ModelTurn};
-use tanist_model::operator::view::PlanDifference;
-use tanist_model::operator::{
+use tanist_model::answer::response::{
     Explanation, NotFound, OperatorResponse, RequestRefusal, SampleResult,
 };
-use tanist_model::people::{PeopleView, RoleSource};
-use tanist_model::record::Inaction;
-use tanist_model::review::{ModelFailure, NoReview};
+use tanist_model::answer::status::PlanDifference;
+use tanist_model::basics::ids::ChangeId;
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::review::{ModelFailure, NoReview};
+use tanist_model::operator::chat::{Interpretation, Meaning, ModelTurn};
+use tanist_model::settings::people::{PeopleView, RoleSource};
 
-use super::Style;
 use super::advice::advice;
 use super::capacity::capacity;
 use super::change_status::{change, changes};
@@ -33,10 +33,9 @@ use super::restart::{restart, restart_refusal};
 use super::restart_check::restart_check;
 use super::review::failure_text;
 use super::risks::risks;
-use super::sentences;
 use super::status::{maintenance_lines, status};
-use super::trends;
 use super::what_if::{single_failures, what_if};
+use super::{Style, sentences, trends};
 use crate::{Text, ToText, actions, text};
 
 /// Returns an answer as text that ends in a line break.

@@ -1,8 +1,7 @@
 //! The records that a search has found, as a table or as CSV.
 
-use tanist_model::operator::AuditEntry;
-use tanist_model::operator::MissingRecords;
-use tanist_model::operator::audit::RecordList;
+use tanist_model::answer::audit::{AuditEntry, RecordList};
+use tanist_model::answer::verification::MissingRecords;
 
 use super::Style;
 use super::formatting::{

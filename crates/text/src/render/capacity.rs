@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use tanist_model::operator::capacity::{CapacityView, DiskFilling, DiskView, TopicSize, Traffic};
+use tanist_model::answer::capacity::{CapacityView, DiskFilling, DiskView, TopicSize};
+use tanist_model::operator::query::Traffic;
 
 use super::Style;
 use super::formatting::{

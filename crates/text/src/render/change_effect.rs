@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::Style;
 use super::formatting::{bytes_text, count_text, duration_text, join_sentences, table, table_text};
-use tanist_model::change::ChangePreview;
+use tanist_model::basics::time::truncate_to_ms;
 use tanist_model::change::effect::{ChangeEffect, Measurement, Worsening};
-use tanist_model::time::truncate_to_ms;
+use tanist_model::change::plan::ChangePreview;
 
 /// Returns the measured numbers beside the forecast. Rows without a measurement are left out.
 pub fn effect_table(forecast: &ChangePreview, effect: &ChangeEffect, style: Style) -> String {
@@ -131,8 +131,8 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use tanist_model::change::DiskForecast;
-    use tanist_model::ids::BrokerId;
+    use tanist_model::basics::ids::BrokerId;
+    use tanist_model::change::plan::DiskForecast;
 
     #[test]
     fn measured_numbers_stand_beside_the_forecast() {

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use tanist_model::change::{
-    ChangeId, ChangeRecord, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView,
-    ChangeWait,
-};
-use tanist_model::operator::replication::PartitionProblem;
-use tanist_model::review::HoldReason;
-use tanist_model::topology::Topology;
+use tanist_model::answer::change::{ChangeSummary, ChangeView, ChangeWait};
+use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
+use tanist_model::basics::ids::ChangeId;
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::review::HoldReason;
+use tanist_model::kafka::topology::Topology;
+use tanist_model::operator::query::PartitionProblem;
 
-use super::Style;
 use super::change_effect::{effect_table, worse_text};
 use super::changes::{difference, plan_text, refusal_text};
 use super::formatting::{
@@ -20,7 +20,7 @@ use super::formatting::{
 use super::recovery::after_other_replica;
 use super::requests::request_text;
 use super::review::{hold_reason, review_lines};
-use super::sentences;
+use super::{Style, sentences};
 use crate::{Text, actions, text};
 
 /// A list shows this many changes.
@@ -461,9 +461,9 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use tanist_model::change::{BalanceGoal, ChangePlan, ChangePreview, ChangeRequest};
-    use tanist_model::ids::Person;
-    use tanist_model::plan::Risk;
+    use tanist_model::basics::ids::Person;
+    use tanist_model::change::plan::{ChangePlan, ChangePreview, Risk};
+    use tanist_model::change::request::{BalanceGoal, ChangeRequest};
 
     fn view(status: ChangeStatus, waits: Option<ChangeWait>) -> ChangeView {
         let request = ChangeRequest::Balance {

@@ -6,9 +6,11 @@ mod refusals;
 mod steps;
 mod warnings;
 
-use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeView};
-use tanist_model::plan::Risk;
-use tanist_model::topology::Topology;
+use tanist_model::answer::change::ChangeView;
+use tanist_model::basics::ids::ChangeId;
+use tanist_model::change::plan::{ChangePlan, Risk};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::kafka::topology::Topology;
 
 use super::Style;
 use super::formatting::{quoted, wrap};
@@ -173,14 +175,15 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use tanist_model::change::{
-        BalanceGoal, ChangePreview, ChangeStep, ChangeWarning, ChangedSince, DiskForecast,
-        PartitionCount, ReplicaChange, SettingChange, SettingOwner,
+    use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
+    use tanist_model::basics::input::TopicName;
+    use tanist_model::change::plan::{
+        ChangePreview, ChangeStep, ChangeWarning, ChangedSince, DiskForecast, ReplicaChange,
+        SettingChange, SettingOwner,
     };
+    use tanist_model::change::request::{BalanceGoal, PartitionCount};
     use tanist_model::fixture::ORDERS;
-    use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
-    use tanist_model::operator::TopicName;
-    use tanist_model::topology::Topic;
+    use tanist_model::kafka::topology::Topic;
 
     fn topic() -> TopicName {
         "orders".parse().unwrap()

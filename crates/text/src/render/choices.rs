@@ -4,15 +4,14 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::plan::{
     Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice, LogEndsAge, Promotion,
     Score,
 };
 
-use super::Style;
 use super::formatting::{TopicNames, count_text, escape, join_and, table, table_text};
-use super::sentences;
+use super::{Style, sentences};
 
 /// The columns of [`ChoicesText::rows`].
 pub const CANDIDATES_HEAD: [&str; 5] = ["Broker", "Rack", "Records behind", "Leaders", "Score"];

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use tanist_model::checkup::{CLIENT_TIMEOUT, Outage};
-use tanist_model::cost::{Cost, WriteStop};
-use tanist_model::operator::incident::IncidentReport;
-use tanist_model::record::{Unseen, WriteOutage};
+use tanist_model::answer::incident::IncidentReport;
+use tanist_model::audit::cost::Cost;
+use tanist_model::audit::write_outage::{Unseen, WriteOutage, WriteStop};
+use tanist_model::failover::outlook::Outage;
+use tanist_model::kafka::timeouts::CLIENT_TIMEOUT;
 
 use super::formatting::{count_text, duration_text, join_and};
 

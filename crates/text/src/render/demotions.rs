@@ -1,7 +1,8 @@
 //! Demoted brokers: whether they still lead, and when they get their leadership back.
 
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::view::{Mode, StatusView};
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::settings::mode::Mode;
 
 use super::formatting::{count_text, escape, utc_minute_text};
 use crate::{Text, actions, text};

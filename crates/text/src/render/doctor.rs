@@ -8,11 +8,10 @@ use super::risks::risk_text;
 use super::timeouts::timeout_advice;
 use super::{Style, fast_failover};
 use crate::{Text, ToText, actions, text};
-use tanist_model::checkup::{
-    Ability, Access, BrokerFailure, Checkup, Improvement, ModeSource, Outage,
-};
-use tanist_model::operator::risk::Risk;
-use tanist_model::operator::view::Mode;
+use tanist_model::answer::checkup::{Ability, Access, Checkup, Improvement, ModeSource};
+use tanist_model::answer::risk::Risk;
+use tanist_model::failover::outlook::{BrokerFailure, Outage};
+use tanist_model::settings::mode::Mode;
 
 /// Returns the report of `tanist doctor`, which begins with the verdict and the mode.
 pub fn checkup(checkup: &Checkup, style: Style) -> Text {
@@ -337,8 +336,9 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use tanist_model::checkup::{CheckupSettings, DEFAULT_SESSION_TIMEOUT};
-    use tanist_model::fast_failover::{FastFailover, KafkaRelease};
+    use tanist_model::answer::checkup::CheckupSettings;
+    use tanist_model::failover::fast_failover::{FastFailover, KafkaRelease};
+    use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 
     /// Returns the text for a user who has all rights except some.
     fn doctor_text(mode: Mode, exceptions: &[(Ability, Access)]) -> String {

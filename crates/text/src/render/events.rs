@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::event::{
+use tanist_model::answer::event::{
     ClusterChange, ClusterEvent, EventsView, NamedPartitions, PastPartitionView, PastState,
 };
-use tanist_model::topology::{BrokerState, PartitionRange};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::kafka::topology::{BrokerState, PartitionRange};
 
 use super::Style;
 use super::formatting::{
@@ -336,8 +336,8 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
+    use tanist_model::basics::ids::ControllerId;
     use tanist_model::fixture::b;
-    use tanist_model::ids::ControllerId;
 
     /// 2026-11-22 03:10:00 UTC.
     const START_MS: u64 = 1_795_317_000_000;

@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use tanist_model::fast_failover::{
-    FAST_FAILOVER, FastFailover, KafkaRelease, LeftInIsr, NoFastFailover, RequestEnd,
+use tanist_model::answer::status::{IncidentState, IncidentView};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::fast_failover::{
+    FastFailover, KafkaRelease, LeftInIsr, NoFastFailover, RequestEnd,
 };
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::view::{IncidentState, IncidentView};
-use tanist_model::record::{Inaction, NoPlan};
+use tanist_model::settings::changeable::FAST_FAILOVER;
 
 use super::formatting::{count_text, join_and, join_commas};
 use crate::{Text, actions, text};

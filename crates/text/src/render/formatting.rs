@@ -8,11 +8,10 @@ use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
 use jiff::Timestamp;
 
-use tanist_model::ids::{PartitionId, TopicId};
-use tanist_model::operator::Reason;
-use tanist_model::operator::restart_check::NamedPartitions;
-use tanist_model::record::{Body, Record};
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{PartitionId, TopicId};
+use tanist_model::basics::input::Reason;
+use tanist_model::kafka::topology::{NamedPartitions, PartitionSet, Topology};
 
 use super::Style;
 use crate::{Part, Text, ToText};

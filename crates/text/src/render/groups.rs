@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tanist_model::operator::group::{
+use tanist_model::answer::group::{
     CommitJump, Diagnosis, GroupPartition, GroupState, GroupView, GroupsView, JumpKind, LagCause,
     Member, MissingEvidence, Pace, Progress, Rates, Standing, UnwatchedGroup,
 };
-use tanist_model::operator::risk::Risk;
+use tanist_model::answer::risk::Risk;
 
 use super::Style;
 use super::alerts::AlertText;

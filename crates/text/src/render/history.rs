@@ -2,31 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use tanist_model::change::ChangeId;
-use tanist_model::ids::{IncidentId, RecordIndex};
-use tanist_model::operator::incident::finding_of;
-use tanist_model::operator::moment::Period;
-use tanist_model::operator::{
-    AuditEntry, AuditVerification, ChainFault, HeadSource, MissingRecords,
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::answer::verification::{
+    AuditVerification, ChainFault, HeadSource, MissingRecords,
 };
-use tanist_model::plan::{Origin, PlanDigest};
-use tanist_model::record::{
-    Body, DecidedAction, Decision, Inaction, NoPlan, Outcome, OutcomeStatus, Record, StepOutcome,
-    StepRefusal, StepStatus,
+use tanist_model::audit::record::{Body, Record, finding_of};
+use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
+use tanist_model::basics::moment::Period;
+use tanist_model::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
+use tanist_model::failover::outcome::{
+    Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
 };
+use tanist_model::failover::plan::{Origin, PlanDigest};
 
-use super::Style;
-use super::access;
 use super::alerts::{alert_text, level_name};
 use super::change_status::change_record;
-use super::fast_failover;
 use super::formatting::{
     TopicNames, count_text, duration_text, escape, join_and, quoted, reason_suffix, texts,
     utc_seconds, utc_text, wrap,
 };
 use super::plans::{plan_lines, ruling_lines};
 use super::review::{outcome, question_lines, review_lines};
-use super::sentences;
+use super::{Style, access, fast_failover, sentences};
 use crate::{Text, text};
 
 /// Returns the names of the incidents and changes that records belong to, such as `inc-17` and

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use tanist_model::change::{ChangePlan, ChangeStep};
-use tanist_model::ids::{BrokerId, TopicId};
-use tanist_model::plan::Plan;
-use tanist_model::topology::Topology;
+use tanist_model::basics::ids::{BrokerId, TopicId};
+use tanist_model::change::plan::{ChangePlan, ChangeStep};
+use tanist_model::failover::plan::Plan;
+use tanist_model::kafka::topology::Topology;
 
 use super::changes::{costs, plan_lines, safety};
 use super::formatting::{count_text, escape, join_commas, utc_minute_text};

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use tanist_model::change::BalanceGoal;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact};
-use tanist_model::operator::leadership::LeadershipView;
-use tanist_model::operator::{AnswerFound, Explanation};
+use tanist_model::answer::impact::{Availability, BrokerTrouble, Impact};
+use tanist_model::answer::leadership::LeadershipView;
+use tanist_model::answer::response::{AnswerFound, Explanation};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::change::request::BalanceGoal;
+use tanist_model::failover::finding_kind::FindingKind;
 
 use super::Style;
 use super::formatting::{count_text, full_sentence, join_and, time_text, wrap};

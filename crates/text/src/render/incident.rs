@@ -3,22 +3,22 @@
 
 use std::time::Duration;
 
-use tanist_model::cost::{Cost, WriteStop, silence_before, time_until_shown};
-use tanist_model::finding::{Ballot, Finding};
-use tanist_model::ids::{BrokerId, NodeId, RecordIndex};
-use tanist_model::observation::Reachability;
-use tanist_model::operator::AuditEntry;
-use tanist_model::operator::group::GroupsView;
-use tanist_model::operator::incident::{
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::answer::group::GroupsView;
+use tanist_model::answer::incident::{
     IncidentReport, IncidentResponse, IncidentsView, InterventionKind, PageReport, failover_plans,
-    failures_in, finding_of,
+    failures_in,
 };
-use tanist_model::plan::{Origin, PlanDigest};
-use tanist_model::record::{
-    Body, Decision, FailoverStage, Inaction, Outcome, OutcomeStatus, Record, TimelineEntry,
-};
+use tanist_model::audit::cost::{Cost, silence_before, time_until_shown};
+use tanist_model::audit::record::{Body, Record, finding_of};
+use tanist_model::audit::write_outage::WriteStop;
+use tanist_model::basics::ids::{BrokerId, NodeId, RecordIndex};
+use tanist_model::failover::decision::{Decision, Inaction};
+use tanist_model::failover::finding::{Ballot, Finding};
+use tanist_model::failover::observation::Reachability;
+use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus, TimelineEntry};
+use tanist_model::failover::plan::{Origin, PlanDigest};
 
-use super::Style;
 use super::choices::{CANDIDATES_HEAD, ChoicesText, SUMMARY_LINES_MAX};
 use super::cost::{
     cost_notes, kafka_alone_text, kafka_alone_with_source, outage_text, total_text, writes_text,
@@ -30,7 +30,7 @@ use super::formatting::{
 };
 use super::history::{record as record_text, subjects, summary, unknown_period};
 use super::review::{cited_facts, outcome as review_outcome, review_lines};
-use super::sentences;
+use super::{Style, sentences};
 use crate::{Text, actions, text};
 
 /// The name of the stage at which the plan is ready.
@@ -418,7 +418,7 @@ fn with_approval(mut stages: Vec<Stage>, cost: Option<Cost>) -> Vec<Stage> {
 }
 
 fn votes(finding: &Finding) -> Vec<VoteText> {
-    let vote = |(node, cast): (&NodeId, &tanist_model::finding::Vote)| {
+    let vote = |(node, cast): (&NodeId, &tanist_model::failover::finding::Vote)| {
         let seen = cast
             .reachability
             .map_or("no answer", sentences::reachability);

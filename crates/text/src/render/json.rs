@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 
 use super::{Style, answer_text};
-use tanist_model::action::Action;
-use tanist_model::operator::{OPERATOR_VERSION, OperatorResponse};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::operator::action::Action;
+use tanist_model::operator::request::OPERATOR_VERSION;
 
 /// Returns an answer as one line of JSON: its version, its kind, and its content under the name of
 /// the kind. If its text offers something to do next, `actions` lists that.
@@ -68,7 +69,7 @@ fn fields(kind: &str, content: Value) -> Map<String, Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::ids::{NodeId, RecordIndex, Term};
+    use tanist_model::basics::ids::{NodeId, RecordIndex, Term};
 
     #[test]
     fn every_answer_has_version_and_kind() {

@@ -2,15 +2,15 @@
 //! should the reader do?
 
 use super::risks::{stopped_text, targets_text};
-use tanist_model::change::ChangeStatus;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::notification::Notification;
-use tanist_model::operator::impact::{Availability, Impact};
-use tanist_model::operator::risk::FailureForecast;
-use tanist_model::operator::view::{IncidentState, IncidentView, Quorum, StatusView};
-use tanist_model::plan::PlanDigest;
-use tanist_model::record::{Inaction, NoPlan};
+use tanist_model::answer::impact::{Availability, Impact};
+use tanist_model::answer::risk::FailureForecast;
+use tanist_model::answer::status::{IncidentState, IncidentView, Quorum, StatusView};
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::ids::{BrokerId, IncidentId};
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::plan::PlanDigest;
+use tanist_model::operator::notification::Notification;
 
 use super::alerts::{AlertText, LOST_RECORDS};
 use super::change_status::open_change;
@@ -430,9 +430,9 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use tanist_model::notification::AlertLevel;
-    use tanist_model::operator::impact::BrokerTrouble;
-    use tanist_model::restart::Restart;
+    use tanist_model::answer::impact::BrokerTrouble;
+    use tanist_model::change::restart::Restart;
+    use tanist_model::settings::alert_level::AlertLevel;
 
     fn lines(overview: &Overview) -> String {
         let to_do = overview.to_do.iter().map(Text::plain);

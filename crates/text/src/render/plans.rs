@@ -1,18 +1,16 @@
 //! Plans for people: first their state and the next command, then reasons and steps, then the
 //! scores of all candidates.
 
-use tanist_model::operator::view::{PlanState, PlanView};
-use tanist_model::plan::{Action, Plan, Precondition, Step};
-use tanist_model::ruling::GuardRuling;
+use tanist_model::answer::status::{PlanState, PlanView};
+use tanist_model::failover::plan::{Action, Plan, Precondition, Step};
+use tanist_model::failover::ruling::GuardRuling;
 
-use super::Style;
 use super::choices::ChoicesText;
-use super::fast_failover;
 use super::formatting::{
     TopicNames, count_text, duration_text, escape, join_and, join_commas, table, table_text, wrap,
 };
 use super::history::plan_name;
-use super::sentences;
+use super::{Style, fast_failover, sentences};
 use crate::{Text, actions, text};
 
 /// Returns one line for each open plan.

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use tanist_model::ids::ClusterId;
-use tanist_model::observation::{ProbeError, ProbeKind};
-use tanist_model::operator::view::{StatusView, UnavailableProbe};
-use tanist_model::snapshot::MissingData;
+use tanist_model::answer::risk::UnavailableProbe;
+use tanist_model::answer::status::StatusView;
+use tanist_model::basics::ids::ClusterId;
+use tanist_model::failover::observation::{ProbeError, ProbeKind};
+use tanist_model::failover::snapshot::MissingData;
 
 use super::formatting::{capitalized, escape, join_and, join_commas};
 

@@ -1,6 +1,8 @@
 //! The messages that ask the language model for a review. People see the same ones.
 
-use tanist_model::review::{CheckedPlan, Doubts, PlanStage, ReviewBrief, RuleCheck, RuleId};
+use tanist_model::failover::review::{
+    CheckedPlan, Doubts, PlanStage, ReviewBrief, RuleCheck, RuleId,
+};
 
 use super::house_rules::weekday_and_time;
 

@@ -10,15 +10,15 @@ use super::formatting::{
 };
 use super::sentences::repair_or_recover;
 use crate::{Text, actions, text};
+use tanist_model::basics::ids::{BrokerId, Offset};
+use tanist_model::change::plan::{ChangePlan, ChangeWarning};
 use tanist_model::change::recovery::{
     Loss, MissingCopy, PartitionRecovery, RecoveryObstacle, RecoveryScope, SurvivingCopy,
     Unrecovered,
 };
-use tanist_model::change::{ChangePlan, ChangeRequest, ChangeWarning};
-use tanist_model::ids::{BrokerId, Offset};
-use tanist_model::operator::replication::PartitionProblem;
-use tanist_model::operator::restart_check::NamedPartitions;
-use tanist_model::topology::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topology};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::kafka::topology::{NamedPartitions, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topology};
+use tanist_model::operator::query::PartitionProblem;
 
 /// A plan shows the copies of this many partitions. More would push the loss off the screen.
 const DETAILED_MAX: usize = 5;
@@ -577,12 +577,13 @@ mod tests {
     use crate::render::Style;
     use crate::render::alerts::stopped_change;
     use crate::render::changes::{plan_text, refusal_text};
+    use tanist_model::audit::change::ChangeStatus;
+    use tanist_model::basics::ids::{ChangeId, IncidentId, LeaderEpoch, PartitionId};
+    use tanist_model::change::plan::{ChangePreview, ChangeStep, Risk};
     use tanist_model::change::recovery::ElectableCopy;
-    use tanist_model::change::{ChangeId, ChangePreview, ChangeRefusal, ChangeStatus, ChangeStep};
+    use tanist_model::change::refusal::ChangeRefusal;
     use tanist_model::fixture::ORDERS;
-    use tanist_model::ids::{IncidentId, LeaderEpoch, PartitionId};
-    use tanist_model::plan::Risk;
-    use tanist_model::topology::Topic;
+    use tanist_model::kafka::topology::Topic;
 
     const RECOVER_ALL: ChangeRequest = ChangeRequest::Recover {
         scope: RecoveryScope::All,

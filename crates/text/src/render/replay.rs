@@ -1,11 +1,11 @@
 //! `tanist replay`: whether recorded decisions give the same result again, and what other settings
 //! would have changed.
 
-use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
-use tanist_model::operator::dry_run::{
+use tanist_model::answer::dry_run::{
     DifferenceCause, ReplayDifference, ReplayRefusal, ReplayView, ReplayedDecision, Silence,
     TimeoutEffect,
 };
+use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 
 use super::Style;
 use super::formatting::{

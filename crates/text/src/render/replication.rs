@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tanist_model::operator::replication::{
-    BrokerReplicasView, BrokersView, LAGGING_AFTER, Lag, PartitionCounts, PartitionProblem,
-    PartitionView, PartitionsView, ReplicaView,
+use tanist_model::answer::replication::{
+    BrokerReplicasView, BrokersView, LAGGING_AFTER, Lag, PartitionCounts, PartitionView,
+    PartitionsView, ReplicaView,
 };
-use tanist_model::topology::BrokerState;
+use tanist_model::kafka::topology::BrokerState;
+use tanist_model::operator::query::PartitionProblem;
 
 use super::Style;
 use super::formatting::{

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use super::formatting::{count_text, duration_text, escape, full_sentence, join_and, quoted};
 use super::recovery::recovery_sentence;
-use tanist_model::change::{BalanceGoal, ChangeRequest, PartitionCount, TopicProfile};
-use tanist_model::demotion::DemotionEnd;
-use tanist_model::operator::TopicName;
-use tanist_model::people::PersonSetting;
+use tanist_model::basics::input::TopicName;
+use tanist_model::change::demotion::DemotionEnd;
+use tanist_model::change::request::{BalanceGoal, ChangeRequest, PartitionCount, TopicProfile};
+use tanist_model::settings::people::PersonSetting;
 
 /// Returns the request as a full sentence.
 pub fn request_text(request: &ChangeRequest) -> String {

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use tanist_model::ids::Actor;
-use tanist_model::restart::{
-    GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartEvent, RestartNext, RestartPhase,
-    RestartRefusal, RestartStatus, RestartStep, RestartStop, RestartView,
+use tanist_model::answer::restart::{RestartNext, RestartRefusal, RestartView};
+use tanist_model::basics::ids::Actor;
+use tanist_model::change::restart::{
+    GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartEvent, RestartPhase, RestartStatus,
+    RestartStep, RestartStop,
 };
 
 use super::Style;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::restart_check::{NamedPartitions, RestartCheckView, RestartObjection};
+use tanist_model::answer::restart_check::{RestartCheckView, RestartObjection};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::kafka::topology::NamedPartitions;
 
 use super::Style;
 use super::formatting::{

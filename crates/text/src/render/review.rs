@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tanist_model::review::exam::{ExamResult, ExamScore};
-use tanist_model::review::{
+use tanist_model::failover::review::exam::{ExamResult, ExamScore};
+use tanist_model::failover::review::{
     HoldReason, ModelFailure, NoReview, ProceedReason, Review, ReviewAnswer, ReviewOutcome,
     ReviewVerdict, RuleId,
 };
@@ -348,8 +348,8 @@ mod tests {
     use expect_test::{Expect, expect};
 
     use super::*;
-    use tanist_model::ids::Digest;
-    use tanist_model::review::{ModelReply, ReviewBrief};
+    use tanist_model::basics::ids::Digest;
+    use tanist_model::failover::review::{ModelReply, ReviewBrief};
 
     /// Returns the review of a failover from b1 to b3.
     fn review(answer: ReviewAnswer) -> Review {

@@ -4,14 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tanist_model::change::ChangeRequest;
-use tanist_model::operator::TopicName;
+use tanist_model::answer::impact::TopicCounts;
+use tanist_model::answer::risk::{FailureForecast, LeaderRemedy, NoOffsetsTopic, Risk, RisksView};
+use tanist_model::basics::input::TopicName;
+use tanist_model::change::request::ChangeRequest;
 use tanist_model::operator::dry_run::WhatIf;
-use tanist_model::operator::replication::PartitionProblem;
-use tanist_model::operator::risk::{
-    FailureForecast, FailureTarget, LeaderRemedy, NoOffsetsTopic, Risk, RisksView, TopicCounts,
-};
-use tanist_model::topic_setting::{CLEANUP_POLICY, LOCAL_RETENTION_MS, RETENTION_MS};
+use tanist_model::operator::query::{FailureTarget, PartitionProblem};
+use tanist_model::settings::topic::{CLEANUP_POLICY, LOCAL_RETENTION_MS, RETENTION_MS};
 
 use super::Style;
 use super::changes::LOWER_LOCAL_RETENTION;

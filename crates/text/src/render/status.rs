@@ -6,25 +6,26 @@ use std::time::Duration;
 
 use comfy_table::{Cell, Color};
 
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, NodeId};
-use tanist_model::maintenance::{Maintenance, Maintenances};
-use tanist_model::notification::Notification;
-use tanist_model::observation::{ProbeKind, Reachability};
-use tanist_model::operator::impact::{Availability, Impact, PartitionsAtRisk};
-use tanist_model::operator::view::{
-    BrokerView, FailbackDelay, FailbackView, FailoverObstacle, IncidentState, IncidentView, Mode,
+use tanist_model::answer::impact::{Availability, Impact, PartitionsAtRisk};
+use tanist_model::answer::status::{
+    BrokerView, FailbackDelay, FailbackView, FailoverObstacle, IncidentState, IncidentView,
     NodeView, ObservationView, PauseView, Quorum, StatusView,
 };
-use tanist_model::people::PersonSetting;
-use tanist_model::record::{Inaction, NoPlan, OutcomeStatus};
-use tanist_model::snapshot::MissingData;
-use tanist_model::tanist_setting::ChangedSettings;
+use tanist_model::basics::ids::{BrokerId, NodeId};
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::maintenance::{Maintenance, Maintenances};
+use tanist_model::failover::observation::{ProbeKind, Reachability};
+use tanist_model::failover::outcome::OutcomeStatus;
+use tanist_model::failover::snapshot::MissingData;
+use tanist_model::operator::notification::Notification;
+use tanist_model::settings::changeable::ChangedSettings;
+use tanist_model::settings::mode::Mode;
+use tanist_model::settings::people::PersonSetting;
 
 use super::alerts::{LOST_RECORDS, alert_line};
 use super::change_status::open_change;
 use super::demotions::demotion_lines;
-use super::fast_failover;
 use super::formatting::{
     TopicNames, count_text, duration_text, escape, join_and, join_commas, join_sentences, quoted,
     table, table_text, texts, time_text, utc_minute_text, utc_text, wrap,
@@ -33,8 +34,7 @@ use super::impact::impact_lines;
 use super::plans::plan_state;
 use super::probe_errors::{probe_error_lines, probe_error_name, probe_subject};
 use super::restart::open_restart;
-use super::sentences;
-use super::{Colour, Style};
+use super::{Colour, Style, fast_failover, sentences};
 use crate::{Text, actions, text};
 
 /// How long clients may wait for a silent broker. Several timeouts can follow each other: a

@@ -10,14 +10,15 @@ use std::time::Duration;
 use expect_test::{Expect, expect};
 
 use super::{ReadFrom, Style, answer};
-use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
-use tanist_model::finding::Finding;
+use tanist_model::answer::incident::{IncidentReport, IncidentResponse};
+use tanist_model::answer::response::{AnswerFound, Explanation, OperatorResponse};
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{IncidentId, RecordIndex};
+use tanist_model::failover::decision::{DecidedAction, Inaction, NoPlan};
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::plan::{LeaderChoice, Origin};
 use tanist_model::fixture::{b, history, orders};
-use tanist_model::ids::{IncidentId, RecordIndex};
-use tanist_model::operator::incident::{IncidentReport, IncidentResponse};
-use tanist_model::operator::{AnswerFound, Explanation, OperatorResponse};
-use tanist_model::plan::{LeaderChoice, Origin};
-use tanist_model::record::{Body, DecidedAction, Inaction, NoPlan, Record};
+use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 
 #[test]
 fn why_about_a_leader_shows_votes_and_scores() {
@@ -311,7 +312,7 @@ fn why_calculates_with_the_session_timeout_of_the_cluster() {
         .iter_mut()
         .find(|(_, record)| matches!(record.body, Body::IncidentReclassified { .. }))
         .unwrap();
-    record.body = Body::WriteOutage(tanist_model::record::WriteOutage {
+    record.body = Body::WriteOutage(tanist_model::audit::write_outage::WriteOutage {
         lasted: Duration::from_millis(210),
         ended_ago: Some(Duration::ZERO),
         partitions: 4,

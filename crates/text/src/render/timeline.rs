@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use tanist_model::cost::{CostMeter, WriteStop};
-use tanist_model::ids::{IncidentId, RecordIndex};
-use tanist_model::operator::incident::finding_of;
-use tanist_model::record::{
-    Body, DecidedAction, Decision, FailoverStage, Outcome, OutcomeStatus, Record,
-};
+use tanist_model::audit::cost::CostMeter;
+use tanist_model::audit::record::{Body, Record, finding_of};
+use tanist_model::audit::write_outage::WriteStop;
+use tanist_model::basics::ids::{IncidentId, RecordIndex};
+use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus};
 
 use super::choices::{ChoicesText, SUMMARY_LINES_MAX};
 use super::formatting::{TopicNames, join_sentences, precise_duration_text, utc_text};
@@ -152,7 +152,7 @@ fn stage_lines(outcome: &Outcome, decision: Option<&Decision>) -> Vec<String> {
     }
 
     entries.sort_by_key(|entry| (entry.after_us, entry.stage));
-    let line = |entry: &tanist_model::record::TimelineEntry| {
+    let line = |entry: &tanist_model::failover::outcome::TimelineEntry| {
         let after = format!(
             "+{}",
             precise_duration_text(Duration::from_micros(entry.after_us))

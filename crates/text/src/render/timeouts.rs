@@ -5,7 +5,7 @@ use super::Style;
 use super::changes::labelled;
 use super::formatting::{join_and, wrap};
 use crate::{Text, text};
-use tanist_model::timeouts::{BrokerTimeout, FETCH_BACKOFF, JAVA, LIBRDKAFKA};
+use tanist_model::kafka::timeouts::{BrokerTimeout, FETCH_BACKOFF, JAVA, LIBRDKAFKA};
 
 const INTRODUCTION: &str = "A host that loses its power or network closes no connection. New \
     leaders then do not help running applications until their own timeouts end. Tanist cannot see \
@@ -122,8 +122,8 @@ fn present_values(timeout: &BrokerTimeout) -> Text {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::ids::BrokerId;
-    use tanist_model::timeouts::BROKER;
+    use tanist_model::basics::ids::BrokerId;
+    use tanist_model::kafka::timeouts::BROKER;
 
     /// `values` are those of b1, b2 and so on.
     fn check(values: &[Option<u64>], expected: &str, is_recommended: bool) {

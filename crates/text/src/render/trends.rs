@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tanist_model::operator::trend::{Measure, Trend};
+use tanist_model::answer::trend::{Measure, Trend};
 
 use super::formatting::{bytes_text, escape, precise_duration_text, utc_minute_text};
 use super::groups::coarse_time;

@@ -4,15 +4,19 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use tanist_model::checkup::{BrokerFailure, CLIENT_TIMEOUT, Outage, Outlook};
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::dry_run::{
+use tanist_model::answer::dry_run::{
     ActionSummary, ApplicationWait, BrokerFate, BrokerForecast, ControllersAfter, DecisionSummary,
-    ForecastBasis, LeaderLoad, NewLeaders, SingleFailure, SingleFailuresView, UnknownFact, WhatIf,
+    ForecastBasis, LeaderLoad, NewLeaders, SingleFailure, SingleFailuresView, UnknownFact,
     WhatIfView,
 };
-use tanist_model::operator::risk::{FailureForecast, FailureTarget, TopicCounts};
-use tanist_model::record::Inaction;
+use tanist_model::answer::impact::TopicCounts;
+use tanist_model::answer::risk::FailureForecast;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::outlook::{BrokerFailure, Outage, Outlook};
+use tanist_model::kafka::timeouts::CLIENT_TIMEOUT;
+use tanist_model::operator::dry_run::WhatIf;
+use tanist_model::operator::query::FailureTarget;
 
 use super::doctor::outage_text;
 use super::formatting::{

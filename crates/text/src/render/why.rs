@@ -9,12 +9,11 @@ mod story;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tanist_model::ids::{BrokerId, IncidentId, RecordIndex};
-use tanist_model::operator::incident::finding_of;
-use tanist_model::operator::moment::{Moment, Period};
+use tanist_model::answer::response::{AnswerFound, Explanation};
+use tanist_model::audit::record::{Body, Record, finding_of};
+use tanist_model::basics::ids::{BrokerId, IncidentId, RecordIndex};
+use tanist_model::basics::moment::{Moment, Period};
 use tanist_model::operator::question::{Detail, Negated, WhyQuestion};
-use tanist_model::operator::{AnswerFound, Explanation};
-use tanist_model::record::{Body, Record};
 
 use super::history::unknown_period;
 use super::timeline::incident_timeline;

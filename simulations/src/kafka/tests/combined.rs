@@ -10,8 +10,8 @@ use super::lab::{Lab, secs, usual};
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{Acks, Answer, Client, ClientEvent, ClusterRequest, Endpoint, Quorum};
 use crate::kafka::spec::{ClusterSpec, Version, isolated_controllers};
-use tanist_model::ids::{BrokerId, ControllerId, NodeId};
-use tanist_model::topology::BrokerState;
+use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};
+use tanist_model::kafka::topology::BrokerState;
 
 /// Creates three combined nodes. Broker 1 leads all partitions, and its controller is the active
 /// one.

@@ -13,8 +13,8 @@ use crate::kafka::protocol::{
 };
 use crate::kafka::spec::Version;
 use tanist_core::kafka::{Reassignment, ReplicationFactorChange};
-use tanist_model::ids::{BrokerId, ControllerId, NodeId};
-use tanist_model::topology::BrokerState;
+use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};
+use tanist_model::kafka::topology::BrokerState;
 
 #[test]
 fn kill_closes_connections_but_stop_does_not() {

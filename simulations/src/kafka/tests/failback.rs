@@ -8,8 +8,8 @@ use super::lab::{Lab, secs, usual};
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{Acks, Answer, ClusterRequest, Endpoint, Reply, Request};
 use crate::kafka::spec::Version;
-use tanist_model::ids::BrokerId;
-use tanist_model::topology::BrokerState;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::kafka::topology::BrokerState;
 
 #[test]
 fn time_until_a_broker_rejoins_the_isrs_matches_measurements() {

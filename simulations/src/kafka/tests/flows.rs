@@ -10,8 +10,8 @@ use crate::kafka::protocol::{
     Client, ClientEvent, ClusterRequest, ConnectionId, Endpoint, FetchRequest, Request,
 };
 use crate::kafka::spec::{Version, WriteRate};
-use tanist_model::ids::{BrokerId, NodeId, Offset};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, NodeId, Offset};
+use tanist_model::basics::time::Timestamp;
 
 #[test]
 fn consumer_reads_up_to_high_watermark() {

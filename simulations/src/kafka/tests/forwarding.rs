@@ -4,7 +4,7 @@
 use super::lab::{Lab, secs, usual};
 use crate::kafka::protocol::{Answer, ClusterRequest, Endpoint};
 use crate::kafka::spec::{Settings, Version};
-use tanist_model::ids::BrokerId;
+use tanist_model::basics::ids::BrokerId;
 
 /// Returns the whole seconds from a fault until the answer to a request that is sent `delay_s`
 /// after the fault.

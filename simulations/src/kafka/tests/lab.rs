@@ -11,8 +11,8 @@ use crate::kafka::protocol::{
     Reply, Request,
 };
 use crate::kafka::spec::{ClusterSpec, Version};
-use tanist_model::ids::{BrokerEpoch, BrokerId, NodeId, PartitionId};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerEpoch, BrokerId, NodeId, PartitionId};
+use tanist_model::basics::time::Timestamp;
 
 const PROBE_EVERY: Duration = Duration::from_millis(100);
 /// With thousands of partitions, which take seconds to recover anyway.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::lab::{Lab, secs, usual};
 use crate::kafka::protocol::{Client, Endpoint, Request};
 use crate::kafka::spec::Version;
-use tanist_model::ids::{BrokerId, NodeId};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{BrokerId, NodeId};
+use tanist_model::basics::time::Timestamp;
 
 const ONE: BrokerId = BrokerId(1);
 

@@ -14,7 +14,7 @@ use crate::kafka::protocol::{
     RecordId, ReplicaAssignment, ReplicationFactorChange, Reply, Request,
 };
 use crate::kafka::spec::{Settings, Version};
-use tanist_model::ids::{BrokerEpoch, BrokerId};
+use tanist_model::basics::ids::{BrokerEpoch, BrokerId};
 
 pub(super) fn check(version: Version, script: &str, expected: Expect) {
     check_set(version, script, expected, |_| {});
@@ -39,7 +39,7 @@ pub(super) fn check_set(
     expected.assert_eq(&(output.join("\n") + "\n"));
 }
 
-fn play(lab: &mut Lab, partition: tanist_model::ids::PartitionId, command: &str) -> String {
+fn play(lab: &mut Lab, partition: tanist_model::basics::ids::PartitionId, command: &str) -> String {
     let (word, rest) = command.split_once(' ').unwrap_or((command, ""));
 
     match word {
@@ -91,7 +91,7 @@ fn play(lab: &mut Lab, partition: tanist_model::ids::PartitionId, command: &str)
 /// Returns `None` if `word` names no admin request.
 fn admin_request(
     lab: &Lab,
-    partition: tanist_model::ids::PartitionId,
+    partition: tanist_model::basics::ids::PartitionId,
     word: &str,
     rest: &str,
 ) -> Option<ClusterRequest> {
@@ -187,7 +187,7 @@ fn parse_broker(name: &str) -> BrokerId {
     BrokerId(name.trim_start_matches('b').parse().unwrap())
 }
 
-fn produce(lab: &mut Lab, partition: tanist_model::ids::PartitionId, rest: &str) -> String {
+fn produce(lab: &mut Lab, partition: tanist_model::basics::ids::PartitionId, rest: &str) -> String {
     let (acks, endpoint) = rest.split_once(' ').unwrap();
     let acks = if acks == "all" {
         Acks::All
@@ -210,7 +210,7 @@ fn produce(lab: &mut Lab, partition: tanist_model::ids::PartitionId, rest: &str)
 }
 
 /// Parses `b1 0` or, with the expected leader epoch, `b1 0 e2`.
-fn fetch(lab: &mut Lab, partition: tanist_model::ids::PartitionId, rest: &str) -> String {
+fn fetch(lab: &mut Lab, partition: tanist_model::basics::ids::PartitionId, rest: &str) -> String {
     let words: Vec<&str> = rest.split(' ').collect();
     let leader_epoch = words.get(2).map(|epoch| epoch.parse().unwrap());
     let fetch_request = FetchRequest {
@@ -233,7 +233,7 @@ fn ids(list: &[BrokerId]) -> String {
         .join(",")
 }
 
-fn show(lab: &Lab, partition: tanist_model::ids::PartitionId) -> String {
+fn show(lab: &Lab, partition: tanist_model::basics::ids::PartitionId) -> String {
     let Some(one) = lab.kafka.truth().partition(partition) else {
         return "no such partition".to_owned();
     };

@@ -12,7 +12,7 @@ use crate::kafka::protocol::{
     ReplicaSelection, ReplicationFactorChange, Reply, Request, ThrottleRates, ThrottledReplicas,
 };
 use crate::kafka::spec::{ClusterSpec, Version};
-use tanist_model::ids::{BrokerId, Offset, PartitionId};
+use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
 
 const ONE: BrokerId = BrokerId(1);
 const TWO: BrokerId = BrokerId(2);
@@ -331,7 +331,7 @@ fn broker_refuses_settings_of_other_brokers() {
         Some(Answer::Error(ResponseError::BrokerIdNotRegistered))
     );
     let unknown = ClusterRequest::SetThrottledReplicas {
-        topic: tanist_model::ids::TopicId([9; 16]),
+        topic: tanist_model::basics::ids::TopicId([9; 16]),
         throttled: all(),
     };
     assert_eq!(

@@ -12,7 +12,7 @@ use crate::kafka::protocol::{
     ReplicaAssignment,
 };
 use crate::kafka::spec::{ClusterSpec, Version};
-use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
 
 /// Long enough for a stalled device to block writers despite the page cache.
 const WRITE_DELAY: Duration = Duration::from_secs(7);

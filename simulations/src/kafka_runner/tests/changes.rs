@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use tanist_model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner, TopicToCreate};
-use tanist_model::ids::TopicId;
+use tanist_model::basics::ids::TopicId;
+use tanist_model::change::plan::{
+    ChangeStep, ReplicaChange, SettingChange, SettingOwner, TopicToCreate,
+};
 
 const VERSIONS: [Version; 2] = [Version::V3_9, Version::V4_3];
 

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use crate::injected_bug::InjectedBug;
 use tanist_core::control::event::{Event, NodeRole};
-use tanist_model::finding::{FindingKind, GrayFailure};
-use tanist_model::ids::{LeaderEpoch, NodeId, Offset};
-use tanist_model::observation::{ConnectionEvent, CopyAnswer, Fact, Observation, PingOutcome};
-use tanist_model::record::StepStatus;
-use tanist_model::review::{ModelReply, Review, ReviewAnswer, ReviewVerdict};
-use tanist_model::topology::PartitionSet;
+use tanist_model::basics::ids::{LeaderEpoch, NodeId, Offset};
+use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
+use tanist_model::failover::observation::{
+    ConnectionEvent, CopyAnswer, Fact, Observation, PingOutcome,
+};
+use tanist_model::failover::outcome::StepStatus;
+use tanist_model::failover::review::{ModelReply, Review, ReviewAnswer, ReviewVerdict};
+use tanist_model::kafka::topology::PartitionSet;
 
 use super::BugInjector;
 

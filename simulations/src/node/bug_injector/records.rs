@@ -6,17 +6,18 @@ use std::time::Duration;
 use crate::clock::WALL_START_MS;
 use crate::injected_bug::InjectedBug;
 use tanist_core::decide::plan::plan_digest;
-use tanist_model::broker_record::Transition;
-use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
-use tanist_model::chain::chunk::{Assembler, to_entries};
-use tanist_model::change::{ChangeRecord, ChangeStep};
-use tanist_model::ids::BrokerId;
-use tanist_model::plan::{Action, Move, Origin, Plan};
-use tanist_model::record::{
-    Body, DecidedAction, Decision, FailoverStage, Inaction, Record, Resolution,
-};
-use tanist_model::snapshot::Snapshot;
-use tanist_model::time::LogTime;
+use tanist_model::audit::change::ChangeRecord;
+use tanist_model::audit::chunk::{Assembler, to_entries};
+use tanist_model::audit::record::{Body, Record, Resolution};
+use tanist_model::basics::canonical_json::{from_canonical_bytes, to_canonical_bytes};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::time::LogTime;
+use tanist_model::change::plan::ChangeStep;
+use tanist_model::failover::broker_record::Transition;
+use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
+use tanist_model::failover::outcome::FailoverStage;
+use tanist_model::failover::plan::{Action, Move, Origin, Plan};
+use tanist_model::failover::snapshot::Snapshot;
 
 use super::INJECTED_LEASE;
 

@@ -12,11 +12,11 @@ use crate::adapters::kafka::wire::fake_broker::{FakeBroker, Peer, all_versions};
 use crate::adapters::kafka::wire::{Api, Endpoint, Options, Rights};
 use crate::adapters::kafka::{KafkaOptions, KafkaProbe};
 use crate::ports::Probe;
-use tanist_model::ids::{BrokerId, ClusterId};
-use tanist_model::observation::{
+use tanist_model::basics::ids::{BrokerId, ClusterId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{
     ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeKind, ProbeRequest,
 };
-use tanist_model::time::Timestamp;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 

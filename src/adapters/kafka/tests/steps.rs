@@ -19,10 +19,11 @@ use crate::adapters::kafka::wire::{Api, Endpoint, Options, Rights};
 use crate::adapters::kafka::{KafkaOptions, TcpNetwork};
 use tanist_core::kafka::timing::PollIntervals;
 use tanist_core::kafka::{ApplyError, Client, StepSender};
-use tanist_model::ids::{BrokerId, LeaderEpoch, Listener, PartitionId, Term, TopicId};
-use tanist_model::plan::{Action, Move, Precondition, Step, StepCondition};
-use tanist_model::record::StepStatus;
-use tanist_model::trio::NodeRole;
+use tanist_model::basics::ids::{
+    BrokerId, LeaderEpoch, Listener, NodeRole, PartitionId, Term, TopicId,
+};
+use tanist_model::failover::outcome::StepStatus;
+use tanist_model::failover::plan::{Action, Move, Precondition, Step, StepCondition};
 
 const TERM: Term = Term(3);
 
@@ -164,7 +165,7 @@ async fn election_is_not_sent_after_a_term_change() {
     for then in [
         NodeRole::Leaderless(Term(4)),
         NodeRole::Follower {
-            leader: tanist_model::ids::NodeId(2),
+            leader: tanist_model::basics::ids::NodeId(2),
             term: Term(4),
         },
         NodeRole::Leader(Term(5)),

@@ -8,7 +8,7 @@ use kafka_protocol::messages::DescribeAclsRequest;
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, WireError};
-use tanist_model::acl::{AclResource, ResourceType};
+use tanist_model::kafka::acl::{AclResource, ResourceType};
 
 /// Matches every resource type, pattern type, operation and permission.
 const ANY: i8 = 1;

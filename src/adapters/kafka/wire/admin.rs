@@ -25,7 +25,7 @@ use super::connection::Decoded;
 use super::moves::{millis, topic_name};
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, WireError};
-use tanist_model::change::TopicToCreate;
+use tanist_model::change::plan::TopicToCreate;
 
 /// Kafka's result for one topic of a request. It is a success if `error` is `None`.
 #[derive(Debug, Clone, PartialEq, Eq)]

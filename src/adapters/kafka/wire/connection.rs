@@ -21,7 +21,7 @@ use super::{
     Security, Sent, Touch, WireError, is_denial, tls, transport, versions,
 };
 use crate::adapters::clock;
-use tanist_model::login::LoginFailure;
+use tanist_model::kafka::login::LoginFailure;
 
 /// Number of requests that may wait. Kafka serves one request per connection at a time, so if more
 /// are waiting, the node hangs.

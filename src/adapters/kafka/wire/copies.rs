@@ -15,7 +15,7 @@ use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError, topic_name};
 use tanist_core::kafka::FetchedEpochEnd;
-use tanist_model::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use tanist_model::basics::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 
 /// The tagged field `DivergingEpoch` of a partition in the answer to `Fetch`.
 const DIVERGING_EPOCH_TAG: u32 = 0;

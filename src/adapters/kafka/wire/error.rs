@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 use super::{Api, Endpoint, LoginError, Malformed, ResponseError, Versions, tls};
-use tanist_model::login::LoginFailure;
+use tanist_model::kafka::login::LoginFailure;
 
 /// Why a whole request has failed. [`Self::sent`] says whether it may still have taken effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -14,7 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError};
-use tanist_model::operator::group::{GroupState, Member, UnwatchedGroup};
+use tanist_model::answer::group::{GroupState, Member, UnwatchedGroup};
 
 /// A group in a coordinator's answer to `ListGroups`.
 #[derive(Debug, Clone, PartialEq, Eq)]

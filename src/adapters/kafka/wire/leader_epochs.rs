@@ -11,8 +11,8 @@ use kafka_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest};
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, TopicPartition, WireError, topic_name};
-use tanist_model::ids::{LeaderEpoch, Offset};
-use tanist_model::lost_records::{EpochQuery, LeaderEpochEnd};
+use tanist_model::basics::ids::{LeaderEpoch, Offset};
+use tanist_model::kafka::lost_records::{EpochQuery, LeaderEpochEnd};
 
 type PartitionEnd = (TopicPartition, LeaderEpochEnd);
 

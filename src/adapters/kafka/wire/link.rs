@@ -19,7 +19,7 @@ use super::login::{Login, LoginEnd};
 use super::transport::ByteStream;
 use super::{CloseReason, Closed, Malformed, Sent};
 use crate::adapters::clock;
-use tanist_model::login::LoginFailure;
+use tanist_model::kafka::login::LoginFailure;
 
 const LENGTH_BYTES: usize = 4;
 const CORRELATION_BYTES: usize = 4;

@@ -20,13 +20,12 @@ use rsasl::prelude::{Mechname, MessageSent, SASLClient, SASLConfig, Session, Ses
 use rsasl::property::{AuthId, OAuthBearerKV, OAuthBearerToken, Password};
 use secrecy::{ExposeSecret as _, SecretString};
 
-use super::SECTION;
 use super::connection::{Decoded, Decoder, encode_frame, read_answer};
 use super::link::Link;
 use super::reader::{Malformed, Reader};
 use super::security::{Credentials, LoginError, SaslOptions};
-use super::{Api, CloseReason, Endpoint, ResponseError, Security};
-use tanist_model::login::{LoginFailure, SaslMechanism};
+use super::{Api, CloseReason, Endpoint, ResponseError, SECTION, Security};
+use tanist_model::kafka::login::{LoginFailure, SaslMechanism};
 
 /// Kafka's Java client reserves the highest correlation IDs for logins, too. Ordinary requests
 /// never reach them.

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError, topic_name};
-use tanist_model::ids::Offset;
+use tanist_model::basics::ids::Offset;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;

@@ -14,15 +14,14 @@ use secrecy::{ExposeSecret as _, SecretSlice, SecretString};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{Notify, watch};
 
-use super::Endpoint;
-use super::SECTION;
 use super::login::SaltedPassword;
 use super::tls::{self, TlsConnector};
 use super::token::{
     self, FETCH_RETRY_AFTER, FETCH_RETRY_AFTER_MAX, FetchError, Token, TokenOptions,
 };
+use super::{Endpoint, SECTION};
 use crate::adapters::clock;
-use tanist_model::login::{CertificateExpiry, LoginFailure, SaslMechanism};
+use tanist_model::kafka::login::{CertificateExpiry, LoginFailure, SaslMechanism};
 
 /// How often the files are compared with what is in use. Kubernetes replaces whole directories by
 /// links, which a watch on a file would miss.

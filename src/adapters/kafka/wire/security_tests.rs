@@ -25,7 +25,7 @@ use super::{
     SecurityOptions, TlsOptions, WireError,
 };
 use crate::adapters::clock;
-use tanist_model::login::{LoginFailure, SaslMechanism};
+use tanist_model::kafka::login::{LoginFailure, SaslMechanism};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 

@@ -24,12 +24,11 @@ use tokio_rustls::rustls::{
     SignatureScheme,
 };
 
-use super::SECTION;
 use super::security::{
     FileContents, HostNameCheck, LoginError, SecurityOptions, TlsOptions, file_content,
 };
-use super::{Endpoint, Security};
-use tanist_model::login::{CertificateExpiry, LoginFailure};
+use super::{Endpoint, SECTION, Security};
+use tanist_model::kafka::login::{CertificateExpiry, LoginFailure};
 
 pub(super) use tokio_rustls::TlsConnector;
 

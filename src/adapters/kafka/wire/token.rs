@@ -15,7 +15,7 @@ use super::SECTION;
 use super::security::{LoginError, SaslOptions};
 use crate::adapters::clock;
 use crate::adapters::http_client::{http_client, read_body, root_cause};
-use tanist_model::login::LoginFailure;
+use tanist_model::kafka::login::LoginFailure;
 
 /// Limits one request to the identity provider.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Api, ResponseError, Versions};
-use tanist_model::fast_failover::KafkaRelease;
+use tanist_model::failover::fast_failover::KafkaRelease;
 
 /// Only Confluent Server has this feature.
 const CONFLUENT_FEATURE: &str = "confluent.metadata.version";

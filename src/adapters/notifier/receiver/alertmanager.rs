@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 use super::{Message, rfc3339, severity};
 use crate::adapters::notifier::http::{self, DeliveryError, Request, read_secret};
 use crate::adapters::notifier::progress::AlertUpdate;
-use tanist_model::notification::AlertLevel;
+use tanist_model::settings::alert_level::AlertLevel;
 
 /// When Alertmanager resolves an alert by itself, because no node reminds it. Prometheus uses a
 /// similar time.

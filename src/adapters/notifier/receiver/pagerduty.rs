@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 use super::{Message, rfc3339, severity, utc};
 use crate::adapters::notifier::http::{self, DeliveryError, Request, read_secret, shorten};
 use crate::adapters::notifier::progress::AlertUpdate;
-use tanist_model::notification::AlertLevel;
+use tanist_model::settings::alert_level::AlertLevel;
 
 /// PagerDuty's limits.
 const SUMMARY_CHARS_MAX: usize = 1024;

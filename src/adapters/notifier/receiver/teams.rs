@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 use super::{Message, utc};
 use crate::adapters::notifier::http::{self, DeliveryError, Request, read_secret};
 use crate::adapters::notifier::progress::AlertUpdate;
-use tanist_model::notification::AlertLevel;
+use tanist_model::settings::alert_level::AlertLevel;
 
 const ADVICE: &str = "create a workflow in Teams that posts to a channel when a webhook request is \
                       received, and write its URL into alerts.teams.webhook_file";

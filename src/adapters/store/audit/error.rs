@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use tanist_model::chain::ChainHead;
-use tanist_model::ids::RecordIndex;
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::RecordIndex;
 
 /// Why the audit store cannot be opened. Damage is no such reason: a damaged store is replaced.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

@@ -1,12 +1,12 @@
-//! Exports the audit log in the format of `tanist_model::chain::export`, as blocks that can be
+//! Exports the audit log in the format of `tanist_model::audit::export`, as blocks that can be
 //! streamed.
 
 use super::history::{History, HistoryError};
 use super::{AuditError, AuditQuery, AuditStore, PageLimit};
-use tanist_model::chain::export::{ExportHeader, gap_to_line, to_line};
-use tanist_model::chain::gap::AuditGap;
-use tanist_model::chain::{ChainHead, ChainedRecord};
-use tanist_model::ids::{ClusterId, RecordIndex};
+use tanist_model::audit::export::{ExportHeader, gap_to_line, to_line};
+use tanist_model::audit::gap::AuditGap;
+use tanist_model::basics::chain::{ChainHead, ChainedRecord};
+use tanist_model::basics::ids::{ClusterId, RecordIndex};
 
 /// A part of the chain that leaves nothing out: a gap, or records that follow each other.
 #[derive(Debug)]

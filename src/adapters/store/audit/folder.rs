@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use super::engine::{Engine, EngineError};
 use super::{Identity, OpenError};
-use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
-use tanist_model::chain::sha256;
+use tanist_model::basics::canonical_json::{from_canonical_bytes, to_canonical_bytes};
+use tanist_model::basics::chain::sha256;
 
 /// Increase this when the data in sled changes. A store with another number is refused.
 const FORMAT: u32 = 1;

@@ -16,9 +16,9 @@ use super::layout::{self, Prefix};
 use super::query::{AuditQuery, RecordFilter, RecordsPage, SortOrder};
 use super::{AuditError, NewRecord};
 use gaps::{gap_at, read_gaps, stored_ranges};
-use tanist_model::chain::gap::AuditGap;
-use tanist_model::chain::{ChainHead, ChainedRecord, HeadComparison, compare_heads};
-use tanist_model::ids::{IncidentId, RecordIndex};
+use tanist_model::audit::gap::AuditGap;
+use tanist_model::basics::chain::{ChainHead, ChainedRecord, HeadComparison, compare_heads};
+use tanist_model::basics::ids::{IncidentId, RecordIndex};
 
 /// The size of a sled batch in bytes. A batch blocks all other sled databases in the process.
 const BATCH_BYTES: usize = 256 * 1024;

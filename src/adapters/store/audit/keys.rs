@@ -7,10 +7,12 @@
 use std::collections::BTreeSet;
 
 use super::layout::IndexKeys;
-use tanist_model::change::{ChangeRecord, ChangeStep};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId, RecordIndex};
-use tanist_model::plan::{Action, Move, Origin, Plan};
-use tanist_model::record::{Body, Decision, Record};
+use tanist_model::audit::change::ChangeRecord;
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId, RecordIndex};
+use tanist_model::change::plan::ChangeStep;
+use tanist_model::failover::decision::Decision;
+use tanist_model::failover::plan::{Action, Move, Origin, Plan};
 
 impl IndexKeys {
     /// Derives the keys from a record. If it opens an incident or a change, `index` becomes that
@@ -151,11 +153,12 @@ impl MentionedIds {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::canonical_json::to_canonical_bytes;
-    use tanist_model::ids::{Digest, LeaderEpoch, NodeId, Term, TopicId};
-    use tanist_model::plan::{Risk, Step, StepCondition};
-    use tanist_model::record::RECORD_VERSION;
-    use tanist_model::time::LogTime;
+    use tanist_model::audit::record::RECORD_VERSION;
+    use tanist_model::basics::canonical_json::to_canonical_bytes;
+    use tanist_model::basics::ids::{Digest, LeaderEpoch, NodeId, Term, TopicId};
+    use tanist_model::basics::time::LogTime;
+    use tanist_model::change::plan::Risk;
+    use tanist_model::failover::plan::{Step, StepCondition};
 
     fn record(incident: Option<IncidentId>, body: Body) -> Record {
         let by = NodeId(1);

@@ -23,9 +23,9 @@
 
 use std::collections::BTreeSet;
 
-use tanist_model::chain::ChainedRecord;
-use tanist_model::ids::{BrokerId, Digest, IncidentId, PartitionId, RecordIndex};
-use tanist_model::time::LogTime;
+use tanist_model::basics::chain::ChainedRecord;
+use tanist_model::basics::ids::{BrokerId, Digest, IncidentId, PartitionId, RecordIndex};
+use tanist_model::basics::time::LogTime;
 
 /// The length of a piece in bytes.
 ///
@@ -201,7 +201,7 @@ pub(super) fn read_value(index: RecordIndex, value: &[u8]) -> Option<(ChainedRec
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use tanist_model::ids::TopicId;
+    use tanist_model::basics::ids::TopicId;
 
     fn keys() -> IndexKeys {
         IndexKeys {

@@ -10,9 +10,9 @@ use super::engine::EngineError;
 use super::folder::Folder;
 use super::history::{History, HistoryError};
 use super::{ChainPart, PageLimit};
-use tanist_model::chain::ChainHead;
-use tanist_model::chain::export::{ExportCheck, ExportHeader, verify_export};
-use tanist_model::ids::RecordIndex;
+use tanist_model::audit::export::{ExportCheck, ExportHeader, verify_export};
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::RecordIndex;
 
 /// Verifies the audit log in `dir` like an export of it. Creates the folder `copy`, which the
 /// caller deletes.

@@ -1,8 +1,8 @@
 //! Queries of the audit log. Every answer is a page of limited size.
 
-use tanist_model::chain::ChainedRecord;
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId, RecordIndex};
-use tanist_model::time::LogTime;
+use tanist_model::basics::chain::ChainedRecord;
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId, RecordIndex};
+use tanist_model::basics::time::LogTime;
 
 /// Which records a query selects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use super::folder::{Folder, FolderState, RESERVE_BYTES, SpaceShortage};
 use super::history::{History, HistoryError};
 use super::{AuditError, Identity, NewRecord, OpenError, OpenedStore, StoreCondition};
 use crate::adapters::thread_priority::lower_priority;
-use tanist_model::chain::ChainHead;
+use tanist_model::basics::chain::ChainHead;
 
 pub(super) type Job = Box<dyn FnOnce(&mut Service) + Send>;
 

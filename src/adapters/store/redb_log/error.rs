@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use tanist_model::ids::{ClusterId, NodeId};
+use tanist_model::basics::ids::{ClusterId, NodeId};
 
 /// Why the Raft store cannot be prepared, opened, read or written.
 #[derive(Debug, thiserror::Error)]

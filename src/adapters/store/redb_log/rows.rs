@@ -13,7 +13,7 @@ use tanist_core::consensus::wire::{self, EntryKind};
 use tanist_core::consensus::{
     HardState, LogEntry, LogPosition, Persist, SnapshotWrite, snapshot_to_wire,
 };
-use tanist_model::ids::{NodeId, RaftIndex, Term};
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
 type StateTable<'a> = Table<'a, &'static str, &'static [u8]>;
 type LogTable<'a> = Table<'a, u64, &'static [u8]>;

@@ -7,11 +7,13 @@ use std::time::Duration;
 use super::scan_back::ScanUntil;
 use super::{HistoryReader, decode_entry, oldest_first};
 use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter};
-use tanist_model::ids::{IncidentId, RecordIndex};
-use tanist_model::operator::incident::{IncidentReport, IncidentsView, PageReport};
-use tanist_model::operator::moment::Period;
-use tanist_model::operator::{AuditEntry, OperatorResponse};
-use tanist_model::record::{Body, Record, WriteOutage};
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::answer::incident::{IncidentReport, IncidentsView, PageReport};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::write_outage::WriteOutage;
+use tanist_model::basics::ids::{IncidentId, RecordIndex};
+use tanist_model::basics::moment::Period;
 
 /// How many records of an incident are read. A failover has fewer than ten. Later ones mostly
 /// repeat why Tanist waits.

@@ -5,13 +5,15 @@ use std::time::Duration;
 use super::scan_back::ScanUntil;
 use super::{HistoryReader, decode_entry, history_unavailable};
 use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
-use tanist_model::ids::{IncidentId, RecordIndex};
-use tanist_model::operator::view::{IncidentState, IncidentView, PlanState, PlanView};
-use tanist_model::operator::{
-    AuditEntry, DigestPrefix, MissingRecords, NotFound, OperatorResponse, RequestRefusal,
-};
-use tanist_model::record::{Body, DecidedAction, Decision, Inaction};
-use tanist_model::review::Review;
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
+use tanist_model::answer::status::{IncidentState, IncidentView, PlanState, PlanView};
+use tanist_model::answer::verification::MissingRecords;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{IncidentId, RecordIndex};
+use tanist_model::basics::input::DigestPrefix;
+use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
+use tanist_model::failover::review::Review;
 
 /// How many records of an incident are searched for its newest plan. While a plan is held, the
 /// incident gets one record a minute.

@@ -7,10 +7,11 @@ use super::HistoryReader;
 use super::scan_back::ScanUntil;
 use crate::adapters::store::audit::AuditError;
 use tanist_core::decide::replay;
-use tanist_model::ids::{Digest, RecordIndex};
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{Digest, RecordIndex};
 use tanist_model::operator::dry_run::Replay;
-use tanist_model::operator::{AuditEntry, OperatorResponse};
-use tanist_model::record::Body;
 
 impl HistoryReader {
     pub(super) async fn replay(&self, question: &Replay) -> Result<OperatorResponse, AuditError> {

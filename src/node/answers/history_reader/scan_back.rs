@@ -2,8 +2,8 @@
 
 use super::{HistoryReader, decode_entry};
 use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
-use tanist_model::ids::RecordIndex;
-use tanist_model::operator::AuditEntry;
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::basics::ids::RecordIndex;
 
 /// Limit of a search in pages of 1,000 records.
 const SCAN_PAGES_MAX: usize = 20;

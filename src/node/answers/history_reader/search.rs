@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{HistoryReader, decode_entry};
 use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter, SortOrder};
-use tanist_model::chain::ChainedRecord;
-use tanist_model::ids::{IncidentId, RecordIndex};
-use tanist_model::operator::AuditEntry;
-use tanist_model::operator::audit::{AuditSearch, RecordList};
-use tanist_model::operator::moment::Period;
-use tanist_model::record::Body;
+use tanist_model::answer::audit::{AuditEntry, RecordList};
+use tanist_model::audit::record::Body;
+use tanist_model::basics::chain::ChainedRecord;
+use tanist_model::basics::ids::{IncidentId, RecordIndex};
+use tanist_model::basics::moment::Period;
+use tanist_model::operator::audit_search::AuditSearch;
 use tanist_text::render::audit_list::contains_text;
 
 /// Limits the work for one request. The answer says where to continue.

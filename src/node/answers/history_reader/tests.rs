@@ -10,16 +10,17 @@ use crate::node::test_parts::{
 };
 use tanist_core::consensus::RecoveredState;
 
-use tanist_model::chain::gap::{AuditGap, AuditGapReason};
+use tanist_model::audit::gap::{AuditGap, AuditGapReason};
 
-use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
+use tanist_model::answer::status::{IncidentState, IncidentView, PlanState};
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{IncidentId, Person, RaftIndex, RequestId};
+use tanist_model::basics::input::DigestPrefix;
+use tanist_model::failover::decision::{DecidedAction, Inaction};
+use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::fixture::PLAN;
-use tanist_model::ids::{IncidentId, Person, RaftIndex, RequestId};
-use tanist_model::operator::DigestPrefix;
-use tanist_model::operator::audit::AuditSearch;
-use tanist_model::operator::view::{IncidentState, IncidentView, PlanState};
-use tanist_model::record::{Body, DecidedAction, Inaction, Record};
-use tanist_model::ruling::{GuardRuling, Objection};
+use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
+use tanist_model::operator::audit_search::AuditSearch;
 use tanist_text::render::Style;
 
 const ME: NodeId = NodeId(1);
@@ -210,7 +211,7 @@ async fn unstored_records_fail_the_export_and_get_a_notice() {
     };
     let (_, text) = node.ask(export(3)).await;
     let lines = text.lines().map(|line| Ok(line.as_bytes().to_vec()));
-    let check = tanist_model::chain::export::verify_export(lines, Some(node.head)).unwrap();
+    let check = tanist_model::audit::export::verify_export(lines, Some(node.head)).unwrap();
     assert!(
         check.to_string().starts_with("intact: 3 records"),
         "{check}"
@@ -235,7 +236,7 @@ async fn unstored_records_fail_the_export_and_get_a_notice() {
 
 #[test]
 fn changed_and_missing_records_are_distinguished() {
-    use tanist_model::chain::{ChainCheck, verify as chain};
+    use tanist_model::basics::chain::{ChainCheck, verify as chain};
     let links = || {
         chained(&five_records())
             .into_iter()
@@ -254,14 +255,14 @@ fn changed_and_missing_records_are_distinguished() {
     assert_eq!(fault(links()), None);
     assert_eq!(
         fault(changed),
-        Some(tanist_model::operator::ChainFault::Broken {
+        Some(tanist_model::answer::verification::ChainFault::Broken {
             index: RecordIndex(3)
         })
     );
 
     assert_eq!(
         fault(dropped),
-        Some(tanist_model::operator::ChainFault::Missing {
+        Some(tanist_model::answer::verification::ChainFault::Missing {
             index: RecordIndex(3)
         })
     );
@@ -314,8 +315,8 @@ fn held() -> DecidedAction {
 fn incident(last: IncidentState) -> IncidentView {
     IncidentView {
         id: IncidentId(2),
-        kind: tanist_model::finding::FindingKind::BrokerCrashed,
-        broker: tanist_model::ids::BrokerId(1),
+        kind: tanist_model::failover::finding_kind::FindingKind::BrokerCrashed,
+        broker: tanist_model::basics::ids::BrokerId(1),
         open_for: Duration::ZERO,
         state: Some(last),
         failed_over: false,
@@ -371,7 +372,7 @@ async fn plan_list_shows_why_the_guard_stopped_a_plan() {
 async fn plan_that_ran_is_not_stopped_by_a_later_objection() {
     let act = DecidedAction::Act {
         valid_for: Duration::from_secs(1),
-        cool_down_until: tanist_model::time::LogTime(0),
+        cool_down_until: tanist_model::basics::time::LogTime(0),
     };
     let node = TestNode::with(&[record(0, Body::LeaderElected), decision(1, act)]).await;
     let last = IncidentState::NoAction(Inaction::Held(vec![Objection::Paused]));

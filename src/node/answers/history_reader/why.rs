@@ -6,11 +6,11 @@ use std::time::Duration;
 use super::scan_back::ScanUntil;
 use super::{HistoryReader, RECENT_RECORDS_MAX, decode_entry, oldest_first};
 use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
-use tanist_model::ids::{IncidentId, PartitionId, RecordIndex};
-use tanist_model::operator::OperatorResponse;
-use tanist_model::operator::moment::{Moment, Period};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{IncidentId, PartitionId, RecordIndex};
+use tanist_model::basics::moment::{Moment, Period};
 use tanist_model::operator::question::{NamedPartition, WhyQuestion};
-use tanist_model::record::{Body, Record};
 use tanist_text::render::{self, ReadFrom};
 
 /// How many incidents of a broker are read.
@@ -259,7 +259,7 @@ fn recent_records(filter: RecordFilter) -> AuditQuery {
 fn topics_named<'a>(
     name: &str,
     records: impl Iterator<Item = &'a Record>,
-) -> BTreeSet<tanist_model::ids::TopicId> {
+) -> BTreeSet<tanist_model::basics::ids::TopicId> {
     let named = records.filter_map(|record| {
         let Body::Decided(decision) = &record.body else {
             return None;

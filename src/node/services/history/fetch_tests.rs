@@ -7,11 +7,11 @@ use tempfile::TempDir;
 use super::*;
 use crate::adapters::ledger::SentFrames;
 use crate::node::test_parts::{audit_options, record};
-use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::chain::ChainCheck;
-use tanist_model::chain::gap::AuditGapReason;
-use tanist_model::ids::{Person, RequestId};
-use tanist_model::record::Body;
+use tanist_model::audit::gap::AuditGapReason;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::chain::ChainCheck;
+use tanist_model::basics::ids::{Person, RequestId};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -3,8 +3,8 @@
 use super::History;
 use crate::adapters::store::audit::AuditError;
 use tanist_core::control::event::AuditReport;
-use tanist_model::chain::ChainHead;
-use tanist_model::ids::NodeId;
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::NodeId;
 
 /// For how many rounds of a second a node may lack records without storing one. In this time, it
 /// asks each other node several times.

@@ -8,8 +8,8 @@ use tokio::task::JoinHandle;
 use super::*;
 use crate::adapters::ledger::RaftLedger;
 use crate::node::test_parts::{Links, chained, links, record, start_ledger, store};
-use tanist_model::chain::ChainCheck;
-use tanist_model::record::Body;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::chain::ChainCheck;
 
 /// Enough to ask the other node several times.
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -9,9 +9,9 @@ use tanist_core::consensus::wire::EntryKind;
 use tanist_core::consensus::{LogEntry, SnapshotData};
 use tanist_core::control::event::CommittedRecord;
 use tanist_core::control::state::State;
-use tanist_model::canonical_json::from_canonical_bytes;
-use tanist_model::chain::ChainHead;
-use tanist_model::chain::chunk::Assembler;
+use tanist_model::audit::chunk::Assembler;
+use tanist_model::basics::canonical_json::from_canonical_bytes;
+use tanist_model::basics::chain::ChainHead;
 
 /// Returns the updates that bring the audit log from its `checkpoint` to Raft's `snapshot`.
 pub(crate) fn updates_before_snapshot(
@@ -76,9 +76,9 @@ fn records_between(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::canonical_json::to_canonical_bytes;
+    use tanist_model::basics::canonical_json::to_canonical_bytes;
+    use tanist_model::basics::ids::{RaftIndex, Term};
     use tanist_model::fixture::history;
-    use tanist_model::ids::{RaftIndex, Term};
 
     #[test]
     fn entries_count_only_if_they_complete_the_chain() {

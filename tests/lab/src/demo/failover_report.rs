@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::client::Recovery;
-use tanist_model::finding::Ballot;
-use tanist_model::ids::{BrokerId, IncidentId, TopicId};
-use tanist_model::operator::AuditEntry;
-use tanist_model::plan::{Action, Origin, Plan};
-use tanist_model::record::{Body, Decision, FailoverStage, Outcome, OutcomeStatus};
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{BrokerId, IncidentId, TopicId};
+use tanist_model::failover::decision::Decision;
+use tanist_model::failover::finding::Ballot;
+use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus};
+use tanist_model::failover::plan::{Action, Origin, Plan};
 
 /// A plan that Tanist has carried out completely.
 #[derive(Debug, Clone)]

@@ -2,7 +2,7 @@
 
 use super::script::FAULTY_BROKER;
 use super::state::InitialState;
-use tanist_model::ids::ControllerId;
+use tanist_model::basics::ids::ControllerId;
 
 /// The controller in the faulty broker's process. Both have the same ID.
 pub const FAULTY_CONTROLLER: ControllerId = ControllerId(FAULTY_BROKER.0);

@@ -9,8 +9,8 @@ use super::reading::{
 };
 use super::recording::{CellRecord, DurationClass, ReadingStage, StageRecord};
 use super::script::CellBatch;
-use tanist_model::ids::BrokerId;
-use tanist_model::topology::BrokerState;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::kafka::topology::BrokerState;
 
 /// Collects the results of one batch.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use super::script::FAULTY_BROKER;
 use tanist_core::kafka::{ElectionKind, ReplicationFactorChange};
-use tanist_model::ids::BrokerId;
+use tanist_model::basics::ids::BrokerId;
 
 /// An admin request in a form that both real Kafka and the model can execute.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use super::request::{HeartbeatEpoch, ScriptRequest};
 use super::state::{InitialState, REBALANCE_INTERVAL};
 use super::table;
 use tanist_core::kafka::ReplicationFactorChange;
-use tanist_model::ids::BrokerId;
+use tanist_model::basics::ids::BrokerId;
 use tanist_sim::kafka::fault::{AffectedListeners, Direction, Fault, FaultKind};
 use tanist_sim::kafka::spec::Version;
 

@@ -22,12 +22,12 @@ use super::tanist::{login_problems, tanist_problems};
 use crate::control::state::Incident;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
 use crate::decide::timing::PERSISTENT_AFTER;
-use tanist_model::ids::{BrokerId, IncidentId, NodeId, PartitionId};
-use tanist_model::notification::AlertLevel;
-use tanist_model::observation::ProbeError;
-use tanist_model::operator::impact::Availability;
-use tanist_model::restart::RestartStatus;
-use tanist_model::topology::Topology;
+use tanist_model::answer::impact::Availability;
+use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId, PartitionId};
+use tanist_model::change::restart::RestartStatus;
+use tanist_model::failover::observation::ProbeError;
+use tanist_model::kafka::topology::Topology;
+use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::{
     empty_nodes_wait, no_majority, nothing_recorded, stopped_restart,
 };

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use super::problem::{AlertProblem, END_AFTER, Situation};
 use crate::decide::throttled_copies::throttled_copies;
+use tanist_model::audit::change::{Change, ChangeStatus};
+use tanist_model::basics::ids::{Actor, PartitionId};
 use tanist_model::change::effect::Worsening;
-use tanist_model::change::{Change, ChangeRequest, ChangeStatus};
-use tanist_model::ids::{Actor, PartitionId};
-use tanist_model::notification::AlertLevel;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::{
     broken_rule, harmful_change, held_change, slow_copies, stopped_change,
 };

@@ -8,10 +8,10 @@ use super::problem::{AlertProblem, REPORTED_AFTER, Situation};
 use crate::decide::disk_growth::{NEARLY_FULL_PERCENT, tiered_topics};
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
 use crate::decide::readings::{BrokerLogDirs, Readings};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::notification::AlertLevel;
-use tanist_model::operator::impact::Availability;
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::answer::impact::Availability;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::log_dirs::{FullDisk, disk_nearly_full, log_dirs_failed};
 
 /// The ticket about a disk stays until it is below this share. Kafka deletes whole segments, so the
@@ -162,8 +162,8 @@ impl<'a> FailedLogDirs<'a> {
 mod tests {
     use super::*;
     use crate::decide::fixture::{log_dir, log_dirs_reading, partition, topology_reading};
-    use tanist_model::observation::{Fact, Observation};
-    use tanist_model::time::Timestamp;
+    use tanist_model::basics::time::Timestamp;
+    use tanist_model::failover::observation::{Fact, Observation};
 
     const LAST_COPY: &str = "p0 led none of 1,2 isr 1 min 1";
 

@@ -9,10 +9,10 @@ use super::tracker::AlertTracker;
 use crate::control::context::StepContext;
 use crate::control::event::{Effect, NodeRole};
 use crate::decide::detect::ClusterHealth;
-use tanist_model::ids::NodeId;
-use tanist_model::node_settings::ComparedSetting;
-use tanist_model::notification::Notification;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::operator::notification::Notification;
+use tanist_model::settings::node::ComparedSetting;
 
 /// How long a node without a leader leaves the alerts to the next leader. An election takes about a
 /// second.

@@ -12,13 +12,14 @@ use crate::control::changes::lost_replicas::replica_requests;
 use crate::decide::forecast::topic_counts;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
 use crate::decide::timing::{FENCED_WITHIN, PERSISTENT_AFTER};
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
-use tanist_model::notification::{AlertLevel, Notification};
-use tanist_model::observation::{ProbeError, ProbeKind};
-use tanist_model::operator::impact::Availability;
-use tanist_model::snapshot::MissingData;
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::answer::impact::Availability;
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{ProbeError, ProbeKind};
+use tanist_model::failover::snapshot::MissingData;
+use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::operator::notification::Notification;
+use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::{
     AffectedPartitions, LOST_RECORDS, ReplicaLoss, StuckFollowers, cluster, lost_records,
     lost_replicas, no_copy_to_spare, other_cluster, replica_loss, wrong_advertised_address,

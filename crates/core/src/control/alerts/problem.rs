@@ -9,10 +9,10 @@ use crate::control::state::{Incident, State};
 use crate::decide::detect::ClusterHealth;
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
-use tanist_model::ids::{IncidentId, NodeId};
-use tanist_model::notification::AlertLevel;
-use tanist_model::snapshot::Snapshot;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::{IncidentId, NodeId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::AlertText;
 use tanist_text::render::groups::GroupAlerts;
 

@@ -8,12 +8,12 @@ use super::problem::{AlertProblem, END_AFTER, KAFKA_CONTROLLERS, LOGIN, Situatio
 use crate::control::node_records::settings_differences;
 use crate::decide::policy::Mode;
 use crate::decide::timing::PERSISTENT_AFTER;
-use tanist_model::ids::NodeId;
-use tanist_model::login::LoginProblems;
-use tanist_model::notification::AlertLevel;
-use tanist_model::observation::{ProbeError, ProbeKind, Reachability, Report};
-use tanist_model::record::ChangesDenied;
-use tanist_model::snapshot::MissingData;
+use tanist_model::audit::record::ChangesDenied;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::failover::observation::{ProbeError, ProbeKind, Reachability, Report};
+use tanist_model::failover::snapshot::MissingData;
+use tanist_model::kafka::login::LoginProblems;
+use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::access::settings_differ;
 use tanist_text::render::alerts::{
     AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost, certificate_expired,

@@ -10,9 +10,10 @@ use crate::control::broker_views::observed_brokers;
 use crate::control::changes::lost_replicas::unexplained_losses;
 use crate::control::context::Now;
 use crate::decide::partition_health::FreshFailures;
-use tanist_model::notification::{AlertLevel, Notification};
-use tanist_model::operator::impact::BrokerTrouble;
-use tanist_model::time::{Timestamp, millis};
+use tanist_model::answer::impact::BrokerTrouble;
+use tanist_model::basics::time::{Timestamp, millis};
+use tanist_model::operator::notification::Notification;
+use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::over;
 use tanist_text::render::groups::{GROUPS_RETENTION, GROUPS_STOPPED};
 

@@ -7,15 +7,14 @@ use crate::control::failover::decision::DecisionContext;
 use crate::control::records::{IncidentRef, RecordWriter};
 use crate::decide::change::{change_effect, foreign_throttles, may_undo_itself, measure};
 use crate::decide::policy::Mode;
-use tanist_model::change::{
-    Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStatus,
-};
-use tanist_model::ids::{Actor, BrokerId, RequestId};
-use tanist_model::plan::Risk;
-use tanist_model::record::Body;
-use tanist_model::snapshot::Snapshot;
-use tanist_model::time::LogTime;
-use tanist_model::topology::BrokerState;
+use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{Actor, BrokerId, ChangeId, RequestId};
+use tanist_model::basics::time::LogTime;
+use tanist_model::change::plan::{ChangePlan, Risk};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::BrokerState;
 
 /// How long Tanist waits until the cluster is calm. Later, the traffic differs for other reasons.
 const MEASURED_WITHIN: Duration = Duration::from_hours(1);

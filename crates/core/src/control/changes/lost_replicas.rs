@@ -15,12 +15,16 @@ use crate::control::state::State;
 use crate::decide::detect::Contact;
 use crate::decide::partition_health::partitions_with_lost_replicas;
 use crate::decide::tanist_settings::plan_tanist_change;
-use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest, ChangeStatus};
-use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover};
-use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId, Person, RequestId, TopicId};
-use tanist_model::operator::{OperatorRequest, RequestBody};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::ids::{
+    Actor, BrokerId, ChangeId, IncidentId, PartitionId, Person, RequestId, TopicId,
+};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::failover::fast_failover::FastFailover;
+use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
+use tanist_model::settings::changeable::FAST_FAILOVER;
 
 /// How long replicas must be missing if no failure of their broker explains it. Another tool may be
 /// changing the topic step by step.

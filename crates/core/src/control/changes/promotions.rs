@@ -9,9 +9,11 @@ use crate::control::failover::decision::DecisionContext;
 use crate::decide::detect::Contact;
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::is_stable;
-use tanist_model::change::{Change, ChangeRefusal, ChangeRequest, ChangeStatus};
-use tanist_model::ids::{BrokerId, RequestId};
-use tanist_model::time::LogTime;
+use tanist_model::audit::change::{Change, ChangeStatus};
+use tanist_model::basics::ids::{BrokerId, RequestId};
+use tanist_model::basics::time::LogTime;
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
 
 /// How long Tanist waits after a promotion has failed or was rejected, before it requests the next
 /// one.

@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use super::effects::{measure_after, measure_before};
 use crate::control::context::LlmReview;
-use crate::control::failover::decision::record_waiting;
-use crate::control::failover::decision::{DecisionContext, Proposal, act_verdict, single_step};
+use crate::control::failover::decision::{
+    DecisionContext, Proposal, act_verdict, record_waiting, single_step,
+};
 use crate::control::failover::review::{PlanContext, awaited_outcome, request_review_once};
 use crate::control::records::IncidentRef;
 use crate::control::state::State;
@@ -24,19 +25,21 @@ use crate::decide::detect::Contact;
 use crate::decide::plan::{plan_digest, plan_leader_moves};
 use crate::decide::policy::Mode;
 use crate::decide::review::change_checked_as;
-use tanist_model::change::{
-    Change, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStage, ChangeStatus,
-    ChangeStep, ReplicaChange,
-};
-use tanist_model::copying::CopyObstacle;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{Origin, OriginalAssignment, Plan};
-use tanist_model::record::{Body, Inaction, NoPlan, StepRefusal};
-use tanist_model::review::{HoldReason, ProceedReason, ReviewOutcome};
-use tanist_model::ruling::{GuardRuling, Objection};
-use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::{PartitionSet, Topology, has_same_brokers};
+use tanist_model::audit::change::{Change, ChangeStatus};
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
+use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep, ReplicaChange};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::copying::CopyObstacle;
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::outcome::StepRefusal;
+use tanist_model::failover::plan::{Origin, OriginalAssignment, Plan};
+use tanist_model::failover::review::{HoldReason, ProceedReason, ReviewOutcome};
+use tanist_model::failover::ruling::{GuardRuling, Objection};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
 
 /// How long a change waits after a broker has failed. By then, other brokers lead its partitions.
 const WAIT_AFTER_FAILURE: Duration = Duration::from_secs(30);

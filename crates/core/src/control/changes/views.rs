@@ -2,10 +2,11 @@
 
 use crate::control::context::{LlmReview, StepContext, cannot_act};
 use crate::decide::review::change_checked_as;
-use tanist_model::change::{
-    Change, ChangeId, ChangeStatus, ChangeStep, ChangeSummary, ChangeWait, ReplicaChange,
-};
-use tanist_model::topology::Topology;
+use tanist_model::answer::change::{ChangeSummary, ChangeWait};
+use tanist_model::audit::change::{Change, ChangeStatus};
+use tanist_model::basics::ids::ChangeId;
+use tanist_model::change::plan::{ChangeStep, ReplicaChange};
+use tanist_model::kafka::topology::Topology;
 
 pub(crate) fn summary(
     context: &StepContext<'_>,

@@ -3,14 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kafka::preflight::second_order;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::change::recovery::{PartitionRecovery, RecoveryProgress};
-use tanist_model::fast_failover::OpenRequest;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{Action, ExpectedState, Move, Plan, PlanDigest, Step, StepCondition};
-use tanist_model::record::{
+use tanist_model::failover::fast_failover::OpenRequest;
+use tanist_model::failover::outcome::{
     NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
 };
-use tanist_model::topology::{BrokerState, Partition, PartitionSet, Topology, has_same_brokers};
+use tanist_model::failover::plan::{
+    Action, ExpectedState, Move, Plan, PlanDigest, Step, StepCondition,
+};
+use tanist_model::kafka::topology::{
+    BrokerState, Partition, PartitionSet, Topology, has_same_brokers,
+};
 
 /// The effects of sent steps that a read-back does not show.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -411,7 +415,7 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use tanist_model::ids::TopicId;
+    use tanist_model::basics::ids::TopicId;
 
     #[test]
     fn outcome_of_a_plan_follows_from_the_results_of_its_steps() {

@@ -17,21 +17,21 @@ use crate::decide::guard::guard;
 use crate::decide::plan::plan_digest;
 use crate::decide::policy::{ATTEMPTS_MAX, Mode, PLAN_VALID_FOR, Policy};
 
-use tanist_model::change::{ChangeId, ChangeStep, ReplicaChange};
-use tanist_model::finding::{Ballot, Finding, FindingKind};
-use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::observation::Reachability;
-use tanist_model::plan::{
+use tanist_model::audit::record::{Body, Resolution, Withdrawal};
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId};
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::change::plan::{ChangeStep, ReplicaChange};
+use tanist_model::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
+use tanist_model::failover::finding::{Ballot, Finding};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::Reachability;
+use tanist_model::failover::plan::{
     Action, Origin, OriginalAssignment, Plan, PlanDigest, Step, StepCondition,
 };
-use tanist_model::record::{
-    Body, DecidedAction, Decision, Inaction, NoPlan, Resolution, Withdrawal,
-};
-use tanist_model::review::ReviewOutcome;
-use tanist_model::ruling::{GuardRuling, Objection};
-use tanist_model::snapshot::{MissingData, Snapshot};
-use tanist_model::time::{LogTime, Timestamp};
-use tanist_model::topology::BrokerState;
+use tanist_model::failover::review::ReviewOutcome;
+use tanist_model::failover::ruling::{GuardRuling, Objection};
+use tanist_model::failover::snapshot::{MissingData, Snapshot};
+use tanist_model::kafka::topology::BrokerState;
 
 /// How long an `Unknown` or `ConflictingViews` finding must last to open an incident. At startup,
 /// and while a broker flaps, they take less.

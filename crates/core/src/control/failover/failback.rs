@@ -7,10 +7,11 @@ use crate::control::records::IncidentRef;
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::{healthy_for, is_all_restored, is_stable, plan_failback};
 use crate::decide::policy::Mode;
-use tanist_model::broker_record::{BrokerOutage, BrokerRecord, Phase, Restored};
-use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::record::{Inaction, NoPlan, Resolution};
-use tanist_model::ruling::Objection;
+use tanist_model::audit::record::Resolution;
+use tanist_model::basics::ids::{BrokerId, IncidentId};
+use tanist_model::failover::broker_record::{BrokerOutage, BrokerRecord, Phase, Restored};
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::ruling::Objection;
 
 const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 

@@ -6,11 +6,14 @@ use std::time::Duration;
 use crate::control::state::is_attempt;
 use crate::decide::change::ThrottleWatch;
 use crate::decide::timing::PERSISTENT_AFTER;
-use tanist_model::ids::{BrokerId, IncidentId, Offset};
-use tanist_model::plan::{Origin, Plan, PlanDigest, Risk};
-use tanist_model::record::{Body, Inaction, Outcome, OutcomeStatus};
-use tanist_model::review::Review;
-use tanist_model::time::{LogTime, Timestamp};
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{BrokerId, IncidentId, Offset};
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::change::plan::Risk;
+use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::outcome::{Outcome, OutcomeStatus};
+use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
+use tanist_model::failover::review::Review;
 
 /// The first and the longest pause after a plan that changed nothing. The pause doubles each time.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
@@ -293,8 +296,8 @@ impl InactionLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::finding::FindingKind;
-    use tanist_model::record::NoPlan;
+    use tanist_model::failover::decision::NoPlan;
+    use tanist_model::failover::finding_kind::FindingKind;
 
     const ONE: Inaction = Inaction::NoPlan(NoPlan::TopologyUnknown);
     const OTHER: Inaction = Inaction::NothingToDo(FindingKind::BrokerRecovering);

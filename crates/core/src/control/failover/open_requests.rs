@@ -15,15 +15,16 @@ use crate::control::records::IncidentRef;
 use crate::control::state::State;
 use crate::decide::detect::Process;
 use crate::kafka::timing::OPEN_REQUEST_MAX;
-use tanist_model::change::ChangeStep;
-use tanist_model::fast_failover::{OpenRequest, RequestEnd};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
-use tanist_model::observation::ProbeRequest;
-use tanist_model::plan::Origin;
-use tanist_model::record::{Body, Outcome};
-use tanist_model::ruling::GuardRuling;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::PartitionSet;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::plan::ChangeStep;
+use tanist_model::failover::fast_failover::{OpenRequest, RequestEnd};
+use tanist_model::failover::observation::ProbeRequest;
+use tanist_model::failover::outcome::Outcome;
+use tanist_model::failover::plan::Origin;
+use tanist_model::failover::ruling::GuardRuling;
+use tanist_model::kafka::topology::PartitionSet;
 
 /// A broker that reaches the controller for this long holds no older request. It tries to forward
 /// one for 60 s. A new connection to the controller can add 30 s, and TCP some more.

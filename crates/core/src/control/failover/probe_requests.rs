@@ -6,10 +6,10 @@ use std::time::Duration;
 use crate::control::context::StepContext;
 use crate::control::event::{Effect, PeerMessage};
 use crate::decide::detect::{ClusterHealth, Contact};
-use tanist_model::ids::BrokerId;
-use tanist_model::observation::ProbeRequest;
-use tanist_model::snapshot::Snapshot;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::ProbeRequest;
+use tanist_model::failover::snapshot::Snapshot;
 
 /// How often all nodes ping a broker about which they disagree. The regular pings come four times
 /// as often.

@@ -12,17 +12,17 @@ use crate::decide::review::{
     build_brief, build_change_brief, change_checked_as, hindsight, new_leaders, plan_checked_as,
 };
 use crate::decide::timing::ROUND_INTERVAL;
-use tanist_model::broker_record::BrokerOutage;
-use tanist_model::change::Change;
-use tanist_model::cost::WriteStop;
-use tanist_model::finding::Finding;
-use tanist_model::ids::IncidentId;
-use tanist_model::observation::LOG_END_INTERVAL;
-use tanist_model::plan::{Action, Plan, PlanDigest};
-use tanist_model::review::{
+use tanist_model::audit::change::Change;
+use tanist_model::audit::write_outage::WriteStop;
+use tanist_model::basics::ids::IncidentId;
+use tanist_model::failover::broker_record::BrokerOutage;
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::plan::{Action, Plan, PlanDigest};
+use tanist_model::failover::review::{
     NoReview, PlanStage, ProceedReason, Review, ReviewBrief, ReviewOutcome,
 };
-use tanist_model::snapshot::Snapshot;
+use tanist_model::failover::snapshot::Snapshot;
 
 /// How many questions are remembered. In observe mode, the best leaders can change all the time.
 const REVIEWS_MAX: usize = 64;

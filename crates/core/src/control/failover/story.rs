@@ -5,11 +5,11 @@
 
 use super::incident::{InactionLog, InactionUpdate, IncidentMemory};
 use crate::control::state::State;
-use tanist_model::cost::WriteStop;
-use tanist_model::ids::IncidentId;
-use tanist_model::plan::PlanDigest;
-use tanist_model::record::Inaction;
-use tanist_model::time::Timestamp;
+use tanist_model::audit::write_outage::WriteStop;
+use tanist_model::basics::ids::IncidentId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::plan::PlanDigest;
 
 /// Counts a round in which Tanist does not act, and returns what that adds to the audit log.
 pub(super) fn count_inaction(

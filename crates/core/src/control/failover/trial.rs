@@ -18,14 +18,16 @@ use crate::decide::plan::plan_leader_moves;
 use crate::decide::readings::{IDLE_AFTER, Readings};
 use crate::decide::score::ineligible_broker;
 use crate::decide::timing::{COPIED_WITHIN, ROUND_INTERVAL, STILL_MIN, TRIAL_TIMEOUT};
-use tanist_model::broker_record::{BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial};
-use tanist_model::ids::{BrokerId, IncidentId, Offset, PartitionId};
-use tanist_model::observation::ProbeRequest;
-use tanist_model::plan::{Origin, OriginalAssignment};
-use tanist_model::record::Body;
-use tanist_model::time::Timestamp;
-use tanist_model::timeouts::FETCH_BACKOFF;
-use tanist_model::topology::Partition;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{BrokerId, IncidentId, Offset, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::broker_record::{
+    BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial,
+};
+use tanist_model::failover::observation::ProbeRequest;
+use tanist_model::failover::plan::{Origin, OriginalAssignment};
+use tanist_model::kafka::timeouts::FETCH_BACKOFF;
+use tanist_model::kafka::topology::Partition;
 
 /// Records what the evidence changes about each broker with an outage. `failing` are the brokers
 /// with a finding.

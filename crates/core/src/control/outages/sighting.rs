@@ -9,16 +9,15 @@ use crate::control::context::StepContext;
 use crate::decide::detect::ClusterHealth;
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::timing::FENCED_WITHIN;
-use tanist_model::cost::WriteStop;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
-use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
-use tanist_model::operator::impact::{Availability, BrokerTrouble};
-use tanist_model::operator::view::BrokerView;
-use tanist_model::record::{Unseen, WriteOutage};
-use tanist_model::snapshot::Snapshot;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{PartitionWithTopic, Topology};
+use tanist_model::answer::impact::{Availability, BrokerTrouble};
+use tanist_model::answer::status::BrokerView;
+use tanist_model::audit::write_outage::{Unseen, WriteOutage, WriteStop};
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::{PartitionWithTopic, Topology};
 
 /// The inputs of the judgement. Collecting them takes no pass over the partitions.
 #[derive(Debug, Clone)]

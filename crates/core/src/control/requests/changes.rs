@@ -15,22 +15,22 @@ use crate::decide::guard::DATA_LOSS_APPROVERS;
 use crate::decide::policy::Mode;
 use crate::decide::review::skipped_review;
 use crate::decide::tanist_settings::{MODE, plan_tanist_change};
-use tanist_model::change::advice::AdviceView;
+use tanist_model::answer::advice::AdviceView;
+use tanist_model::answer::change::ChangeView;
+use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
+use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{Actor, BrokerId, ChangeId, PartitionId, TopicId};
+use tanist_model::basics::input::Reason;
+use tanist_model::change::demotion::DemotionEnd;
+use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning, Risk};
 use tanist_model::change::recovery::RecoveryProgress;
-use tanist_model::change::{
-    Change, ChangeCommand, ChangeId, ChangePlan, ChangeRecord, ChangeRefusal, ChangeRequest,
-    ChangeStatus, ChangeStep, ChangeView, ChangeWarning,
-};
-use tanist_model::copying::BlockingFollowers;
-use tanist_model::demotion::DemotionEnd;
-use tanist_model::ids::{Actor, BrokerId, PartitionId, TopicId};
-use tanist_model::operator::{
-    NotFound, OperatorRequest, OperatorResponse, Reason, RequestBody, RequestRefusal,
-};
-use tanist_model::plan::Risk;
-use tanist_model::record::Body;
-use tanist_model::review::{NoReview, Review};
-use tanist_model::topology::{Topic, Topology};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::failover::copying::BlockingFollowers;
+use tanist_model::failover::review::{NoReview, Review};
+use tanist_model::kafka::topology::{Topic, Topology};
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
 
 /// How many partitions the plans of all open changes may concern together. Otherwise, the
 /// replicated state does not fit into a Raft snapshot.

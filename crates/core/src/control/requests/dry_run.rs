@@ -8,7 +8,8 @@ use crate::control::context::StepContext;
 use crate::control::planning::{PlanningSubject, RequestSender};
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::what_if::ClusterSnapshot;
-use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, RequestRefusal};
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
 
 /// Any node can do this, because each one reads the whole cluster and gets the reports of the
 /// others.

@@ -20,20 +20,21 @@ use crate::decide::detect::BrokerHealth;
 use crate::decide::evaluate::evaluate_broker;
 use crate::decide::plan::{plan_failback, plan_isolation, plan_undo};
 use crate::decide::policy::Mode;
-use tanist_model::broker_record::{Isolation, Phase, Proof, Transition};
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{Actor, BrokerId, IncidentId};
-use tanist_model::maintenance::MAINTENANCE_MAX;
-use tanist_model::operator::risk::FailureTarget;
-use tanist_model::operator::{
-    AnsweredBy, DigestPrefix, NotFound, OperatorRequest, OperatorResponse, Reason, RequestBody,
-    RequestRefusal,
-};
-use tanist_model::plan::{Origin, PlanDigest, Risk};
-use tanist_model::record::{Body, DecidedAction, NoPlan, Withdrawal};
-use tanist_model::review::{NoReview, ProceedReason, ReviewOutcome};
-use tanist_model::ruling::{GuardRuling, Objection};
-use tanist_model::snapshot::Snapshot;
+use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
+use tanist_model::audit::record::{Body, Withdrawal};
+use tanist_model::basics::ids::{Actor, BrokerId, IncidentId};
+use tanist_model::basics::input::{DigestPrefix, Reason};
+use tanist_model::change::plan::Risk;
+use tanist_model::failover::broker_record::{Isolation, Phase, Proof, Transition};
+use tanist_model::failover::decision::{DecidedAction, NoPlan};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::maintenance::MAINTENANCE_MAX;
+use tanist_model::failover::plan::{Origin, PlanDigest};
+use tanist_model::failover::review::{NoReview, ProceedReason, ReviewOutcome};
+use tanist_model::failover::ruling::{GuardRuling, Objection};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::operator::query::FailureTarget;
+use tanist_model::operator::request::{AnsweredBy, OperatorRequest, RequestBody};
 
 /// An operator's request, and what it reads and changes.
 pub(crate) struct RequestContext<'a, 'b> {

@@ -14,13 +14,16 @@ use crate::control::records::IncidentRef;
 use crate::control::state::State;
 use crate::decide::detect::{Contact, Process};
 use crate::decide::partition_health::is_in_sync;
-use tanist_model::change::{ChangeId, ChangeRequest, ChangeStatus, ChangeWait};
-use tanist_model::ids::{Actor, BrokerId, ControllerId, RecordIndex};
-use tanist_model::operator::{OperatorResponse, RequestRefusal};
-use tanist_model::record::Body;
-use tanist_model::restart::{
+use tanist_model::answer::change::ChangeWait;
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::answer::restart::RestartRefusal;
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{Actor, BrokerId, ChangeId, ControllerId, RecordIndex};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::change::restart::{
     GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartCommand, RestartEvent, RestartPhase,
-    RestartRefusal, RestartStatus, RestartStep, RestartStop,
+    RestartStatus, RestartStep, RestartStop,
 };
 
 /// A controller that runs fetches from the active one every 0.5 s. A restart takes several times as

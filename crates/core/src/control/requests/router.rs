@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use crate::control::event::{Event, NodeRole, PeerMessage};
-use tanist_model::ids::{BrokerId, NodeId};
-use tanist_model::operator::{AnsweredBy, OperatorRequest, OperatorResponse};
-use tanist_model::sent_alert::SentAlerts;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::ids::{BrokerId, NodeId};
+use tanist_model::operator::request::{AnsweredBy, OperatorRequest};
+use tanist_model::operator::sent_alert::SentAlerts;
 
 /// What the event loop does next. `C` identifies the connection of a person.
 #[derive(Debug)]
@@ -172,8 +173,8 @@ impl<C> Router<C> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::ids::{Person, RequestId, Term};
-    use tanist_model::operator::RequestBody;
+    use tanist_model::basics::ids::{Person, RequestId, Term};
+    use tanist_model::operator::request::RequestBody;
 
     const FOLLOWS_N2: NodeRole = NodeRole::Follower {
         leader: NodeId(2),

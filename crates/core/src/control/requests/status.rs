@@ -12,22 +12,23 @@ use crate::control::state::{Incident, PendingApproval};
 use crate::decide::detect::{BrokerHealth, current_kind};
 use crate::decide::plan::{healthy_for, is_all_restored};
 use crate::decide::readiness::failover_obstacle;
-use tanist_model::broker_record::Eligibility;
-use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::ids::{BrokerId, IncidentId, NodeId, TopicId};
-use tanist_model::maintenance::Maintenances;
-use tanist_model::observation::{ProbeError, ProbeKind, Reachability};
-use tanist_model::operator::impact::PartitionsAtRisk;
-use tanist_model::operator::view::{
+use tanist_model::answer::impact::PartitionsAtRisk;
+use tanist_model::answer::response::{NotFound, OperatorResponse};
+use tanist_model::answer::risk::UnavailableProbe;
+use tanist_model::answer::status::{
     AuditHead, BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, NodeView,
     PauseView, PlanDifference, PlanState, PlanSummary, PlanView, Quorum, StatusView,
-    UnavailableProbe,
 };
-use tanist_model::operator::{DigestPrefix, NotFound, OperatorResponse};
-use tanist_model::plan::Plan;
-use tanist_model::record::{Inaction, NoPlan};
-use tanist_model::snapshot::{MissingData, ReceivedReport, Snapshot};
-use tanist_model::topology::PartitionSet;
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId, TopicId};
+use tanist_model::basics::input::DigestPrefix;
+use tanist_model::failover::broker_record::Eligibility;
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::maintenance::Maintenances;
+use tanist_model::failover::observation::{ProbeError, ProbeKind, Reachability};
+use tanist_model::failover::plan::Plan;
+use tanist_model::failover::snapshot::{MissingData, ReceivedReport, Snapshot};
+use tanist_model::kafka::topology::PartitionSet;
 
 pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusView {
     let state = context.state;

@@ -7,23 +7,24 @@ use super::{OriginalPartitionOrder, State};
 use crate::decide::partition_health::has_only_some_of;
 use crate::decide::plan::write_rate;
 use crate::decide::timing::{DOWN_MAX, SHUT_DOWN_MAX};
-use tanist_model::broker_record::{
+use tanist_model::audit::record::{Body, Record, Resolution};
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::basics::time::LogTime;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::broker_record::{
     BrokerOutage, BrokerRecord, CoolDown, EARLIER_OUTAGES_KEPT_FOR, EARLIER_OUTAGES_MAX, Isolation,
     Phase, Proof, Repair, Restored, Suspicion, Transition, Trial,
 };
-use tanist_model::change::ChangeRequest;
-use tanist_model::fast_failover::OpenRequest;
-use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
-use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan, PlanDigest};
-use tanist_model::record::{
-    Body, DecidedAction, Decision, Inaction, Outcome, Record, Resolution, StepStatus,
-};
-use tanist_model::review::ReviewOutcome;
-use tanist_model::ruling::Objection;
-use tanist_model::snapshot::Snapshot;
-use tanist_model::time::LogTime;
-use tanist_model::topology::Topology;
+use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
+use tanist_model::failover::fast_failover::OpenRequest;
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::outcome::{Outcome, StepStatus};
+use tanist_model::failover::plan::{Action, Origin, OriginalAssignment, Plan, PlanDigest};
+use tanist_model::failover::review::ReviewOutcome;
+use tanist_model::failover::ruling::Objection;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::Topology;
 
 /// A committed transition that cannot follow the phase of its broker. The leader has a bug.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

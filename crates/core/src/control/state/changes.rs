@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::decide::change::drains;
-use tanist_model::change::{
-    Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStage, ChangeStatus,
-    ChangeStep,
-};
-use tanist_model::ids::{BrokerId, IncidentId, Person};
-use tanist_model::plan::{Action, Plan};
-use tanist_model::record::{Inaction, Outcome, OutcomeStatus, Record, StepStatus};
-use tanist_model::tanist_setting::ChangedSetting;
-use tanist_model::time::LogTime;
-use tanist_model::topology::{PartitionSet, Topology, has_same_brokers};
+use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
+use tanist_model::audit::record::Record;
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, Person};
+use tanist_model::basics::time::LogTime;
+use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::outcome::{Outcome, OutcomeStatus, StepStatus};
+use tanist_model::failover::plan::{Action, Plan};
+use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
+use tanist_model::settings::changeable::ChangedSetting;
 
 use super::State;
 
@@ -534,9 +535,8 @@ fn note_cleanup(change: &mut Change, plan: &Plan) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::change::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange};
-    use tanist_model::ids::{PartitionId, Person, TopicId};
-    use tanist_model::plan::Risk;
+    use tanist_model::basics::ids::{PartitionId, Person, TopicId};
+    use tanist_model::change::plan::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange, Risk};
 
     /// The largest snapshot that the nodes send each other. See `PeerOptions`.
     const SNAPSHOT_BYTES_MAX: usize = 16 << 20;

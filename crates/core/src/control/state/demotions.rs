@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::decide::change::{PlannedWork, moved_partitions};
-use tanist_model::broker_record::Eligibility;
-use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStatus};
-use tanist_model::demotion::{Demotion, DemotionEnd, ReplicaOrders, with_demoted_last};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::record::Record;
-use tanist_model::time::{LogTime, millis};
-use tanist_model::topology::{Topology, has_same_brokers};
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::audit::record::Record;
+use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
+use tanist_model::basics::time::{LogTime, millis};
+use tanist_model::change::demotion::{Demotion, DemotionEnd, ReplicaOrders, with_demoted_last};
+use tanist_model::change::plan::ChangePlan;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::broker_record::Eligibility;
+use tanist_model::kafka::topology::{Topology, has_same_brokers};
 
 use super::State;
 

@@ -8,14 +8,17 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::State;
-use tanist_model::cost::CostMeter;
-use tanist_model::finding::{Ballot, Finding, FindingKind};
-use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::observation::ProbeError;
-use tanist_model::plan::{Origin, Plan, PlanDigest};
-use tanist_model::record::{Inaction, Outcome, OutcomeStatus, Record};
-use tanist_model::review::Review;
-use tanist_model::time::LogTime;
+use tanist_model::audit::cost::CostMeter;
+use tanist_model::audit::record::Record;
+use tanist_model::basics::ids::{BrokerId, IncidentId};
+use tanist_model::basics::time::LogTime;
+use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::finding::{Ballot, Finding};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::ProbeError;
+use tanist_model::failover::outcome::{Outcome, OutcomeStatus};
+use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
+use tanist_model::failover::review::Review;
 
 /// Tanist finds brokers that fail at the same moment within this time, also if one is only silent.
 const SAME_ALERT_WITHIN: Duration = Duration::from_secs(10);

@@ -4,15 +4,17 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use tanist_model::canonical_json::CanonicalError;
-use tanist_model::chain::chunk::ChunkError;
-use tanist_model::copying::BlockingFollowers;
+use tanist_model::audit::chunk::ChunkError;
+use tanist_model::basics::canonical_json::CanonicalError;
+use tanist_model::failover::copying::BlockingFollowers;
 
-use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordIndex, Term};
-use tanist_model::plan::{Plan, PlanDigest};
-use tanist_model::record::{RECORD_VERSION, Withdrawal};
+use tanist_model::audit::record::{RECORD_VERSION, Withdrawal};
+use tanist_model::basics::ids::{
+    BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordIndex, Term,
+};
+use tanist_model::failover::plan::{Plan, PlanDigest};
 
-use tanist_model::time::LogTime;
+use tanist_model::basics::time::LogTime;
 
 /// A pause that an operator requested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,10 +1,11 @@
 //! What a recovery from a backup or from one node does to the replicated state.
 
 use super::{OperatorPause, State};
-use tanist_model::change::{ChangeRefusal, ChangeStatus};
-use tanist_model::ids::Person;
-use tanist_model::record::{Record, Withdrawal};
-use tanist_model::restart::{RestartEvent, RestartStatus, RestartStep, RestartStop};
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::audit::record::{Record, Withdrawal};
+use tanist_model::basics::ids::Person;
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::restart::{RestartEvent, RestartStatus, RestartStep, RestartStop};
 
 const REASON: &str = "Tanist was recovered: check roles, tokens and changes before you resume";
 

@@ -1,8 +1,8 @@
 //! How the records about a rolling restart alter the replicated state.
 
-use tanist_model::ids::Actor;
-use tanist_model::record::Record;
-use tanist_model::restart::{
+use tanist_model::audit::record::Record;
+use tanist_model::basics::ids::Actor;
+use tanist_model::change::restart::{
     KafkaProcess, Restart, RestartEvent, RestartPhase, RestartStatus, RestartStep, RestartStop,
 };
 

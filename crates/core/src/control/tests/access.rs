@@ -5,12 +5,13 @@ use std::time::Duration;
 use super::fixtures::{FOLLOWER, auto, failing_over, pause};
 use super::world::World;
 use crate::control::event::{Event, NodeRole, Unrecorded};
-use tanist_model::access::{Login, RefusalBatch, Refusals};
-use tanist_model::ids::{Digest, NodeId, Person, RequestId, Term};
-use tanist_model::node_settings::{ComparedSetting, NodeSettings};
-use tanist_model::operator::view::StatusView;
-use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
-use tanist_model::record::Body;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::StatusView;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{Digest, NodeId, Person, RequestId, Term};
+use tanist_model::operator::access::{Login, RefusalBatch, Refusals};
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
+use tanist_model::settings::node::{ComparedSetting, NodeSettings};
 use tanist_text::render::{Style, open_alerts};
 
 #[test]

@@ -10,20 +10,20 @@ use crate::control::LlmReview;
 use crate::control::event::Event;
 use crate::decide::fixture::{PLAIN, partition};
 use crate::decide::policy::Mode;
-use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::chain::chunk::to_entries;
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
+use tanist_model::audit::chunk::to_entries;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::ids::{BrokerId, ChangeId, Digest, NodeId, Person, RequestId};
 use tanist_model::change::effect::{ChangeEffect, Worsening};
-use tanist_model::change::{
-    BalanceGoal, ChangeCommand, ChangeId, ChangePlan, ChangePreview, ChangeRecord, ChangeRefusal,
-    ChangeRequest, ChangeStatus, ChangeStep, ReplicaChange,
-};
-use tanist_model::ids::{BrokerId, Digest, NodeId, Person, RequestId};
-use tanist_model::notification::AlertLevel;
-use tanist_model::observation::{Fact, LogDirsReading};
-use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
-use tanist_model::plan::Risk;
-use tanist_model::record::Body;
-use tanist_model::review::ReviewVerdict;
+use tanist_model::change::plan::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange, Risk};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::{BalanceGoal, ChangeCommand, ChangeRequest};
+use tanist_model::failover::observation::{Fact, LogDirsReading};
+use tanist_model::failover::review::ReviewVerdict;
+use tanist_model::operator::request::RequestBody;
+use tanist_model::settings::alert_level::AlertLevel;
 
 impl World {
     pub(super) fn ask_about_change(&mut self, id: u64, command: ChangeCommand) {

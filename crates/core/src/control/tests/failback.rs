@@ -5,11 +5,13 @@ use std::time::Duration;
 use super::fixtures::{UNSTABLE, approve, failed_over, quick_failback};
 use super::world::{VICTIM, World};
 use crate::decide::policy::{ApprovalPolicy, Mode, Policy};
-use tanist_model::broker_record::Suspicion;
-use tanist_model::ids::{BrokerId, IncidentId, Person};
-use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal};
-use tanist_model::plan::Origin;
-use tanist_model::record::{Body, DecidedAction, Inaction, NoPlan, Resolution};
+use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
+use tanist_model::audit::record::{Body, Resolution};
+use tanist_model::basics::ids::{BrokerId, IncidentId, Person};
+use tanist_model::failover::broker_record::Suspicion;
+use tanist_model::failover::decision::{DecidedAction, Inaction, NoPlan};
+use tanist_model::failover::plan::Origin;
+use tanist_model::operator::request::RequestBody;
 
 fn endings(world: &World) -> Vec<Resolution> {
     world.find(|body| {

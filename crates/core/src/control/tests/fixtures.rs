@@ -5,15 +5,17 @@ use std::time::Duration;
 use super::world::{VICTIM, World};
 use crate::control::event::NodeRole;
 use crate::decide::policy::{ActPolicy, Mode, Policy};
-use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::change::ChangeRequest;
-use tanist_model::ids::{BrokerId, Digest, IncidentId, NodeId, Person, RaftIndex, Term};
-use tanist_model::operator::RequestBody;
-use tanist_model::plan::PlanDigest;
-use tanist_model::record::{Body, Decision, Outcome, OutcomeStatus, RECORD_VERSION, Record};
-use tanist_model::review::{ModelReply, ReviewAnswer, ReviewVerdict};
-use tanist_model::time::LogTime;
-use tanist_model::topology::{BrokerState, Partition};
+use tanist_model::audit::record::{Body, RECORD_VERSION, Record};
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::ids::{BrokerId, Digest, IncidentId, NodeId, Person, RaftIndex, Term};
+use tanist_model::basics::time::LogTime;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::decision::Decision;
+use tanist_model::failover::outcome::{Outcome, OutcomeStatus};
+use tanist_model::failover::plan::PlanDigest;
+use tanist_model::failover::review::{ModelReply, ReviewAnswer, ReviewVerdict};
+use tanist_model::kafka::topology::{BrokerState, Partition};
+use tanist_model::operator::request::RequestBody;
 
 /// The broker has been down for seconds, and does not fetch metadata records.
 pub(super) const GONE: &str = "n2 sees b1 refused 2s sent 9s\nn3 sees b1 refused 2s sent 9s\n\

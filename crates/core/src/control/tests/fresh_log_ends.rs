@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::fixtures::auto;
 use super::world::{VICTIM, World};
 use crate::decide::fixture::partition;
-use tanist_model::ids::{BrokerId, Listener};
-use tanist_model::observation::{ConnectionEvent, Fact, PingOutcome, ProbeRequest};
-use tanist_model::plan::{LeaderChoice, LogEndsAge};
+use tanist_model::basics::ids::{BrokerId, Listener};
+use tanist_model::failover::observation::{ConnectionEvent, Fact, PingOutcome, ProbeRequest};
+use tanist_model::failover::plan::{LeaderChoice, LogEndsAge};
 
 /// Returns the sizes of the requests in each read from b2.
 fn reads(world: &World) -> Vec<Vec<usize>> {

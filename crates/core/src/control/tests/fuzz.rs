@@ -12,12 +12,13 @@ use crate::control::event::{Event, NodeRole, PauseFile, PeerReport};
 use crate::control::state::State;
 use crate::decide::fixture::{PLAIN, parse};
 use crate::decide::policy::Policy;
-use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::chain::ChainHead;
-use tanist_model::ids::{IncidentId, NodeId, Person, RequestId, Term};
-use tanist_model::login::LoginProblems;
-use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
-use tanist_model::record::{ChangesDenied, RECORD_VERSION};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::record::{ChangesDenied, RECORD_VERSION};
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{IncidentId, NodeId, Person, RequestId, Term};
+use tanist_model::kafka::login::LoginProblems;
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
 
 /// A value that no node would write.
 fn hostile() -> impl Strategy<Value = Value> {

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use super::fixtures::{auto, failing_over};
 use super::world::World;
-use tanist_model::ids::NodeId;
-use tanist_model::observation::{Fact, LocalHealthSample};
-use tanist_model::record::{Body, StepRefusal, StepStatus, UnfitToLead};
+use tanist_model::audit::record::{Body, UnfitToLead};
+use tanist_model::basics::ids::NodeId;
+use tanist_model::failover::observation::{Fact, LocalHealthSample};
+use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 
 const SECOND_UNREACHABLE_TOO: &str = "n2 no-controller\n";
 

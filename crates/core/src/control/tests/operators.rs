@@ -13,16 +13,19 @@ use crate::control::event::{Event, NodeRole, PauseFile};
 use crate::control::state::State;
 use crate::decide::fixture::partition;
 use crate::decide::policy::{ActPolicy, Mode, Policy};
-use tanist_model::change::{
-    Change, ChangeCommand, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest,
-    ChangeStatus, ChangeStep, ChangeWait, ReplicaChange,
-};
-use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person, Term};
-use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal};
-use tanist_model::plan::{PlanDigest, Risk};
-use tanist_model::record::{Body, DecidedAction, Withdrawal};
-use tanist_model::ruling::Objection;
-use tanist_model::time::LogTime;
+use tanist_model::answer::change::ChangeWait;
+use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
+use tanist_model::audit::change::{Change, ChangeStatus};
+use tanist_model::audit::record::{Body, Withdrawal};
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, NodeId, Person, Term};
+use tanist_model::basics::time::LogTime;
+use tanist_model::change::plan::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange, Risk};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::failover::decision::DecidedAction;
+use tanist_model::failover::plan::PlanDigest;
+use tanist_model::failover::ruling::Objection;
+use tanist_model::operator::request::RequestBody;
 
 fn compression() -> ChangeRequest {
     topic_setting("compression.type", "zstd")
@@ -539,7 +542,9 @@ fn expired_plan_cannot_be_approved() {
 fn approval_of_a_replaced_plan_names_the_new_plan() {
     let (mut world, plan) = awaiting_approval();
     for partition in world.topology.partitions.values_mut() {
-        partition.isr.remove(&tanist_model::ids::BrokerId(2));
+        partition
+            .isr
+            .remove(&tanist_model::basics::ids::BrokerId(2));
     }
 
     world.report_topology();

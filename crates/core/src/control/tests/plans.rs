@@ -8,19 +8,19 @@ use super::fixtures::{
 use super::world::{TERM, VICTIM, World};
 use crate::control::event::{Event, NodeRole, PauseFile, ReadBackResult, StepResult};
 use crate::decide::policy::{ActPolicy, Limits, Mode, PLAN_VALID_FOR, Policy};
-use tanist_model::broker_record::CoolDown;
-use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::chain::chunk::to_entries;
-use tanist_model::change::ChangeCommand;
-use tanist_model::fast_failover::{OpenRequest, RequestEnd};
-use tanist_model::ids::{BrokerId, Term};
-use tanist_model::observation::Fact;
-use tanist_model::operator::RequestBody;
-use tanist_model::plan::{Action, Candidate, CandidateResult, Ineligible};
-use tanist_model::record::{
-    Body, DecidedAction, FailoverStage, OutcomeStatus, StepRefusal, StepStatus,
-};
-use tanist_model::topology::Topology;
+use tanist_model::audit::chunk::to_entries;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::ids::{BrokerId, Term};
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::failover::broker_record::CoolDown;
+use tanist_model::failover::decision::DecidedAction;
+use tanist_model::failover::fast_failover::{OpenRequest, RequestEnd};
+use tanist_model::failover::observation::Fact;
+use tanist_model::failover::outcome::{FailoverStage, OutcomeStatus, StepRefusal, StepStatus};
+use tanist_model::failover::plan::{Action, Candidate, CandidateResult, Ineligible};
+use tanist_model::kafka::topology::Topology;
+use tanist_model::operator::request::RequestBody;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::fixtures::{FOLLOWER, auto};
 use super::world::{VICTIM, World};
 use crate::control::event::{Event, NodeRole};
-use tanist_model::ids::{BrokerId, NodeId};
-use tanist_model::observation::ProbeRequest;
+use tanist_model::basics::ids::{BrokerId, NodeId};
+use tanist_model::failover::observation::ProbeRequest;
 
 /// Both other nodes see a crash that the leader has not noticed yet.
 const SEEN_BY_OTHERS: &str = "n2 sees b1 refused 50ms sent 5s\nn3 sees b1 refused 50ms sent 5s\n\

@@ -5,7 +5,7 @@ use expect_test::{Expect, expect};
 use crate::control::execution::verification::reconciled_outcome;
 use crate::decide::evaluate::evaluate;
 use crate::decide::fixture::{PLAIN, REFUSED, parse};
-use tanist_model::record::StepStatus;
+use tanist_model::failover::outcome::StepStatus;
 
 /// Makes the plan for a fixture. Compares its outcome in a later topology with `expected`.
 fn check(fixture: &str, later: &str, expected: Expect) {

@@ -7,12 +7,12 @@ use super::world::{VICTIM, World};
 use crate::control::event::{Effect, Event, PauseFile};
 use crate::control::state::State;
 use crate::decide::policy::{Mode, Policy};
-use tanist_model::broker_record::{Phase, Transition};
-use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::ids::{RaftIndex, Term};
-use tanist_model::observation::{Fact, ProbeError, ProbeKind};
-use tanist_model::operator::RequestBody;
-use tanist_model::record::{Body, RECORD_VERSION};
+use tanist_model::audit::record::{Body, RECORD_VERSION};
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::ids::{RaftIndex, Term};
+use tanist_model::failover::broker_record::{Phase, Transition};
+use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
+use tanist_model::operator::request::RequestBody;
 
 /// The broker was killed while Tanist is paused.
 fn held() -> World {

@@ -5,14 +5,16 @@ use std::time::Duration;
 use super::fixtures::{GONE, auto, fence, in_mode, pause, recover};
 use super::world::{VICTIM, World};
 use crate::decide::policy::Mode;
-use tanist_model::change::ChangeCommand;
-use tanist_model::ids::{BrokerId, Person, RequestId};
-use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
-use tanist_model::restart::{
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::answer::restart::RestartRefusal;
+use tanist_model::basics::ids::{BrokerId, Person, RequestId};
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::change::restart::{
     GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartCommand, RestartOptions, RestartPhase,
-    RestartRefusal, RestartStatus, RestartStep, RestartStop,
+    RestartStatus, RestartStep, RestartStop,
 };
-use tanist_model::topology::BrokerState;
+use tanist_model::kafka::topology::BrokerState;
+use tanist_model::operator::request::RequestBody;
 
 const B1: KafkaProcess = KafkaProcess::Broker(VICTIM);
 const B2: KafkaProcess = KafkaProcess::Broker(BrokerId(2));

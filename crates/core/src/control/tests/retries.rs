@@ -8,8 +8,8 @@ use crate::control::event::Event;
 use crate::control::timing::TICK_INTERVAL;
 use crate::decide::fixture::partition;
 use crate::decide::policy::{Limits, Mode};
-use tanist_model::ids::BrokerId;
-use tanist_model::record::{NotSentReason, OutcomeStatus, StepRefusal, StepStatus};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::outcome::{NotSentReason, OutcomeStatus, StepRefusal, StepStatus};
 
 /// Answers every step with `status` for a while. Calls `observe` every 250 ms.
 fn in_vain(

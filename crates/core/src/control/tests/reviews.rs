@@ -10,14 +10,15 @@ use crate::control::LlmReview;
 use crate::decide::fixture::PLAIN;
 use crate::decide::policy::{Mode, Policy};
 use crate::decide::review::{change_checked_as, user_message};
-use tanist_model::change::{Change, ChangeCommand, ChangeStatus};
-use tanist_model::ids::Actor;
-use tanist_model::operator::RequestBody;
-use tanist_model::record::DecidedAction;
-use tanist_model::review::{
+use tanist_model::audit::change::{Change, ChangeStatus};
+use tanist_model::basics::ids::Actor;
+use tanist_model::change::request::ChangeCommand;
+use tanist_model::failover::decision::DecidedAction;
+use tanist_model::failover::review::{
     Doubts, HoldReason, ModelReply, NoReview, PlanStage, ProceedReason, ReviewAnswer,
     ReviewOutcome, ReviewVerdict, RuleId,
 };
+use tanist_model::operator::request::RequestBody;
 
 const ON: LlmReview = LlmReview::On {
     timeout: Duration::from_secs(20),
@@ -468,8 +469,8 @@ fn repairs_of_tanist_are_not_held_against_rules() {
         .next()
         .unwrap()
         .clone();
-    let request = tanist_model::change::ChangeRequest::Return {
-        broker: tanist_model::ids::BrokerId(1),
+    let request = tanist_model::change::request::ChangeRequest::Return {
+        broker: tanist_model::basics::ids::BrokerId(1),
     };
     change.by = Actor::Tanist;
     std::sync::Arc::make_mut(&mut change.plan).request = request;

@@ -6,14 +6,16 @@ use super::fixtures::{auto, failing_over, in_mode, policy, record_of_n2};
 use super::world::World;
 use crate::control::event::{AuditReport, Event};
 use crate::decide::policy::Mode;
-use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::chain::ChainHead;
-use tanist_model::chain::gap::{AuditGap, AuditGapReason};
-use tanist_model::ids::{NodeId, RaftIndex, Term};
-use tanist_model::operator::view::{IncidentState, StatusView};
-use tanist_model::operator::{OperatorResponse, RequestBody};
-use tanist_model::record::{Body, OutcomeStatus};
-use tanist_model::time::LogTime;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::status::{IncidentState, StatusView};
+use tanist_model::audit::gap::{AuditGap, AuditGapReason};
+use tanist_model::audit::record::Body;
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
+use tanist_model::basics::time::LogTime;
+use tanist_model::failover::outcome::OutcomeStatus;
+use tanist_model::operator::request::RequestBody;
 
 fn status(world: &mut World) -> StatusView {
     world.request_body(99, RequestBody::Status);

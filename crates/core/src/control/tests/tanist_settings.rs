@@ -5,12 +5,14 @@ use std::time::Duration;
 use super::fixtures::{auto, failing_over, in_mode};
 use super::world::World;
 use crate::decide::policy::{ApprovalPolicy, Mode, Policy};
-use tanist_model::change::{
-    ChangeCommand, ChangeId, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeView,
-};
-use tanist_model::ids::Person;
-use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
-use tanist_model::record::Body;
+use tanist_model::answer::change::ChangeView;
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{ChangeId, Person};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::operator::request::RequestBody;
 
 fn set(name: &str, value: &str) -> ChangeCommand {
     let reason = Some("the rights are granted".parse().unwrap());

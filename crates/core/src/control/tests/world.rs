@@ -15,23 +15,25 @@ use crate::control::{Controller, ControllerOptions, LlmReview, Now};
 use crate::decide::fixture::{PLAIN, parse};
 use crate::decide::policy::Policy;
 use crate::decide::review::skipped_review;
-use tanist_model::chain::ChainHead;
-use tanist_model::ids::{
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::record::{ChangesDenied, RECORD_VERSION, Record};
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{
     BrokerId, ClusterId, IncidentId, Listener, NodeId, Offset, PartitionId, Person, RaftIndex,
     RequestId, Term,
 };
-use tanist_model::login::LoginProblems;
-use tanist_model::notification::Notification;
-use tanist_model::observation::{
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{
     ConnectionEvent, Fact, FreshLogEndsReading, LogDirState, LogDirsReading, LogEnd, Observation,
     OffsetsReading, PingOutcome, ProbeRequest, QuorumReading, TopologyReading,
 };
-use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
-use tanist_model::plan::{Action, PlanDigest, Step};
-use tanist_model::record::{ChangesDenied, RECORD_VERSION, Record, StepStatus};
-use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{Partition, Topology};
+use tanist_model::failover::outcome::StepStatus;
+use tanist_model::failover::plan::{Action, PlanDigest, Step};
+use tanist_model::failover::review::{NoReview, Review, ReviewAnswer, ReviewBrief};
+use tanist_model::kafka::login::LoginProblems;
+use tanist_model::kafka::topology::{Partition, Topology};
+use tanist_model::operator::notification::Notification;
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
 
 /// The broker that fails.
 pub(super) const VICTIM: BrokerId = BrokerId(1);

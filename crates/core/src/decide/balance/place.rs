@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::relieve::Step;
 use super::search::{Partition, Search, SmallLoads};
 use super::{Balance, BalanceInput, BalanceLimits, PlacedPartition, Placement, PlacementRefusal};
-use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
 
 /// Chooses the least loaded broker in a rack that the partition does not use yet.
 ///

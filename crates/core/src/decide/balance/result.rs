@@ -6,7 +6,7 @@ use std::collections::BinaryHeap;
 use super::relieve::cost;
 use super::search::{Load, Search};
 use super::{Balance, Goal, GoalProgress, OversizedPartition, ReplicaMove};
-use tanist_model::ids::BrokerId;
+use tanist_model::basics::ids::BrokerId;
 
 /// A new list of replicas, with what it adds to each broker.
 struct NewReplicas {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Add, Sub};
 
 use super::{BalanceInput, BalanceLimits, BrokenRule, BrokerCapacity, Goal, PlacedPartition};
-use tanist_model::ids::{BrokerId, Rack};
+use tanist_model::basics::ids::{BrokerId, Rack};
 
 /// The mean load of a broker for each goal. Relative loads make the goals comparable, and they
 /// cannot overflow.

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use tanist_model::ids::TopicId;
+use tanist_model::basics::ids::TopicId;
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;

@@ -15,15 +15,17 @@ use crate::decide::balance::{
 };
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
-use tanist_model::change::advice::{
+use tanist_model::answer::advice::{
     Advice, AdviceView, HotPartition, Problem, Remedy, UncheckedLoad,
 };
-use tanist_model::change::{BalanceGoal, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest};
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::operator::TopicName;
-use tanist_model::timeouts;
-use tanist_model::topic_setting::{MIN_ISR, UNCLEAN_ELECTIONS};
-use tanist_model::topology::{BrokerState, Topic};
+use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId, TopicId};
+use tanist_model::basics::input::TopicName;
+use tanist_model::change::plan::ChangePlan;
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::{BalanceGoal, ChangeRequest};
+use tanist_model::kafka::timeouts;
+use tanist_model::kafka::topology::{BrokerState, Topic};
+use tanist_model::settings::topic::{MIN_ISR, UNCLEAN_ELECTIONS};
 
 /// An answer names at most this many topics for each kind of problem. The next ones appear when
 /// these are solved.

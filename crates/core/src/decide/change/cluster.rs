@@ -8,10 +8,11 @@ use super::{DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX, PlannedWork, SMALL_COPY_BYTE
 use crate::decide::balance::{BalanceInput, BalanceLimits, BrokerCapacity, PlacedPartition};
 use crate::decide::policy::{Policy, PromotionRule};
 use crate::decide::readings::{BrokerLogDirs, Disks, Readings, Volume, per_replica};
-use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ExcludedBrokers};
-use tanist_model::ids::{BrokerId, PartitionId, Rack, TopicId};
-use tanist_model::operator::TopicName;
-use tanist_model::topology::{Partition, Topic, Topology};
+use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId, Rack, TopicId};
+use tanist_model::basics::input::TopicName;
+use tanist_model::change::plan::ChangePlan;
+use tanist_model::change::refusal::{ChangeRefusal, ExcludedBrokers};
+use tanist_model::kafka::topology::{Partition, Topic, Topology};
 
 pub(super) struct Cluster<'a> {
     pub(super) readings: &'a Readings,

@@ -11,13 +11,14 @@ use super::{
     min_isr,
 };
 use crate::decide::readings::Disks;
-use tanist_model::change::{
-    ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning,
-    DiskForecast, ReplicaChange, SettingChange, SettingOwner,
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::change::plan::{
+    ChangePlan, ChangePreview, ChangeStep, ChangeWarning, DiskForecast, ReplicaChange, Risk,
+    SettingChange, SettingOwner,
 };
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::plan::Risk;
-use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 
 /// A change can only be paused or stopped between batches without losing copied data.
 const BATCH_PARTITIONS_MAX: usize = 50;

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Planner;
 use super::copy::check_size;
-use tanist_model::change::{ChangePlan, ChangeRefusal, ChangeWarning, ReplicaChange};
-use tanist_model::demotion::with_demoted_last;
-use tanist_model::ids::BrokerId;
-use tanist_model::plan::Risk;
-use tanist_model::topology::has_same_brokers;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::change::demotion::with_demoted_last;
+use tanist_model::change::plan::{ChangePlan, ChangeWarning, ReplicaChange, Risk};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::kafka::topology::has_same_brokers;
 
 impl Planner<'_> {
     /// Gives each partition of the brokers to the in-sync replica that leads the fewest partitions.

@@ -9,9 +9,10 @@ use super::{Cluster, count, moved_partitions};
 use crate::decide::balance::NEGLIGIBLE_BYTES_PER_SEC;
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::Readings;
+use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
 use tanist_model::change::effect::{ChangeEffect, Measurement, Worsening};
-use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStep};
-use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::change::plan::{ChangePlan, ChangeStep};
+use tanist_model::change::request::ChangeRequest;
 
 /// By how much the share of the busiest broker must grow until that is worse: half of what a broker
 /// has on average. The traffic of single partitions changes all the time.

@@ -2,9 +2,10 @@
 //! manages.
 
 use super::Planner;
-use tanist_model::change::{ChangeRefusal, ChangeRequest, TopicOwner};
-use tanist_model::operator::TopicName;
-use tanist_model::topology::Topic;
+use tanist_model::basics::input::TopicName;
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::{ChangeRequest, TopicOwner};
+use tanist_model::kafka::topology::Topic;
 
 /// What a tool has to change.
 pub(super) enum OwnedField<'a> {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::change::plan::{ChangePlan, ChangeStep, ReplicaChange};
 use tanist_model::change::recovery::RecoveryProgress;
-use tanist_model::change::{ChangePlan, ChangeStep, ReplicaChange};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::topology::{Topology, has_same_brokers};
+use tanist_model::kafka::topology::{Topology, has_same_brokers};
 
 /// What a running change does next, as [`next_step`] finds it from the present topology.
 #[derive(Debug, Clone, PartialEq, Eq)]

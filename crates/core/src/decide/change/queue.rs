@@ -7,9 +7,10 @@ use std::sync::Arc;
 use super::cluster::Cluster;
 use super::copy::Costs;
 use crate::decide::readings::Readings;
-use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ChangeStep};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::topology::{Topology, has_same_brokers};
+use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
+use tanist_model::change::plan::{ChangePlan, ChangeStep};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::kafka::topology::{Topology, has_same_brokers};
 
 /// Returns the new replicas of all partitions that these plans still move. The plans run one after
 /// the other.

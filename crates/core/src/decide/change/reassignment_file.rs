@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::moved_partitions;
-use tanist_model::change::ChangePlan;
-use tanist_model::ids::{BrokerId, IdError};
-use tanist_model::operator::TopicName;
-use tanist_model::topology::Topology;
+use tanist_model::basics::ids::{BrokerId, IdError};
+use tanist_model::basics::input::TopicName;
+use tanist_model::change::plan::ChangePlan;
+use tanist_model::kafka::topology::Topology;
 
 /// Lets Kafka choose the log directory.
 const ANY_DIRECTORY: &str = "any";

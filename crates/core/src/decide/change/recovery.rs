@@ -6,16 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Planner;
 use crate::decide::readings::Readings;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning, Risk};
 use tanist_model::change::recovery::{
     ElectableCopy, Loss, MissingCopy, PartitionRecovery, RecoveryObstacle, RecoveryProgress,
     RecoveryScope, SurvivingCopy, Unrecovered,
 };
-use tanist_model::change::{ChangePlan, ChangeRefusal, ChangeStep, ChangeWarning};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::CopyAnswer;
-use tanist_model::operator::restart_check::NamedPartitions;
-use tanist_model::plan::Risk;
-use tanist_model::topology::{BrokerState, Partition};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::failover::observation::CopyAnswer;
+use tanist_model::kafka::topology::{BrokerState, NamedPartitions, Partition};
 
 /// A step makes eight requests in a row, which must all fit into the time limit of its intent.
 const PARTITIONS_PER_STEP: usize = 100;

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::ownership::OwnedField;
 use super::{Cluster, MOVED_PARTITIONS_MAX, Planner, count, min_isr};
 use crate::decide::balance::{Balance, Placement, ReplicaMove, balance_leaders, balance_replicas};
-use tanist_model::change::{
-    BalanceGoal, ChangePlan, ChangeRefusal, ChangeRequest, ChangeWarning, ReplicaChange,
-};
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::operator::TopicName;
-use tanist_model::topology::Partition;
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::input::TopicName;
+use tanist_model::change::plan::{ChangePlan, ChangeWarning, ReplicaChange};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::{BalanceGoal, ChangeRequest};
+use tanist_model::kafka::topology::Partition;
 
 impl Planner<'_> {
     pub(super) fn set_replication_factor(

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use super::{DISK_PERCENT_MAX, Planner};
 use crate::decide::disk_growth::{DiskOutlook, Retention, disk_outlooks, is_tiered};
-use tanist_model::change::{
+use tanist_model::basics::ids::TopicId;
+use tanist_model::change::plan::{
     ChangeWarning, DiskForecast, RetentionForecast, SettingChange, SettingOwner,
 };
-use tanist_model::ids::TopicId;
-use tanist_model::operator::capacity::Traffic;
-use tanist_model::topic_setting::{
+use tanist_model::operator::query::Traffic;
+use tanist_model::settings::topic::{
     CLEANUP_POLICY, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, RETENTION_BYTES, RETENTION_MS,
     SAME_AS_RETENTION,
 };

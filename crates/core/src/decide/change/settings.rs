@@ -4,21 +4,22 @@ use std::collections::BTreeSet;
 
 use super::ownership::OwnedField;
 use super::{Planner, factor};
-use tanist_model::broker_setting::{BROKER_SETTINGS, BrokerSetting, SettingScope, broker_setting};
-use tanist_model::change::{
-    ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, SettingChange,
-    SettingOwner,
+use tanist_model::basics::ids::{BrokerId, TopicId};
+use tanist_model::basics::input::TopicName;
+use tanist_model::basics::similar::similar;
+use tanist_model::change::plan::{
+    ChangePlan, ChangeStep, ChangeWarning, Risk, SettingChange, SettingOwner,
 };
-use tanist_model::ids::{BrokerId, TopicId};
-use tanist_model::operator::TopicName;
-use tanist_model::operator::restart_check::NamedPartitions;
-use tanist_model::plan::Risk;
-use tanist_model::similar::similar;
-use tanist_model::topic_setting::{
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::kafka::topology::{NamedPartitions, Partition, Topic};
+use tanist_model::settings::broker::{
+    BROKER_SETTINGS, BrokerSetting, SettingScope, broker_setting,
+};
+use tanist_model::settings::topic::{
     Harm, KafkaSetting, MAX_MESSAGE_BYTES, MIN_ISR, SEGMENT_BYTES, TOPIC_SETTINGS,
     UNCLEAN_ELECTIONS, topic_setting,
 };
-use tanist_model::topology::{Partition, Topic};
 
 const SIMILAR_MAX: usize = 3;
 

@@ -18,13 +18,13 @@ use super::*;
 use crate::decide::balance::{Balance, ReplicaMove};
 use crate::decide::fixture::{log_dir, partition};
 use crate::decide::policy::PromotionRule;
-use tanist_model::change::{
-    BalanceGoal, Change, ChangeStatus, PartitionCount, ReplicaChange, TopicOwner, TopicProfile,
-};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person, TopicId};
-use tanist_model::observation::{BrokerSettings, LogDirsReading};
-use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
-use tanist_model::time::{LogTime, Timestamp};
+use tanist_model::audit::change::{Change, ChangeStatus};
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId, Person, TopicId};
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::change::plan::ReplicaChange;
+use tanist_model::change::request::{BalanceGoal, PartitionCount, TopicOwner, TopicProfile};
+use tanist_model::failover::observation::{BrokerSettings, LogDirsReading};
+use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 
 /// Four brokers in three racks. Each partition has 1 GB.
 const SMALL: &str = "broker b1 rack a\n\

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use super::setting_changes;
 use crate::decide::readings::Readings;
-use tanist_model::change::{Change, ChangePlan, ChangeStep, SettingChange, SettingOwner};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::throttle::THROTTLE_RATES;
-use tanist_model::time::{LogTime, Timestamp};
-use tanist_model::topology::Topology;
+use tanist_model::audit::change::Change;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::change::plan::{ChangePlan, ChangeStep, SettingChange, SettingOwner};
+use tanist_model::kafka::throttle::THROTTLE_RATES;
+use tanist_model::kafka::topology::Topology;
 
 /// How long replicas must be behind before the limit is halved. Kafka needs 30 s to notice that one
 /// is behind. The same time must pass before the limit is halved again.
@@ -204,8 +205,8 @@ fn read_setting(readings: &Readings, setting: &SettingChange) -> Option<String> 
 mod tests {
     use super::*;
     use crate::decide::fixture::{parse, partition};
-    use tanist_model::change::{BalanceGoal, ChangePreview, ChangeRequest, ReplicaChange};
-    use tanist_model::plan::Risk;
+    use tanist_model::change::plan::{ChangePreview, ReplicaChange, Risk};
+    use tanist_model::change::request::{BalanceGoal, ChangeRequest};
 
     const CLUSTER: &str = "broker b1\nbroker b2\nbroker b3 fenced\np0 led b1 of 1,2 isr 1\n";
 

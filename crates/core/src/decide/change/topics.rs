@@ -6,14 +6,12 @@ use super::ownership::OwnedField;
 use super::{Planner, count};
 use crate::decide::applications::Application;
 use crate::decide::balance::{PlacedPartition, Placement};
-use tanist_model::change::{
-    ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, PartitionCount,
-    TopicProfile, TopicToCreate,
-};
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::operator::TopicName;
-use tanist_model::plan::Risk;
-use tanist_model::topic_setting::{MIN_ISR, UNCLEAN_ELECTIONS};
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::input::TopicName;
+use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning, Risk, TopicToCreate};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::{ChangeRequest, PartitionCount, TopicProfile};
+use tanist_model::settings::topic::{MIN_ISR, UNCLEAN_ELECTIONS};
 
 impl Planner<'_> {
     pub(super) fn add_partitions(

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use super::copy::is_throttle;
 use super::{MOVED_PARTITIONS_MAX, Planner, moved_partitions, plan_change, setting_changes};
-use tanist_model::change::{
-    Change, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeWarning,
-    ChangedSince, ReplicaChange, SettingChange, SettingOwner,
+use tanist_model::audit::change::{Change, ChangeStatus};
+use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
+use tanist_model::change::plan::{
+    ChangePlan, ChangeWarning, ChangedSince, ReplicaChange, Risk, SettingChange, SettingOwner,
 };
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::Risk;
-use tanist_model::topology::{PartitionSet, Topology, has_same_brokers};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
 
 /// Returns the brokers that were drained and not returned. A broker that has replicas again counts
 /// as returned.

@@ -6,11 +6,12 @@ use std::time::Duration;
 use super::{BrokerEvidence, broker_evidence, classify, has_failed_again, is_crashed, led_alone};
 use crate::decide::policy::Policy;
 use crate::decide::votes::{self, LONG_PAUSES_MIN, VoteCount};
-use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::BrokerId;
-use tanist_model::login::LoginFailure;
-use tanist_model::observation::ProbeError;
-use tanist_model::snapshot::Snapshot;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::ProbeError;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::login::LoginFailure;
 
 /// The health of all brokers. A decision round makes it once, and passes it to its parts.
 #[derive(Debug)]

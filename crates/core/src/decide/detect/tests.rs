@@ -4,7 +4,7 @@ use expect_test::{Expect, expect};
 
 use super::{BrokerHealth, ClusterHealth, Process, detect};
 use crate::decide::fixture::{PLAIN, REFUSED, crashed, parse, refused};
-use tanist_model::ids::BrokerId;
+use tanist_model::basics::ids::BrokerId;
 
 /// Returns one line for each finding.
 fn findings(fixture: &str) -> String {

@@ -12,14 +12,14 @@ use crate::decide::fixture::{PLAIN, REFUSED, offsets_reading, parse, partition};
 use crate::decide::plan::plan_failback;
 use crate::decide::replay::{ReplayResult, replay};
 use crate::decide::tracker::BrokerTracker;
-use tanist_model::chain::chunk::ENTRY_BYTES_MAX;
-use tanist_model::ids::{Listener, NodeId, Offset, Rack};
-use tanist_model::observation::{
+use tanist_model::audit::chunk::ENTRY_BYTES_MAX;
+use tanist_model::basics::ids::{Listener, NodeId, Offset, Rack};
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::observation::{
     ConnectionEvent, Fact, Observation, PingOutcome, QuorumReading, TopologyReading,
 };
-use tanist_model::plan::{Action, OriginalAssignment, StepCondition};
-use tanist_model::record::{DecidedAction, Decision};
-use tanist_model::time::{LogTime, Timestamp};
+use tanist_model::failover::plan::{Action, OriginalAssignment, StepCondition};
 
 /// A random cluster with random failures, as fixture text, so that people can read what proptest
 /// prints.
@@ -274,9 +274,9 @@ proptest! {
         check(&text, |snapshot, policy, evaluation| {
             let decision = recorded(snapshot, evaluation);
             let bytes =
-                tanist_model::canonical_json::to_canonical_bytes(&decision).expect("canonical");
+                tanist_model::basics::canonical_json::to_canonical_bytes(&decision).expect("canonical");
             let read: Decision =
-                tanist_model::canonical_json::from_canonical_bytes(&bytes).expect("readable");
+                tanist_model::basics::canonical_json::from_canonical_bytes(&bytes).expect("readable");
             prop_assert_eq!(&read, &decision);
             prop_assert_eq!(replay(&read, policy), ReplayResult::Same);
             Ok(())
@@ -334,7 +334,8 @@ fn decision_about_500_partitions_fits_one_raft_entry() {
     let (snapshot, policy) = parse(&format!("{led}{REFUSED}"));
     let decision = recorded(&snapshot, &evaluate(&snapshot, &policy)[0]);
     assert_eq!(decision.snapshot.topology.partitions.len(), 500);
-    let bytes = tanist_model::canonical_json::to_canonical_bytes(&decision).expect("canonical");
+    let bytes =
+        tanist_model::basics::canonical_json::to_canonical_bytes(&decision).expect("canonical");
     assert!(bytes.len() < ENTRY_BYTES_MAX, "{} bytes", bytes.len());
 }
 
@@ -388,7 +389,7 @@ fn failback_decision_can_be_repeated_from_its_record() {
 
     let plan = plan_failback(
         BrokerId(1),
-        tanist_model::ids::IncidentId(5),
+        tanist_model::basics::ids::IncidentId(5),
         &undo,
         &snapshot,
         &policy,

@@ -5,16 +5,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::decide::policy::{Mode, Policy};
-use tanist_model::broker_record::Suspicion;
-use tanist_model::exact::Minus;
-use tanist_model::finding::GrayFailure;
-use tanist_model::ids::{BrokerId, Rack};
-use tanist_model::observation::{
+use tanist_model::basics::exact::Minus;
+use tanist_model::basics::ids::{BrokerId, Rack};
+use tanist_model::failover::broker_record::Suspicion;
+use tanist_model::failover::finding_kind::GrayFailure;
+use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, MetadataLagState, Reachability, Report,
 };
-use tanist_model::ruling::Objection;
-use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::BrokerState;
+use tanist_model::failover::ruling::Objection;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::BrokerState;
 
 /// A broker that has been replaced no longer counts towards the blast radius after this time, so
 /// that Tanist can act when the next one fails. Kafka fences a dead broker within 10 s, and

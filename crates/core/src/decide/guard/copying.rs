@@ -14,12 +14,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::GuardContext;
-use tanist_model::change::ChangeStep;
-use tanist_model::copying::{BlockingFollowers, CopyCheck, CopyObstacle};
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{Action, Origin, Plan, Step};
-use tanist_model::ruling::Objection;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::change::plan::ChangeStep;
+use tanist_model::failover::copy_check::CopyCheck;
+use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::plan::{Action, Origin, Plan, Step};
+use tanist_model::failover::ruling::Objection;
 
 /// Objects to these steps of a plan that can wait until the cause is gone.
 pub(super) fn objection(

@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::GuardContext;
 use super::{Objections, check_maintenance, check_named_brokers, object_to};
-use tanist_model::copying::Cure;
-use tanist_model::fast_failover::FastFailover;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::plan::{Action, CandidateResult, Move, Origin, Plan, Precondition, Step};
-use tanist_model::ruling::Objection;
-use tanist_model::topology::Partition;
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::failover::copying::Cure;
+use tanist_model::failover::fast_failover::FastFailover;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::plan::{
+    Action, CandidateResult, Move, Origin, Plan, Precondition, Step,
+};
+use tanist_model::failover::ruling::Objection;
+use tanist_model::kafka::topology::Partition;
 
 pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();

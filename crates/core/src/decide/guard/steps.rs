@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use super::context::{GuardContext, expected_blast_radius_objection};
 use super::{Objections, check_named_brokers, object_to};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::change::plan::{ChangeStep, ReplicaChange, TopicToCreate};
 use tanist_model::change::recovery::PartitionRecovery;
-use tanist_model::change::{ChangeStep, ReplicaChange, TopicToCreate};
-use tanist_model::ids::BrokerId;
-use tanist_model::plan::{Action, Step};
-use tanist_model::ruling::Objection;
-use tanist_model::topology::{Partition, PartitionSet};
+use tanist_model::failover::plan::{Action, Step};
+use tanist_model::failover::ruling::Objection;
+use tanist_model::kafka::topology::{Partition, PartitionSet};
 
 pub(super) fn check_broker_step(
     step: &Step,

@@ -5,18 +5,17 @@ use expect_test::expect;
 use super::{guard, recheck};
 use crate::decide::detect::detect;
 use crate::decide::fixture::{crashed, parse, partition, refused};
-use crate::decide::plan::plan_isolation;
-use crate::decide::plan::{plan_failback, plan_for, plan_leader_moves};
+use crate::decide::plan::{plan_failback, plan_for, plan_isolation, plan_leader_moves};
 use crate::decide::policy::{Mode, Policy};
-use tanist_model::change::{ChangeId, ChangeStage, ChangeStep, ReplicaChange};
-use tanist_model::copying::{BlockingFollowers, CopyObstacle, ExhaustedThrottle};
-use tanist_model::finding::Finding;
-use tanist_model::ids::{BrokerId, IncidentId, Person};
-use tanist_model::observation::ClientTraffic;
-use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan, Risk};
-use tanist_model::ruling::{GuardRuling, Objection};
-use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::PartitionSet;
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, Person};
+use tanist_model::change::plan::{ChangeStage, ChangeStep, ReplicaChange, Risk};
+use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle, ExhaustedThrottle};
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::observation::ClientTraffic;
+use tanist_model::failover::plan::{Action, Origin, OriginalAssignment, Plan};
+use tanist_model::failover::ruling::{GuardRuling, Objection};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::PartitionSet;
 
 fn first_plan(fixture: &str) -> (Plan, Finding, Snapshot, Policy) {
     let (snapshot, policy) = parse(fixture);

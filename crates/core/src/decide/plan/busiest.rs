@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use super::choose::TopicKind;
 use super::steps::PartitionMove;
 use crate::decide::policy::{Mode, Policy};
-use tanist_model::ids::PartitionId;
-use tanist_model::per_replica::PerReplica;
-use tanist_model::snapshot::Snapshot;
+use tanist_model::basics::ids::PartitionId;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::per_replica::PerReplica;
 
 /// A failover of up to this many partitions takes less than a second. Two steps would only delay
 /// most of them.

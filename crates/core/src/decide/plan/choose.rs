@@ -6,16 +6,17 @@ use crate::decide::policy::Policy;
 use crate::decide::score::{LeaderScorer, PartitionLoad, ReplicaEnds, larger_lag};
 use crate::decide::timing::FENCED_WITHIN;
 use crate::decide::votes::{count_votes, gray_failure, is_lagging};
-use tanist_model::copying::{CopyCheck, CopyObstacle};
-use tanist_model::finding::Finding;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::LogEnd;
-use tanist_model::per_replica::SortedLookup;
-use tanist_model::plan::{
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::copy_check::CopyCheck;
+use tanist_model::failover::copying::CopyObstacle;
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::observation::LogEnd;
+use tanist_model::failover::plan::{
     Candidate, CandidateResult, Ineligible, LeaderChoice, LogEndsAge, RecordsAtRisk,
 };
-use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::{BrokerState, Partition, Topic};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::per_replica::SortedLookup;
+use tanist_model::kafka::topology::{BrokerState, Partition, Topic};
 
 #[derive(Debug, Clone)]
 pub(super) struct Target<'a> {

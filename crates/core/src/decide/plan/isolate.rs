@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use crate::decide::policy::Policy;
 use crate::decide::votes::broker_observations;
-use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::BrokerId;
-use tanist_model::observation::{BrokerObservation, MetadataLagState};
-use tanist_model::plan::{Action, Origin, Plan, Precondition, Step, StepCondition};
-use tanist_model::snapshot::Snapshot;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{BrokerObservation, MetadataLagState};
+use tanist_model::failover::plan::{Action, Origin, Plan, Precondition, Step, StepCondition};
+use tanist_model::failover::snapshot::Snapshot;
 
 /// Returns whether the broker of a finding has hung for `isolate.after`, and has not been isolated
 /// since it was healthy.

@@ -12,14 +12,16 @@ use super::choose::{Target, kafka_accepts, kind_of_topic, reorder};
 use super::steps::PartitionMove;
 use crate::decide::policy::Policy;
 use crate::decide::votes::{catch_up, caught_up_since_failure, count_votes, is_lagging};
-use tanist_model::copying::{CopyCheck, CopyObstacle, Cure};
-use tanist_model::exact::Minus;
-use tanist_model::fast_failover::{FastFailover, LeftInIsr, NoFastFailover};
-use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::record::NoPlan;
-use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::{BrokerState, PartitionSet, PartitionWithTopic};
+use tanist_model::basics::exact::Minus;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::copy_check::CopyCheck;
+use tanist_model::failover::copying::{CopyObstacle, Cure};
+use tanist_model::failover::decision::NoPlan;
+use tanist_model::failover::fast_failover::{FastFailover, LeftInIsr, NoFastFailover};
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::{BrokerState, PartitionSet, PartitionWithTopic};
 
 /// What becomes of the ISRs that the failed brokers share with others.
 pub(super) struct Removals<'a> {

@@ -10,15 +10,15 @@ use std::collections::BTreeSet;
 use super::choose::{kafka_accepts, kind_of_topic, records_at_risk, unreplicated_records};
 use super::steps::{PartitionMove, StepBuilder};
 use crate::decide::policy::Policy;
-use crate::decide::votes;
-use crate::decide::votes::healthy_for;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{
-    LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, Risk, StepCondition,
+use crate::decide::votes::{self, healthy_for};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::change::plan::Risk;
+use tanist_model::failover::decision::NoPlan;
+use tanist_model::failover::plan::{
+    LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, StepCondition,
 };
-use tanist_model::record::NoPlan;
-use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::{Partition, has_same_brokers};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::{Partition, has_same_brokers};
 
 /// Partitions with up to this many times the lowest traffic are equally good for a trial. Otherwise,
 /// each new reading would give another plan, which needs another review.

@@ -5,9 +5,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::choose::TopicKind;
-use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId};
-use tanist_model::plan::{Action, Move, OriginalAssignment, Precondition, Step, StepCondition};
-use tanist_model::topology::Partition;
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
+use tanist_model::failover::plan::{
+    Action, Move, OriginalAssignment, Precondition, Step, StepCondition,
+};
+use tanist_model::kafka::topology::Partition;
 
 /// A change of one partition's replica order. It borrows the lists, because there can be tens of
 /// thousands.

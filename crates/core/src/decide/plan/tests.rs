@@ -9,11 +9,12 @@ use crate::decide::evaluate::evaluate;
 use crate::decide::fixture::{
     PLAIN, REFUSED, crashed, parse, partition, refused, show, show_choices,
 };
-use tanist_model::fast_failover::NoFastFailover;
-use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::BrokerId;
-use tanist_model::plan::{Plan, Step};
-use tanist_model::record::NoPlan;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::decision::NoPlan;
+use tanist_model::failover::fast_failover::NoFastFailover;
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::plan::{Plan, Step};
 
 /// Compares the decisions about a fixture with `expected`.
 fn check(fixture: &str, expected: Expect) {

@@ -9,9 +9,9 @@ use std::time::Duration;
 use super::is_led_by;
 use super::log_dirs::BrokerLogDirs;
 use super::log_ends::per_second;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 /// Traffic differs between day and night, so a shorter measurement says little.
 const DAY: Duration = Duration::from_hours(24);

@@ -1,6 +1,6 @@
 //! How full the volumes of a broker are, and which of them new replicas fill.
 
-use tanist_model::observation::LogDirsReading;
+use tanist_model::failover::observation::LogDirsReading;
 
 /// The log directories of a broker and their volumes, as a plan changes them.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::topology::Topology;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::kafka::topology::Topology;
 
 /// For each partition below its `min.insync.replicas`, the last ISR of that size that this node has
 /// seen. With a minimum of 1, no follower is known to have all records, so there is no entry.

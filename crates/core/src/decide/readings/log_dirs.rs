@@ -6,11 +6,11 @@ use std::time::Duration;
 use super::disks::Disks;
 use super::is_led_by;
 use super::log_ends::{RATE_INTERVAL_MIN, per_second};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::{LogDirState, LogDirsReading};
-use tanist_model::per_replica::BrokerValues;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{LogDirState, LogDirsReading};
+use tanist_model::kafka::per_replica::BrokerValues;
+use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 /// The newest reading of one broker's log directories, with the growth since the reading before.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::decide::timing::READING_GAP_MIN;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
-use tanist_model::per_replica::BrokerValues;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{Partition, Topology};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
+use tanist_model::kafka::per_replica::BrokerValues;
+use tanist_model::kafka::topology::{Partition, Topology};
 
 /// The shortest interval from which a rate is calculated. In a shorter one, a single batch changes
 /// the rate too much.

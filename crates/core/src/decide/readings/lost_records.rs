@@ -8,11 +8,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tanist_model::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
-use tanist_model::lost_records::{EpochEndsReading, EpochQuery, LeaderEpochEnd, LostRecords};
-use tanist_model::observation::OffsetsReading;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::OffsetsReading;
+use tanist_model::kafka::lost_records::{
+    EpochEndsReading, EpochQuery, LeaderEpochEnd, LostRecords,
+};
+use tanist_model::kafka::topology::Topology;
 
 /// Enough for the replicas of a partition to fail one after the other. If a log has diverged more
 /// elections ago, too few records count as lost.
@@ -197,7 +199,7 @@ mod tests {
     use super::*;
     use crate::decide::fixture::{offsets_reading, partition, topology_reading};
     use crate::decide::readings::Readings;
-    use tanist_model::observation::{Fact, LogEnd, Observation, ProbeRequest};
+    use tanist_model::failover::observation::{Fact, LogEnd, Observation, ProbeRequest};
 
     const NOW: Timestamp = Timestamp(1);
 

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use super::{Readings, WaitingPartition};
 use crate::decide::timing::{COPIED_WITHIN, SETTLES_WITHIN, STOPPED_AFTER};
-use tanist_model::copying::Cure;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::{LOG_END_INTERVAL, OffsetsReading};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{Partition, Topology};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::copying::Cure;
+use tanist_model::failover::observation::{LOG_END_INTERVAL, OffsetsReading};
+use tanist_model::kafka::topology::{Partition, Topology};
 
 impl Readings {
     /// Returns how long writes may stand still before doubts no longer delay a failover. `None` if

@@ -4,9 +4,9 @@ use super::*;
 use crate::decide::fixture::{
     PLAIN, log_dirs_reading, offsets_reading, parse, partition, topology_reading,
 };
-use tanist_model::copying::Cure;
-use tanist_model::ids::{LeaderEpoch, Offset};
-use tanist_model::observation::LogEnd;
+use tanist_model::basics::ids::{LeaderEpoch, Offset};
+use tanist_model::failover::copying::Cure;
+use tanist_model::failover::observation::LogEnd;
 
 fn at(ms: u64) -> Timestamp {
     Timestamp(1000 * ms)

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Readings;
-use tanist_model::copying::ExhaustedThrottle;
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::PartitionSet;
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::copying::ExhaustedThrottle;
+use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
+use tanist_model::kafka::topology::PartitionSet;
 
 /// A throttle of more than this many times the traffic holds no follower back. That leaves room
 /// for bursts, and for a leader that sends each record to several followers.

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use super::{BrokerLogEnds, is_led_by};
 use crate::decide::timing::{COPIED_WITHIN, STILL_MIN, STOPPED_AFTER};
-use tanist_model::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
-use tanist_model::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{Partition, Topology};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
+use tanist_model::kafka::topology::{Partition, Topology};
 
 /// Log ends are read every 5 s. A broker whose disk hangs does not answer.
 const LOG_ENDS_READ_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(2);

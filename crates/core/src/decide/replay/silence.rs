@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use crate::decide::policy::Policy;
 use crate::decide::votes::broker_observations;
-use tanist_model::ids::BrokerId;
-use tanist_model::observation::{BrokerObservation, Reachability};
-use tanist_model::operator::dry_run::{
+use tanist_model::answer::dry_run::{
     DifferenceCause, ReplayedDecision, Silence, SilenceEnd, TimeoutEffect,
 };
-use tanist_model::record::Decision;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::decision::Decision;
+use tanist_model::failover::observation::{BrokerObservation, Reachability};
 
 /// Returns the first silence after which a timeout made the broker unreachable, and the position of
 /// the first decision about it. `None` if `tried` gives the broker the same timeout.

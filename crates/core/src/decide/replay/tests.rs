@@ -5,8 +5,8 @@ use expect_test::{Expect, expect};
 use super::*;
 use crate::decide::evaluate::{evaluate, prune};
 use crate::decide::fixture::{PLAIN, crashed, parse};
-use tanist_model::ids::{IncidentId, NodeId, RecordIndex, Term};
-use tanist_model::record::{RECORD_VERSION, Record};
+use tanist_model::audit::record::{RECORD_VERSION, Record};
+use tanist_model::basics::ids::{IncidentId, NodeId, RecordIndex, Term};
 use tanist_text::render::{self, Style};
 
 const SIX: &str = "broker b1\n\

@@ -17,13 +17,14 @@ use super::evidence::{
 use super::lists::{BROKERS_NAMED_MAX, broker_list};
 use super::rules::plan_rule_check;
 use crate::decide::policy::Policy;
-use tanist_model::cost::WriteStop;
-use tanist_model::finding::Finding;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{Action, Origin, Plan};
-use tanist_model::record::{Decision, OutcomeStatus};
-use tanist_model::review::{PlanStage, ReviewBrief};
-use tanist_model::snapshot::{MissingData, Snapshot};
+use tanist_model::audit::write_outage::WriteStop;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::decision::Decision;
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::outcome::OutcomeStatus;
+use tanist_model::failover::plan::{Action, Origin, Plan};
+use tanist_model::failover::review::{PlanStage, ReviewBrief};
+use tanist_model::failover::snapshot::{MissingData, Snapshot};
 use tanist_text::render::formatting::{count_text, duration_text};
 use tanist_text::render::{sentences, writes_text};
 

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use super::lists::{broker_list, records_per_s};
 use crate::decide::score::{ReplicaEnds, noise_records};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::LOG_END_INTERVAL;
-use tanist_model::plan::{
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::plan::{
     CandidateResult, FailedRack, Ineligible, LeaderChoice, LogEndsAge, Plan, Promotion,
 };
-use tanist_model::snapshot::Snapshot;
+use tanist_model::failover::snapshot::Snapshot;
 use tanist_text::render::formatting::{count_text, duration_text};
 use tanist_text::render::sentences;
 

@@ -6,10 +6,10 @@ use super::lists::{broker_list, partitions_with_traffic};
 use crate::decide::detect::detect;
 use crate::decide::plan::{FailoverKind, failover_kind};
 use crate::decide::policy::Policy;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{Action, Origin, Plan};
-use tanist_model::snapshot::Snapshot;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::plan::{Action, Origin, Plan};
+use tanist_model::failover::snapshot::Snapshot;
 use tanist_text::render::fast_failover;
 use tanist_text::render::formatting::{count_text, duration_text};
 

@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use tanist_model::review::exam::ExamResult;
-use tanist_model::review::{ProceedReason, Review, ReviewBrief, ReviewOutcome, RuleId};
+use tanist_model::failover::review::exam::ExamResult;
+use tanist_model::failover::review::{ProceedReason, Review, ReviewBrief, ReviewOutcome, RuleId};
 
 /// A model that supports tools looks this up.
 pub const CHAT_QUESTION: &str = "Is the cluster healthy right now?";

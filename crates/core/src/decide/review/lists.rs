@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::decide::plan::write_rate;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::snapshot::Snapshot;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::snapshot::Snapshot;
 use tanist_text::render::formatting::{count_text, join_and};
 
 /// How many brokers a list names before it only counts them.

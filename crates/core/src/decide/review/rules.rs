@@ -3,11 +3,12 @@
 
 use super::reply::cut;
 use crate::decide::policy::Policy;
-use tanist_model::change::{Change, ChangeRequest};
-use tanist_model::ids::Actor;
-use tanist_model::plan::{Origin, Plan};
-use tanist_model::review::{CheckedPlan, RuleCheck};
-use tanist_model::topology::Topology;
+use tanist_model::audit::change::Change;
+use tanist_model::basics::ids::Actor;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::plan::{Origin, Plan};
+use tanist_model::failover::review::{CheckedPlan, RuleCheck};
+use tanist_model::kafka::topology::Topology;
 use tanist_text::render::MINUTE_MS;
 use tanist_text::render::house_rules::{change_description, leader_moves_description};
 

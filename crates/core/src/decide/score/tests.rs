@@ -6,8 +6,8 @@ use crate::decide::detect::BrokerHealth;
 use crate::decide::evaluate::evaluate;
 use crate::decide::fixture::{PLAIN, REFUSED, crashed, parse, show, show_choices};
 use crate::decide::plan::plan_for;
-use tanist_model::ids::BrokerId;
-use tanist_model::plan::{LeaderChoice, LogEndsAge};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::plan::{LeaderChoice, LogEndsAge};
 
 /// Compares the candidates with `expected`. `extra` is added to a cluster in which b1 refuses
 /// connections.

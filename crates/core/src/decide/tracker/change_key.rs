@@ -2,8 +2,10 @@
 //!
 //! Counters that only grow are left out. The regular report contains them.
 
-use tanist_model::ids::BrokerId;
-use tanist_model::observation::{ClientTraffic, Fact, MetadataLag, MetadataLagState, Reachability};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::observation::{
+    ClientTraffic, Fact, MetadataLag, MetadataLagState, Reachability,
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ChangeKey {

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::decide::readings::ReplicaLogEnd;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::{
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{
     ClientTraffic, LOG_END_INTERVAL, LogEnd, OffsetsReading, Reachability,
 };
-use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::kafka::topology::Topology;
 
 /// If two readings are closer together and equal, they do not show yet that writing has stopped.
 const COMPARE_INTERVAL_MIN: Duration = Duration::from_millis(250);

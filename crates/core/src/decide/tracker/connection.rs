@@ -5,13 +5,13 @@
 use std::time::Duration;
 
 use crate::decide::policy::DetectPolicy;
-use tanist_model::ids::Listener;
-use tanist_model::observation::{
+use tanist_model::answer::status::DetectionView;
+use tanist_model::basics::ids::Listener;
+use tanist_model::basics::time::{Timestamp, truncate_to_ms};
+use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, MetadataLag, MetadataLagState, PING_INTERVAL, ProbeError,
     ROUND_TRIP_MAX, Reachability,
 };
-use tanist_model::operator::view::DetectionView;
-use tanist_model::time::{Timestamp, truncate_to_ms};
 
 /// The broker counts as unreachable after this many refused connections. A single one can happen
 /// during a restart.

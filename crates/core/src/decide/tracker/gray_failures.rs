@@ -17,11 +17,11 @@ use super::TrackerUpdate;
 use crate::decide::readings::{Readings, WaitingPartition};
 use crate::decide::timing::{COPIED_WITHIN, ROUND_INTERVAL, SETTLES_WITHIN};
 use rules::{GrayEvidence, LagEpisode, STALLED_AFTER, WRITES_STOPPED_AFTER};
-use tanist_model::finding::{FindingKind, GrayFailure};
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::observation::{Fact, MetadataLagState, Observation, ProbeRequest};
-use tanist_model::time::{Timestamp, truncate_to_ms};
-use tanist_model::topology::Topology;
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::time::{Timestamp, truncate_to_ms};
+use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
+use tanist_model::failover::observation::{Fact, MetadataLagState, Observation, ProbeRequest};
+use tanist_model::kafka::topology::Topology;
 
 /// How long healthy brokers may hold back high watermarks after a start, or after [`MANY_LEADERS`]
 /// have changed.

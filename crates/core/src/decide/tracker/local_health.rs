@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use tanist_model::observation::LocalHealthSample;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::LocalHealthSample;
 
 const SCORE_MAX: u8 = 8;
 

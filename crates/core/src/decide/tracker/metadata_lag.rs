@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::decide::policy::METADATA_LAG_AGE_MAX;
-use tanist_model::ids::{BrokerId, ControllerEpoch, ControllerId};
-use tanist_model::observation::{MetadataLag, MetadataLagState, QuorumReading};
-use tanist_model::time::{Timestamp, truncate_to_ms};
+use tanist_model::basics::ids::{BrokerId, ControllerEpoch, ControllerId};
+use tanist_model::basics::time::{Timestamp, truncate_to_ms};
+use tanist_model::failover::observation::{MetadataLag, MetadataLagState, QuorumReading};
 
 /// How long a broker may lack a record that another broker has. Healthy brokers on two busy cores
 /// were at most 39 ms behind, apart from about one pause a minute of 44 to 305 ms.

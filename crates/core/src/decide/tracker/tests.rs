@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use super::*;
 use crate::decide::fixture::{self, PLAIN, offsets_reading, partition};
-use tanist_model::ids::{LeaderEpoch, Offset};
-use tanist_model::observation::{
+use tanist_model::basics::ids::{LeaderEpoch, Offset};
+use tanist_model::failover::observation::{
     BrokerObservation, LocalHealthSample, LogEnd, MetadataLagState, ProbeError, QuorumReading,
     TopologyReading,
 };
-use tanist_model::topology::{BrokerState, Registration};
+use tanist_model::kafka::topology::{BrokerState, Registration};
 
 /// A tracker, and the probes that it has requested.
 struct Story {

@@ -12,11 +12,11 @@ use super::hosts::forwarding_timeout;
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
-use tanist_model::chain::sha256;
-use tanist_model::ids::{ClusterId, ControllerId, Digest, Listener, Rack};
-use tanist_model::record::RECORD_VERSION;
-use tanist_model::snapshot::Snapshot;
-use tanist_model::time::Millis;
+use tanist_model::audit::record::RECORD_VERSION;
+use tanist_model::basics::chain::sha256;
+use tanist_model::basics::ids::{ClusterId, ControllerId, Digest, Listener, Rack};
+use tanist_model::basics::time::Millis;
+use tanist_model::failover::snapshot::Snapshot;
 
 const FORMAT: &str = "tanist-snapshot";
 

@@ -12,20 +12,21 @@ use crate::decide::evaluate::{
 use crate::decide::readiness::are_survivors_too_slow;
 use crate::decide::review::{build_brief, skipped_review};
 use crate::decide::together::group;
-use tanist_model::checkup::BrokerFailure;
-use tanist_model::finding::{FindingKind, GrayFailure};
-use tanist_model::ids::{BrokerId, Offset, PartitionId};
-use tanist_model::observation::{
+use tanist_model::answer::dry_run::{
+    ActionSummary, ControllersAfter, ForecastDecision, ScoredReplica,
+};
+use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
+use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, LogEnd, MetadataLag, MetadataLagState, Reachability,
 };
-use tanist_model::operator::dry_run::{
-    ActionSummary, ControllersAfter, ForecastDecision, ScoredReplica, WhatIf,
-};
-use tanist_model::plan::{Action, Plan};
-use tanist_model::record::{Inaction, NoPlan};
-use tanist_model::review::{NoReview, PlanStage, Review};
-use tanist_model::snapshot::{MissingData, Snapshot};
-use tanist_model::topology::{Partition, Topology};
+use tanist_model::failover::outlook::BrokerFailure;
+use tanist_model::failover::plan::{Action, Plan};
+use tanist_model::failover::review::{NoReview, PlanStage, Review};
+use tanist_model::failover::snapshot::{MissingData, Snapshot};
+use tanist_model::kafka::topology::{Partition, Topology};
+use tanist_model::operator::dry_run::WhatIf;
 
 /// How long the invented failure has lasted. The nodes know its cause by then.
 const LASTED: Duration = Duration::from_secs(1);

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use super::DryRun;
 use crate::decide::readings::Readings;
-use tanist_model::checkup::{BrokerFailure, Outage, Outlook};
-use tanist_model::ids::{BrokerId, ControllerId, NodeId};
-use tanist_model::operator::dry_run::ControllersAfter;
-use tanist_model::timeouts;
-use tanist_model::topology::Topology;
+use tanist_model::answer::dry_run::ControllersAfter;
+use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};
+use tanist_model::failover::outlook::{BrokerFailure, Outage, Outlook};
+use tanist_model::kafka::timeouts;
+use tanist_model::kafka::topology::Topology;
 
 /// The controllers begin an election after this time (`controller.quorum.fetch.timeout.ms`).
 const ELECTION_TIME: Duration = Duration::from_secs(2);

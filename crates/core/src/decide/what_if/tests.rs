@@ -5,10 +5,10 @@ use crate::decide::fixture::{PLAIN, crashed, parse};
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::policy::Mode;
 use crate::decide::readings::Readings;
-use tanist_model::ids::ControllerId;
-use tanist_model::operator::impact::BrokerTrouble;
-use tanist_model::record::RECORD_VERSION;
-use tanist_model::snapshot::IsolationLimits;
+use tanist_model::answer::impact::BrokerTrouble;
+use tanist_model::audit::record::RECORD_VERSION;
+use tanist_model::basics::ids::ControllerId;
+use tanist_model::failover::snapshot::IsolationLimits;
 use tanist_text::render::{self, Style};
 
 const SIX: &str = "broker b1 rack a\n\
@@ -545,7 +545,7 @@ fn anonymous_snapshot_has_no_names_and_the_same_leaders() {
 
     named.policy.change.owners.insert(
         "secret*".to_owned(),
-        tanist_model::change::TopicOwner::Strimzi,
+        tanist_model::change::request::TopicOwner::Strimzi,
     );
     named
         .policy

@@ -9,10 +9,12 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use crate::kafka::{Client, FetchedEpochEnd, Network, Purpose, Reply, Request, is_denial};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use tanist_model::basics::time::Timestamp;
 use tanist_model::change::recovery::SurvivingCopy;
-use tanist_model::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
-use tanist_model::observation::{CopiesReading, CopyAnswer, Fact, LogEnd, OffsetsReading};
-use tanist_model::time::Timestamp;
+use tanist_model::failover::observation::{
+    CopiesReading, CopyAnswer, Fact, LogEnd, OffsetsReading,
+};
 
 /// What a broker has told about its copies, with the leader epoch for which each answer holds.
 pub(super) type KnownCopies = BTreeMap<PartitionId, (LeaderEpoch, CopyAnswer)>;

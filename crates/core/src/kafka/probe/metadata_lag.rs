@@ -11,8 +11,8 @@ use futures::stream::FuturesUnordered;
 use super::error_of;
 use crate::kafka::timing::HEDGE_AFTER;
 use crate::kafka::{Client, Network, Purpose, Reply, Request};
-use tanist_model::ids::BrokerId;
-use tanist_model::observation::{Fact, ProbeError, ProbeKind};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
 
 /// After this time, a broker is asked in spite of its rate limit. Without a reading for 2 s, a node
 /// believes that it cannot reach the controller, and sends no failover.

@@ -12,9 +12,11 @@ use futures::future::{Either, select};
 use crate::kafka::known_cluster::Wakeup;
 use crate::kafka::timing::{EARLY_CLOSES_MIN, QUICK_CONNECTS_MAX};
 use crate::kafka::{Cause, Client, Network, Peer, Pong, Purpose, Reply, Request};
-use tanist_model::ids::BrokerId;
-use tanist_model::observation::{ConnectionEvent, Fact, PingOutcome, ProbeError, ProbeKind};
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{
+    ConnectionEvent, Fact, PingOutcome, ProbeError, ProbeKind,
+};
 
 /// Into how many groups the checks for new connections are spread. Many at once would keep this
 /// node busy.

@@ -7,10 +7,12 @@ use std::time::Duration;
 use super::error_of;
 use crate::kafka::rate_limiter::DEFERRED_RETRY_AFTER;
 use crate::kafka::{Client, Network, Purpose, Reply, Request};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::lost_records::{EpochEndsReading, EpochQuery};
-use tanist_model::observation::{Fact, FreshLogEndsReading, OffsetsReading, ProbeError, ProbeKind};
-use tanist_model::topology::Partition;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::observation::{
+    Fact, FreshLogEndsReading, OffsetsReading, ProbeError, ProbeKind,
+};
+use tanist_model::kafka::lost_records::{EpochEndsReading, EpochQuery};
+use tanist_model::kafka::topology::Partition;
 
 const TOPOLOGY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -11,10 +11,10 @@ use futures::stream::FuturesUnordered;
 use super::error_of;
 use crate::kafka::timing::{BROKERS_PER_QUERY, SECOND_REPLY_WITHIN};
 use crate::kafka::{Client, Network, Purpose, Reply, Request};
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::observation::{Fact, ProbeError, ProbeKind, TopologyReading};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{Partition, Topology, has_same_brokers};
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind, TopologyReading};
+use tanist_model::kafka::topology::{Partition, Topology, has_same_brokers};
 
 impl<N: Network> Client<N> {
     /// Reads the topology regularly.

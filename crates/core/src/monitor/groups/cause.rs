@@ -10,13 +10,11 @@ use super::unread::Unread;
 use super::{Group, GroupContext, MISSES_MIN, wall_ms};
 use crate::decide::partition_health::FreshFailures;
 use crate::monitor::DurationCounts;
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::operator::group::{
-    Diagnosis, GroupState, LagCause, MissingEvidence, Pace, Rates,
-};
+use tanist_model::answer::group::{Diagnosis, GroupState, LagCause, MissingEvidence, Pace, Rates};
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::kafka::topology::OFFSETS_TOPIC;
 use tanist_model::operator::question::NamedPartition;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::OFFSETS_TOPIC;
 
 /// A broker that needs this long for a ping slows its consumers down.
 const SLOW_ANSWER: Duration = Duration::from_millis(250);

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_model::ids::{PartitionId, TopicId};
-use tanist_model::operator::group::{GroupState, Member};
-use tanist_model::time::Timestamp;
+use tanist_model::answer::group::{GroupState, Member};
+use tanist_model::basics::ids::{PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
 
 /// For how long a rebalance is remembered.
 const REBALANCES_KEPT_FOR: Duration = Duration::from_mins(5);

@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::unread::{Transactions, Unread, UnreadEvidence};
 use super::{Commit, LogRange, MISSES_MIN, wall_ms};
 use crate::monitor::leader_logs::LeaderLog;
-use tanist_model::ids::Offset;
-use tanist_model::operator::group::{JumpKind, MissingEvidence, Pace, Progress, Rates};
-use tanist_model::operator::replication::Lag;
-use tanist_model::time::Timestamp;
+use tanist_model::answer::group::{JumpKind, MissingEvidence, Pace, Progress, Rates};
+use tanist_model::answer::replication::Lag;
+use tanist_model::basics::ids::Offset;
+use tanist_model::basics::time::Timestamp;
 
 /// A smaller lag never counts as behind.
 pub(super) const TOLERANCE_MIN: Duration = Duration::from_mins(1);

@@ -9,14 +9,15 @@ use super::position::Position;
 use super::{ABANDONED_AFTER, Group, wall_ms};
 use crate::decide::applications::TopicsByGroup;
 use crate::decide::disk_growth::Retention;
-use tanist_model::ids::{Offset, PartitionId, TopicId};
-use tanist_model::operator::group::{
-    CommitJump, GroupPartition, GroupQuery, GroupState, GroupView, GroupsView, JumpKind, LagCause,
-    MemberView, Pace, Progress, RetentionRisk, Standing, UnwatchedGroup,
+use tanist_model::answer::group::{
+    CommitJump, GroupPartition, GroupState, GroupView, GroupsView, JumpKind, LagCause, MemberView,
+    Pace, Progress, RetentionRisk, Standing, UnwatchedGroup,
 };
-use tanist_model::operator::{NotFound, OperatorResponse};
-use tanist_model::similar::similar;
-use tanist_model::time::Timestamp;
+use tanist_model::answer::response::{NotFound, OperatorResponse};
+use tanist_model::basics::ids::{Offset, PartitionId, TopicId};
+use tanist_model::basics::similar::similar;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::operator::query::GroupQuery;
 use tanist_text::render::groups::{
     GROUPS_RETENTION, GROUPS_STOPPED, GroupAlerts, groups_lose_records, groups_stopped,
 };
@@ -46,7 +47,7 @@ pub struct GroupReport {
 }
 
 impl GroupReport {
-    /// Answers [`RequestBody::Groups`](tanist_model::operator::RequestBody::Groups).
+    /// Answers [`RequestBody::Groups`](tanist_model::operator::request::RequestBody::Groups).
     pub fn answer(&self, query: &GroupQuery) -> OperatorResponse {
         if let Some(name) = &query.name
             && let Some(&kind) = self.unwatched.get(name)

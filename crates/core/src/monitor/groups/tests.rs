@@ -7,8 +7,9 @@ use expect_test::expect;
 use super::cause::offsets_partition;
 use super::*;
 use crate::decide::fixture::{partition, topic, topology_reading};
-use tanist_model::operator::group::{GroupQuery, GroupView, LagCause, Standing};
-use tanist_model::topology::Topic;
+use tanist_model::answer::group::{GroupView, LagCause, Standing};
+use tanist_model::kafka::topology::Topic;
+use tanist_model::operator::query::GroupQuery;
 use tanist_text::Text;
 use tanist_text::render::{Style, answer, groups as text};
 

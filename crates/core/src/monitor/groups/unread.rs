@@ -6,7 +6,7 @@
 //! the partition and of the group.
 
 use super::LogRange;
-use tanist_model::ids::Offset;
+use tanist_model::basics::ids::Offset;
 
 /// One commit can lie one offset before the end by chance.
 const SHORT_COMMITS_MIN: u8 = 2;

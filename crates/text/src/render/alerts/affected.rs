@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tanist_model::ids::BrokerId;
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 use crate::render::formatting::{TopicNames, count_text, join_and};
 use crate::render::sentences;

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_model::change::ChangeRequest;
-use tanist_model::demotion::DemotionEnd;
-use tanist_model::ids::{BrokerId, ControllerId};
-use tanist_model::login::LoginFailure;
-use tanist_model::observation::ProbeError;
+use tanist_model::basics::ids::{BrokerId, ControllerId};
+use tanist_model::change::demotion::DemotionEnd;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::observation::ProbeError;
+use tanist_model::kafka::login::LoginFailure;
 
 use super::{AlertText, ENDS_SOON};
 use crate::render::formatting::{duration_text, join_and};

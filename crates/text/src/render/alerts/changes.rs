@@ -1,14 +1,17 @@
 //! The texts of the alerts about changes and restarts that have stopped or have made things worse,
 //! and about broken house rules.
 
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId};
 use tanist_model::change::effect::ChangeEffect;
-use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStatus};
-use tanist_model::copying::BlockingFollowers;
-use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::restart::RestartStop;
-use tanist_model::review::Review;
-use tanist_model::throttle::{THROTTLE_RATES, ThrottledCopies};
-use tanist_model::topology::Topology;
+use tanist_model::change::plan::ChangePlan;
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::change::restart::RestartStop;
+use tanist_model::failover::copying::BlockingFollowers;
+use tanist_model::failover::review::Review;
+use tanist_model::kafka::throttle::{THROTTLE_RATES, ThrottledCopies};
+use tanist_model::kafka::topology::Topology;
 
 use super::AlertText;
 use super::affected::few_or_count;

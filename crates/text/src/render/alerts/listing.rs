@@ -1,7 +1,8 @@
 //! Shows alerts that were sent, in the terminal and in the log.
 
-use tanist_model::notification::{AlertLevel, Notification};
-use tanist_model::operator::view::StatusView;
+use tanist_model::answer::status::StatusView;
+use tanist_model::operator::notification::Notification;
+use tanist_model::settings::alert_level::AlertLevel;
 
 use super::AlertText;
 use crate::render::Style;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use tanist_model::change::ChangeRequest;
-use tanist_model::ids::BrokerId;
-use tanist_model::observation::LogDirState;
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::observation::LogDirState;
+use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 use super::affected::{effect, names_of};
 use super::{AffectedPartitions, AlertText, FailedBroker};

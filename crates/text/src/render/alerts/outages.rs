@@ -4,18 +4,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tanist_model::broker_record::Isolation;
-use tanist_model::change::ChangeRequest;
-use tanist_model::copying::BlockingFollowers;
-use tanist_model::cost::WriteStop;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::observation::ProbeError;
-use tanist_model::plan::{PlanDigest, RecordsAtRisk};
-use tanist_model::record::{Inaction, NoPlan};
-use tanist_model::review::HoldReason;
-use tanist_model::ruling::Objection;
-use tanist_model::topology::Topology;
+use tanist_model::audit::write_outage::WriteStop;
+use tanist_model::basics::ids::{BrokerId, IncidentId};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::broker_record::Isolation;
+use tanist_model::failover::copying::BlockingFollowers;
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::ProbeError;
+use tanist_model::failover::plan::{PlanDigest, RecordsAtRisk};
+use tanist_model::failover::review::HoldReason;
+use tanist_model::failover::ruling::Objection;
+use tanist_model::kafka::topology::Topology;
 
 use super::affected::{
     AffectedPartitions, effect, few_or_count, names_of, partition_details, start_also_needed,

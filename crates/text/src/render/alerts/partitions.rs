@@ -4,15 +4,15 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use tanist_model::change::ChangeRequest;
-use tanist_model::fast_failover::FAST_FAILOVER;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::lost_records::LostRecords;
-use tanist_model::observation::ProbeError;
-use tanist_model::operator::replication::PartitionProblem;
-use tanist_model::operator::risk::TopicCounts;
-use tanist_model::operator::view::Mode;
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::answer::impact::TopicCounts;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::observation::ProbeError;
+use tanist_model::kafka::lost_records::LostRecords;
+use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::operator::query::PartitionProblem;
+use tanist_model::settings::changeable::FAST_FAILOVER;
+use tanist_model::settings::mode::Mode;
 
 use super::AlertText;
 use super::affected::{

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tanist_model::chain::gap::AuditGap;
-use tanist_model::ids::NodeId;
+use tanist_model::audit::gap::AuditGap;
+use tanist_model::basics::ids::NodeId;
 
 use super::AlertText;
 use crate::render::formatting::join_and;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tanist_model::change::{
+use tanist_model::change::plan::{
     ChangePlan, ChangePreview, ChangeStep, DiskForecast, RetentionForecast,
 };
 

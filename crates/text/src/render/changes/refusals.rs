@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use tanist_model::change::{
-    BalanceGoal, ChangeRefusal, ChangeRequest, ExcludedBrokers, TopicOwner,
-};
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::replication::PartitionProblem;
-use tanist_model::operator::restart_check::NamedPartitions;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::change::refusal::{ChangeRefusal, ExcludedBrokers};
+use tanist_model::change::request::{BalanceGoal, ChangeRequest, TopicOwner};
+use tanist_model::kafka::topology::NamedPartitions;
+use tanist_model::operator::query::PartitionProblem;
 
 use super::warnings::changed_since;
 use crate::render::formatting::{count_text, escape, join_commas, named_partitions, similar_text};
@@ -360,9 +359,9 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use tanist_model::change::{ChangeId, ChangedSince};
-    use tanist_model::ids::IncidentId;
-    use tanist_model::operator::TopicName;
+    use tanist_model::basics::ids::{ChangeId, IncidentId};
+    use tanist_model::basics::input::TopicName;
+    use tanist_model::change::plan::ChangedSince;
 
     fn topic() -> TopicName {
         "orders".parse().unwrap()

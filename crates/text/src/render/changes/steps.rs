@@ -4,16 +4,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tanist_model::broker_setting::broker_setting;
-use tanist_model::change::{
-    BalanceGoal, ChangePlan, ChangeRequest, ChangeStep, ChangeWarning, ReplicaChange,
-    SettingChange, SettingOwner, TopicToCreate,
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::change::plan::{
+    ChangePlan, ChangeStep, ChangeWarning, ReplicaChange, SettingChange, SettingOwner,
+    TopicToCreate,
 };
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::people::PersonSetting;
-use tanist_model::tanist_setting::tanist_setting;
-use tanist_model::topic_setting::{ValidValues, topic_setting};
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::change::request::{BalanceGoal, ChangeRequest};
+use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::settings::broker::broker_setting;
+use tanist_model::settings::changeable::tanist_setting;
+use tanist_model::settings::people::PersonSetting;
+use tanist_model::settings::topic::{ValidValues, topic_setting};
 
 use crate::render::formatting::{
     TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas,

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tanist_model::change::{ChangePlan, ChangeStep, ChangeWarning, ChangedSince};
-use tanist_model::ids::TopicId;
-use tanist_model::topology::{PartitionSet, Topology};
+use tanist_model::basics::ids::TopicId;
+use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning, ChangedSince};
+use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 use crate::render::fast_failover;
 use crate::render::formatting::{

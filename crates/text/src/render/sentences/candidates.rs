@@ -1,8 +1,8 @@
 //! Sentences about the choice of a leader: why a replica may not lead, and what its election would
 //! lose.
 
-use tanist_model::ids::{BrokerId, Rack};
-use tanist_model::plan::{Ineligible, RecordsAtRisk};
+use tanist_model::basics::ids::{BrokerId, Rack};
+use tanist_model::failover::plan::{Ineligible, RecordsAtRisk};
 
 use crate::render::formatting::{TopicNames, count_text, escape};
 

@@ -1,9 +1,10 @@
 //! Sentences about a failed broker: its problem, the votes of the nodes and the evidence.
 
-use tanist_model::broker_record::{Proof, Transition};
-use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, GrayFailure, Vote};
-use tanist_model::ids::{BrokerId, NodeId};
-use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
+use tanist_model::basics::ids::{BrokerId, NodeId};
+use tanist_model::failover::broker_record::{Proof, Transition};
+use tanist_model::failover::finding::{Ballot, CatchUpResult, Finding, Vote};
+use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
+use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
 
 use crate::render::formatting::{count_text, duration_text, escape, join_and, join_commas};
 use crate::render::probe_errors::probe_error_name;

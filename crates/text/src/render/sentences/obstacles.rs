@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use tanist_model::change::ChangeRequest;
-use tanist_model::copying::{BlockingFollowers, CopyObstacle};
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, NodeId, PartitionId};
-use tanist_model::observation::ROUND_TRIP_MAX;
-use tanist_model::record::{Inaction, NoPlan, PauseFile, UnfitToLead};
-use tanist_model::ruling::{GuardRuling, Objection};
+use tanist_model::audit::record::{PauseFile, UnfitToLead};
+use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::ROUND_TRIP_MAX;
+use tanist_model::failover::ruling::{GuardRuling, Objection};
 
 use super::candidates::ineligible;
 use super::findings::problem;

@@ -2,9 +2,8 @@
 
 use kafka_protocol::ResponseError;
 
-use tanist_model::record::{
-    NotSentReason, OutcomeStatus, Resolution, StepRefusal, StepStatus, Withdrawal,
-};
+use tanist_model::audit::record::{Resolution, Withdrawal};
+use tanist_model::failover::outcome::{NotSentReason, OutcomeStatus, StepRefusal, StepStatus};
 
 use crate::render::formatting::TopicNames;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use tanist_model::change::ChangeStep;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{Action, Origin, Plan, Risk, StepCondition};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::change::plan::{ChangeStep, Risk};
+use tanist_model::failover::plan::{Action, Origin, Plan, StepCondition};
 
 use super::findings::problem;
 use crate::render::formatting::{TopicNames, count_text, escape, join_and};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::BrokerId;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::finding_kind::FindingKind;
 
 use crate::render::formatting::{capitalized, join_and};
 use crate::{Text, actions, text};

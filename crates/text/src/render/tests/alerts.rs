@@ -10,16 +10,16 @@ use crate::render::alerts::{
     AffectedPartitions, AlertText, BrokerData, FailedBroker, Outage, Recovery, Response,
     StuckFollowers, cluster, controllers_down, new_connections_fail, outage, slow_copies,
 };
-use tanist_model::cost::WriteStop;
-use tanist_model::finding::FindingKind;
+use tanist_model::audit::write_outage::WriteStop;
+use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId};
+use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::ProbeError;
+use tanist_model::failover::ruling::Objection;
 use tanist_model::fixture::{ORDERS, PLAN, b, orders};
-use tanist_model::ids::{BrokerId, ControllerId, IncidentId};
-use tanist_model::login::LoginFailure;
-use tanist_model::observation::ProbeError;
-use tanist_model::record::Inaction;
-use tanist_model::ruling::Objection;
-use tanist_model::throttle::ThrottledCopies;
-use tanist_model::topology::{BrokerState, Registration, Topic, Topology};
+use tanist_model::kafka::login::LoginFailure;
+use tanist_model::kafka::throttle::ThrottledCopies;
+use tanist_model::kafka::topology::{BrokerState, Registration, Topic, Topology};
 
 fn topology() -> Topology {
     let registration = Registration {

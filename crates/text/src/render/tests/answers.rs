@@ -6,16 +6,18 @@ use std::time::Duration;
 use expect_test::{Expect, expect};
 
 use super::shows;
-use tanist_model::fixture::{ORDERS, PLAN, b, history, orders, plan};
-use tanist_model::ids::{Digest, IncidentId, NodeId, Person, RecordIndex, Term};
-use tanist_model::operator::audit::RecordList;
-use tanist_model::operator::view::{PlanDifference, PlanState, PlanView};
-use tanist_model::operator::{
-    AuditEntry, AuditVerification, ChainFault, HeadCopy, HeadSource, OperatorResponse,
-    RequestRefusal, UserRole,
+use tanist_model::answer::audit::{AuditEntry, RecordList};
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::answer::status::{PlanDifference, PlanState, PlanView};
+use tanist_model::answer::verification::{AuditVerification, ChainFault, HeadCopy, HeadSource};
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{Digest, IncidentId, NodeId, Person, RecordIndex, Term};
+use tanist_model::failover::outcome::{
+    Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
 };
-use tanist_model::record::{Body, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus};
-use tanist_model::ruling::{GuardRuling, Objection};
+use tanist_model::failover::ruling::{GuardRuling, Objection};
+use tanist_model::fixture::{ORDERS, PLAN, b, history, orders, plan};
+use tanist_model::settings::people::UserRole;
 
 #[test]
 fn audit_list_has_one_row_per_record() {

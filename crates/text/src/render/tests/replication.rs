@@ -6,16 +6,17 @@ use std::time::Duration;
 use expect_test::expect;
 
 use super::shows;
-use tanist_model::fixture::{PLAN, b};
-use tanist_model::ids::{ControllerId, Rack};
-use tanist_model::operator::OperatorResponse;
-use tanist_model::operator::replication::{
-    BrokerReplicasView, BrokersView, Lag, PartitionCounts, PartitionProblem, PartitionView,
-    PartitionsView, ReplicaView,
+use tanist_model::answer::impact::TopicCounts;
+use tanist_model::answer::replication::{
+    BrokerReplicasView, BrokersView, Lag, PartitionCounts, PartitionView, PartitionsView,
+    ReplicaView,
 };
-use tanist_model::operator::restart_check::{RestartCheckView, RestartObjection};
-use tanist_model::operator::risk::TopicCounts;
-use tanist_model::topology::BrokerState;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::restart_check::{RestartCheckView, RestartObjection};
+use tanist_model::basics::ids::{ControllerId, Rack};
+use tanist_model::fixture::{PLAN, b};
+use tanist_model::kafka::topology::BrokerState;
+use tanist_model::operator::query::PartitionProblem;
 
 const LAG: Lag = Lag {
     records: 12_340,

@@ -7,23 +7,26 @@ use expect_test::expect;
 
 use super::shows;
 use crate::render::{Colour, Style, answer, overview};
-use tanist_model::finding::FindingKind;
-use tanist_model::fixture::{PLAN, alert, b};
-use tanist_model::ids::{
+use tanist_model::answer::impact::BrokerTrouble;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::answer::risk::UnavailableProbe;
+use tanist_model::answer::status::{
+    AuditHead, BrokerView, FailbackView, IncidentState, IncidentView, NodeView, ObservationView,
+    PauseView, PlanState, PlanSummary, Quorum, StatusView,
+};
+use tanist_model::basics::ids::{
     ClusterId, ControllerId, Digest, IncidentId, NodeId, Rack, RecordIndex, Term,
 };
-use tanist_model::observation::{MetadataLagState, ProbeError, ProbeKind, Reachability};
-use tanist_model::operator::OperatorResponse;
-use tanist_model::operator::impact::BrokerTrouble;
-use tanist_model::operator::view::{
-    AuditHead, BrokerView, FailbackView, IncidentState, IncidentView, Mode, NodeView,
-    ObservationView, PauseView, PlanState, PlanSummary, Quorum, StatusView, UnavailableProbe,
-};
-use tanist_model::record::{Inaction, NoPlan, OutcomeStatus};
-use tanist_model::ruling::Objection;
-use tanist_model::snapshot::MissingData;
-use tanist_model::time::LogTime;
-use tanist_model::topology::BrokerState;
+use tanist_model::basics::time::LogTime;
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{MetadataLagState, ProbeError, ProbeKind, Reachability};
+use tanist_model::failover::outcome::OutcomeStatus;
+use tanist_model::failover::ruling::Objection;
+use tanist_model::failover::snapshot::MissingData;
+use tanist_model::fixture::{PLAN, alert, b};
+use tanist_model::kafka::topology::BrokerState;
+use tanist_model::settings::mode::Mode;
 
 #[test]
 fn status_shows_incidents_before_tables() {

@@ -4,11 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{IncidentId, NodeId, RecordIndex};
-use tanist_model::notification::Notification;
-use tanist_model::record::{Body, DecidedAction, Inaction, PauseFile, Record};
-use tanist_model::ruling::Objection;
+use tanist_model::audit::record::{Body, PauseFile, Record};
+use tanist_model::basics::ids::{IncidentId, NodeId, RecordIndex};
+use tanist_model::failover::decision::{DecidedAction, Inaction};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::ruling::Objection;
+use tanist_model::operator::notification::Notification;
 
 use super::super::alerts::level_name;
 use super::super::formatting::{TopicNames, duration_text, escape, join_commas, quoted, utc_text};

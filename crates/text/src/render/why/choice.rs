@@ -1,11 +1,11 @@
 //! Explains why a broker was or was not chosen to lead a partition.
 
-use tanist_model::ids::{BrokerId, PartitionId, RecordIndex};
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{BrokerId, PartitionId, RecordIndex};
+use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::outcome::{Outcome, OutcomeStatus, StepStatus};
+use tanist_model::failover::plan::{CandidateResult, LeaderChoice, Origin};
 use tanist_model::operator::question::{Detail, NamedPartition, Negated, WhyQuestion};
-use tanist_model::plan::{CandidateResult, LeaderChoice, Origin};
-use tanist_model::record::{
-    Body, DecidedAction, Decision, Outcome, OutcomeStatus, Record, StepStatus,
-};
 
 use super::super::choices::{ChoicesText, lag_notes, passed_over_text, winner_text};
 use super::super::formatting::{TopicNames, escape, join_and, utc_seconds, utc_text};

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use tanist_model::change::ChangeId;
+use tanist_model::answer::response::{AnswerFound, Explanation};
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
 use tanist_model::change::recovery::PartitionRecovery;
-use tanist_model::ids::{IncidentId, RecordIndex};
+use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::outcome::{Outcome, OutcomeStatus};
+use tanist_model::failover::plan::Action;
 use tanist_model::operator::question::NamedPartition;
-use tanist_model::operator::{AnswerFound, Explanation};
-use tanist_model::plan::Action;
-use tanist_model::record::{Body, DecidedAction, Decision, Outcome, OutcomeStatus, Record};
 
 use super::super::formatting::{TopicNames, escape, utc_seconds};
 use super::super::recovery::{copy_lines, elected_text};

@@ -4,11 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tanist_model::change::{ChangeId, ChangePlan, ChangeRecord, ChangeStatus};
-use tanist_model::ids::{IncidentId, RecordIndex};
-use tanist_model::operator::incident::{IncidentReport, IncidentResponse, failures_in, finding_of};
-use tanist_model::plan::{Origin, Plan, RecordsAtRisk};
-use tanist_model::record::{Body, DecidedAction, Decision, Record};
+use tanist_model::answer::incident::{IncidentReport, IncidentResponse, failures_in};
+use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
+use tanist_model::audit::record::{Body, Record, finding_of};
+use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
+use tanist_model::change::plan::ChangePlan;
+use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::plan::{Origin, Plan, RecordsAtRisk};
 
 use super::super::change_status::{change_record, why_stopped};
 use super::super::cost::{cost_notes, kafka_alone_with_source};

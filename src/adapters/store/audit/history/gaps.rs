@@ -6,9 +6,9 @@ use std::ops::RangeInclusive;
 use sled::{Batch, Tree};
 
 use super::{AuditError, EngineError, History, HistoryError, layout, read};
-use tanist_model::chain::ChainHead;
-use tanist_model::chain::gap::AuditGap;
-use tanist_model::ids::RecordIndex;
+use tanist_model::audit::gap::AuditGap;
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::RecordIndex;
 
 /// Other requests wait while records are deleted.
 const SWEPT_RECORDS_MAX: usize = 500;

@@ -13,7 +13,7 @@ use crate::wait::Wait;
 use crate::{Cluster, LabError, Listener};
 use tanist::adapters::clock;
 use tanist_measure::{Activity, Measurement, Options, PAUSE_MIN};
-use tanist_model::timeouts;
+use tanist_model::kafka::timeouts;
 
 /// Each client has its own topic, because `tanist-measure` refuses one with other records.
 pub(super) const LIBRDKAFKA_TOPIC: &str = "librdkafka";

@@ -10,7 +10,7 @@ use crate::bench::environment::millis;
 use crate::bench::page;
 use crate::bench::results::{self, RunConditions};
 use crate::client::{Recovery, SurvivingLog};
-use tanist_model::finding::FindingKind;
+use tanist_model::failover::finding_kind::FindingKind;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Measurement {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::BrokerId;
 use crate::client::BatchLoad;
-use tanist_model::observation::LOG_END_INTERVAL;
+use tanist_model::failover::observation::LOG_END_INTERVAL;
 
 /// The default of `broker.heartbeat.interval.ms`.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);

@@ -26,9 +26,9 @@ use crate::{
 };
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{TopicPartition, TopicView};
-use tanist_model::finding::FindingKind;
-use tanist_model::record::{FailoverStage, TimelineEntry};
-use tanist_model::timeouts;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::outcome::{FailoverStage, TimelineEntry};
+use tanist_model::kafka::timeouts;
 
 /// The broker that fails, unless a host is lost.
 const VICTIM: BrokerId = BrokerId(1);

@@ -6,11 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time;
 
-use super::active_controller;
 use super::metadata_log::MetadataLog;
 use super::metadata_records::TrackedPartition;
 use super::probe::{self, TopicNames};
-use super::requests;
+use super::{active_controller, requests};
 use crate::admin::{self, error_chain};
 use crate::cluster::Cluster;
 use crate::differential::controller_location::FAULTY_CONTROLLER;
@@ -25,9 +24,9 @@ use crate::differential::{
 use crate::{Acks, LabError, LabRequests, Listener};
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{Connection, TopicFilter, TopicPartition, WireError};
-use tanist_model::change::TopicToCreate;
-use tanist_model::ids::{BrokerId, ControllerId};
-use tanist_model::topology::BrokerState;
+use tanist_model::basics::ids::{BrokerId, ControllerId};
+use tanist_model::change::plan::TopicToCreate;
+use tanist_model::kafka::topology::BrokerState;
 use tanist_sim::kafka::spec::Version;
 
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);

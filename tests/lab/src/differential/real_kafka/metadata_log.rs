@@ -12,8 +12,8 @@ use crate::differential::reading::{ObservedPartition, ObservedRegistration};
 use crate::requests::{FetchFrom, METADATA_TOPIC_ID};
 use crate::{LabError, LabRequests};
 use tanist::adapters::kafka::wire::{Connection, WireError};
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::topology::BrokerState;
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::kafka::topology::BrokerState;
 
 /// The current state of the cluster, and the changes since they were last taken.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use crate::differential::reading::PartitionMetadata;
 use tanist::adapters::kafka::wire::Malformed;
 use tanist::adapters::kafka::wire::reader::Reader;
-use tanist_model::ids::{BrokerEpoch, BrokerId, PartitionId, TopicId};
+use tanist_model::basics::ids::{BrokerEpoch, BrokerId, PartitionId, TopicId};
 
 #[derive(Debug)]
 pub(super) enum MetadataRecord {

@@ -17,7 +17,7 @@ use tanist::adapters::kafka::wire::{
     Connection, Endpoint, Obstacle, Options, PartitionView, Quorum, ReplicaSide, ResponseError,
     Rights, TopicFilter, TopicPartition, TopicView, WireError,
 };
-use tanist_model::ids::BrokerId;
+use tanist_model::basics::ids::BrokerId;
 
 /// A healthy broker answers within milliseconds.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);

@@ -9,8 +9,8 @@ use tanist::adapters::kafka::wire::{
     Configured, Connection, Order, PartitionOutcome, ResponseError, TopicPartition, WireError,
 };
 use tanist_core::kafka::ReplicationFactorChange;
-use tanist_model::change::TopicToCreate;
-use tanist_model::ids::BrokerId;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::change::plan::TopicToCreate;
 
 /// No broker has had an epoch this far ahead of its current one.
 const UNUSED_EPOCH_DISTANCE: i64 = 1_000_000;

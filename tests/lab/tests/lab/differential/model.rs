@@ -19,9 +19,9 @@ use tanist_lab::differential::{
     Action, CellBatch, CellRecord, ClusterKind, Condition, ControllerLocation, DurationClass,
     ReadingStage, Recorder, ScriptCommand, ScriptRequest,
 };
-use tanist_model::ids::{BrokerEpoch, BrokerId, ControllerId, PartitionId, TopicId};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{BrokerState, Topology};
+use tanist_model::basics::ids::{BrokerEpoch, BrokerId, ControllerId, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::kafka::topology::{BrokerState, Topology};
 use tanist_sim::kafka::Kafka;
 use tanist_sim::kafka::fault::Fault;
 use tanist_sim::kafka::protocol::{

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use expect_test::{Expect, expect};
 
 use super::clusters::Cluster;
-use tanist_model::change::advice::{Problem, Remedy};
-use tanist_model::ids::BrokerId;
-use tanist_model::observation::BrokerSettings;
+use tanist_model::answer::advice::{Problem, Remedy};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::observation::BrokerSettings;
 
 const BROKERS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
 

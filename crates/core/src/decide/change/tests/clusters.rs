@@ -7,17 +7,20 @@ use super::super::{NextStep, PlannedWork, advise, measure, next_step, plan_chang
 use crate::decide::fixture::{log_dir, log_dirs_reading, parse, partition, topic as topic_id};
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
-use tanist_model::change::advice::AdviceView;
-use tanist_model::change::effect::Measurement;
-use tanist_model::change::{
-    ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ReplicaChange, SettingOwner,
-    TopicToCreate,
+use tanist_model::answer::advice::AdviceView;
+use tanist_model::basics::ids::{
+    BrokerId, ChangeId, IncidentId, LeaderEpoch, PartitionId, TopicId,
 };
-use tanist_model::ids::{BrokerId, IncidentId, LeaderEpoch, PartitionId, TopicId};
-use tanist_model::observation::TopologyReading;
-use tanist_model::operator::TopicName;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{Partition, Topic, Topology};
+use tanist_model::basics::input::TopicName;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::effect::Measurement;
+use tanist_model::change::plan::{
+    ChangePlan, ChangeStep, ReplicaChange, SettingOwner, TopicToCreate,
+};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::observation::TopologyReading;
+use tanist_model::kafka::topology::{Partition, Topic, Topology};
 
 pub(super) struct Cluster {
     pub(super) readings: Readings,

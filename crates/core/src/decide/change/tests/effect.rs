@@ -4,10 +4,11 @@ use super::clusters::Cluster;
 use super::replicas;
 use crate::decide::change::{change_effect, may_undo_itself};
 use crate::decide::fixture::{log_dir, log_dirs_reading};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::time::Timestamp;
 use tanist_model::change::effect::{ChangeEffect, Measurement, Worsening};
-use tanist_model::change::{BalanceGoal, ChangePlan, ChangeRequest, DiskForecast};
-use tanist_model::ids::BrokerId;
-use tanist_model::time::Timestamp;
+use tanist_model::change::plan::{ChangePlan, DiskForecast};
+use tanist_model::change::request::{BalanceGoal, ChangeRequest};
 
 /// b1 leads everything. Each partition has 1 GB.
 const CLUSTER: &str = "broker b1 rack a\n\

@@ -7,9 +7,9 @@ use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
 use super::clusters::{Cluster, topic};
-use tanist_model::change::{BalanceGoal, ChangeRequest, PartitionCount, TopicProfile};
-use tanist_model::ids::BrokerId;
-use tanist_model::topology::{Partition, Topology};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::change::request::{BalanceGoal, ChangeRequest, PartitionCount, TopicProfile};
+use tanist_model::kafka::topology::{Partition, Topology};
 
 const BROKERS: i32 = 6;
 

@@ -7,15 +7,17 @@ use std::time::Duration;
 use crate::decide::change::{PlannedWork, plan_change, recovery_stop};
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
+use tanist_model::basics::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::recovery::{Loss, RecoveryObstacle, RecoveryScope, SurvivingCopy};
-use tanist_model::change::{ChangePlan, ChangeRefusal, ChangeRequest};
-use tanist_model::fixture::b;
-use tanist_model::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
-use tanist_model::observation::{
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::observation::{
     CopiesReading, CopyAnswer, Fact, LogEnd, Observation, OffsetsReading, TopologyReading,
 };
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{
+use tanist_model::fixture::b;
+use tanist_model::kafka::topology::{
     BrokerState, OngoingReassignment, Partition, Registration, Topic, Topology,
 };
 

@@ -5,12 +5,12 @@ use expect_test::expect;
 use crate::decide::fixture::{parse, partition, show_plan};
 use crate::decide::guard::guard;
 use crate::decide::plan::{plan_failback, plan_undo};
-use tanist_model::broker_record::BrokerOutage;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, IncidentId, Person};
-use tanist_model::plan::{OriginalAssignment, Plan};
-use tanist_model::record::NoPlan;
-use tanist_model::ruling::{GuardRuling, Objection};
+use tanist_model::basics::ids::{BrokerId, IncidentId, Person};
+use tanist_model::failover::broker_record::BrokerOutage;
+use tanist_model::failover::decision::NoPlan;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::plan::{OriginalAssignment, Plan};
+use tanist_model::failover::ruling::{GuardRuling, Objection};
 
 const UNDONE: &str = "broker b1\nbroker b2\nbroker b3\n\
                       p0..p5 led b2 of 2,3,1 isr 1,2,3 min 2\np6 led b2 of 1,2,3 isr 1,2,3 min 2\n";

@@ -11,16 +11,18 @@ use super::super::{build_brief, user_message};
 use crate::decide::evaluate::evaluate;
 use crate::decide::fixture::{parse, partition};
 use crate::decide::policy::Policy;
-use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
-use tanist_model::ids::{BrokerId, ClusterId, LeaderEpoch, Listener, Rack};
-use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
-use tanist_model::plan::{
-    Action, LeaderChoice, Move, Origin, Plan, RecordsAtRisk, Risk, Step, StepCondition,
+use tanist_model::basics::ids::{BrokerId, ClusterId, LeaderEpoch, Listener, Rack};
+use tanist_model::change::plan::Risk;
+use tanist_model::failover::finding::{Ballot, CatchUpResult, Finding, Vote};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
+use tanist_model::failover::plan::{
+    Action, LeaderChoice, Move, Origin, Plan, RecordsAtRisk, Step, StepCondition,
 };
 
-use tanist_model::review::PlanStage;
-use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::PartitionSet;
+use tanist_model::failover::review::PlanStage;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::PartitionSet;
 
 /// Texts that users of the cluster can choose.
 #[derive(Debug, Clone)]

@@ -8,7 +8,7 @@ use super::super::{
     skipped_review,
 };
 
-use tanist_model::review::{
+use tanist_model::failover::review::{
     CheckedPlan, Doubts, NoReview, Review, ReviewAnswer, ReviewBrief, RuleCheck,
 };
 

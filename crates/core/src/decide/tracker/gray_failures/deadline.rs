@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use super::rules::{GrayEvidence, records_in_growing_logs};
 use crate::decide::readings::{Readings, WaitingPartition};
 use crate::decide::timing::{COPIED_WITHIN, STOPPED_AFTER};
-use tanist_model::copying::Cure;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::BrokerId;
-use tanist_model::observation::LOG_END_INTERVAL;
-use tanist_model::time::Timestamp;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::copying::Cure;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::LOG_END_INTERVAL;
 
 /// Marks the diagnoses that stuck partitions support as overdue, and adds a vote where there is no
 /// diagnosis. `works_since` gives the end of a broker's last pause or lag.

@@ -7,11 +7,11 @@ use std::time::Duration;
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::{Readings, ReplicaLogEnd, WaitingPartition};
 use crate::decide::timing::{COPIED_WITHIN, STILL_MIN, STOPPED_AFTER};
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::observation::{LOG_END_INTERVAL, ProbeError, ProbeKind};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{Partition, Topology};
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{LOG_END_INTERVAL, ProbeError, ProbeKind};
+use tanist_model::kafka::topology::{Partition, Topology};
 
 /// Healthy brokers on a busy machine lag in the metadata log for up to 0.3 s.
 const LAG_SUSPICIOUS_AFTER: Duration = Duration::from_millis(500);

@@ -10,9 +10,9 @@ use std::time::Duration;
 use super::rules::{LagEpisode, leader_of, was_busy};
 use crate::decide::readings::{Readings, ReplicaLogEnd, UncopiedRecords};
 use crate::decide::timing::{COPIED_WITHIN, STILL_MIN};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::kafka::topology::Topology;
 
 /// The partitions to read from each broker.
 type Sample = BTreeMap<BrokerId, BTreeSet<PartitionId>>;

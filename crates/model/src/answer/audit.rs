@@ -1,0 +1,229 @@
+//! Entries of the audit log, and which records match a search.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::audit::change::{ChangeRecord, ChangeStatus};
+use crate::audit::record::{Body, Record, finding_of};
+use crate::basics::ids::{BrokerId, Digest, Person, RecordIndex};
+use crate::basics::input::TopicName;
+use crate::basics::moment::Period;
+use crate::change::plan::ChangeStep;
+use crate::change::recovery::RecoveryScope;
+use crate::change::request::ChangeRequest;
+use crate::change::restart::{KafkaProcess, RestartEvent};
+use crate::failover::broker_record::Transition;
+use crate::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
+use crate::failover::plan::Action;
+use crate::operator::audit_search::AuditSearch;
+use crate::settings::alert_level::AlertLevel;
+
+/// The records that a search has found, and what it has left out.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct RecordList {
+    /// Oldest first.
+    pub entries: Vec<AuditEntry>,
+    /// How the node understood the times of the search.
+    pub period: Option<Period>,
+    /// The times before restores and recoveries that touch the period. Their records are lost.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unknown: Vec<Period>,
+    /// How many routine records match too.
+    pub hidden: u64,
+    /// How many records the node could not read. They may match too.
+    pub unreadable: u64,
+    /// If no searched record has the requested kind: the kinds that they have.
+    pub other_kinds: Vec<String>,
+    /// The search that continues this one. `None` if this one is complete.
+    pub next: Option<AuditSearch>,
+}
+
+impl Body {
+    /// Returns whether lists hide this record by default. A kind that is not named here is shown.
+    pub fn is_routine(&self) -> bool {
+        match self {
+            Self::LeaderElected
+            | Self::IntentExtended { .. }
+            | Self::RequestEnded { .. }
+            | Self::AlertEnded { .. }
+            | Self::Change(ChangeRecord::Began { .. }) => true,
+            Self::Alert { alert } => alert.level == AlertLevel::Information,
+            Self::Review(review) => !review.is_doubt(),
+            Self::BrokerChanged { transition, .. } => !matches!(
+                transition,
+                Transition::TrialFailed | Transition::TrialFailedWithAcksOne
+            ),
+            // Without a duration, this is the first record with this reason.
+            Self::InactionRepeated { why, duration, .. } => {
+                !duration.is_zero() || needs_no_action(why)
+            }
+            Self::Decided(decision) => {
+                matches!(&decision.verdict, DecidedAction::DoNothing(why) if needs_no_action(why))
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the kind as one word, for searches. Plans and changes share "approved" and
+    /// "rejected".
+    pub fn listed_kind(&self) -> String {
+        let kind = match self {
+            Self::Change(ChangeRecord::Approved { .. }) => "approved",
+            Self::Change(ChangeRecord::StatusChanged {
+                status: ChangeStatus::Rejected { .. },
+                ..
+            }) => "rejected",
+            _ => self.kind(),
+        };
+        kind.replace(' ', "-")
+    }
+
+    /// Returns who did this: a person or "Tanist". Returns `None` if the record does not say.
+    pub fn who(&self) -> Option<&str> {
+        let person: Option<&Person> = match self {
+            Self::Approved { by, .. }
+            | Self::Rejected { by, .. }
+            | Self::Paused { by, .. }
+            | Self::Resumed { by, .. }
+            | Self::MaintenanceBegan { by, .. }
+            | Self::MaintenanceEnded { by, .. }
+            | Self::TrioRecovered { by, .. }
+            | Self::Change(ChangeRecord::Approved { by, .. }) => Some(by),
+            Self::Restart { by, .. } | Self::Change(ChangeRecord::Requested { by, .. }) => {
+                by.person()
+            }
+            Self::Change(ChangeRecord::StatusChanged { by, .. }) => by.as_ref(),
+            Self::Decided(decision) => decision
+                .plan
+                .as_ref()
+                .and_then(|plan| plan.origin.requester()),
+            Self::Initialized { .. }
+            | Self::LeaderElected
+            | Self::LeadershipTransferred { .. }
+            | Self::InactionRepeated { .. }
+            | Self::IntentExtended { .. }
+            | Self::Outcome(_)
+            | Self::FailedOverTogether(_)
+            | Self::WriteOutage(_)
+            | Self::Withdrawn { .. }
+            | Self::Alert { .. }
+            | Self::AlertEnded { .. }
+            | Self::IncidentClosed { .. }
+            | Self::Change(_) => None,
+            // For example, a broker has failed, or a file has changed.
+            _ => return None,
+        };
+
+        Some(person.map_or("Tanist", |person| person.0.as_str()))
+    }
+
+    /// Returns whether this person did it, or is among those whose requests were refused.
+    pub fn involves_person(&self, wanted: &str) -> bool {
+        if let Self::RequestsRefused { batch, .. } = self {
+            return batch
+                .refusals
+                .listed
+                .iter()
+                .filter_map(|refused| refused.by.as_ref())
+                .any(|person| wanted.eq_ignore_ascii_case(&person.0));
+        }
+
+        self.who()
+            .is_some_and(|who| wanted.eq_ignore_ascii_case(who))
+    }
+
+    /// Returns whether the broker has failed, gains or loses something, or is worked on.
+    pub fn involves_broker(&self, wanted: BrokerId) -> bool {
+        match self {
+            Self::MaintenanceBegan { brokers, .. } | Self::MaintenanceEnded { brokers, .. } => {
+                brokers.contains(&wanted)
+            }
+            Self::BrokerChanged { broker, .. } => *broker == wanted,
+            Self::Restart {
+                event: RestartEvent::Began { processes, .. },
+                ..
+            } => processes.contains(&KafkaProcess::Broker(wanted)),
+            Self::Decided(decision) => actions(decision)
+                .flat_map(Action::moves)
+                .any(|moved| (moved.leader == Some(wanted)) != (moved.new_leader == wanted)),
+            Self::Change(ChangeRecord::Requested { plan, .. }) => {
+                let is_named = match &plan.request {
+                    ChangeRequest::Demote { brokers, .. } | ChangeRequest::Promote { brokers } => {
+                        brokers.contains(&wanted)
+                    }
+                    ChangeRequest::Recover { .. } => plan
+                        .recoveries()
+                        .any(|recovery| recovery.replicas.contains(&wanted)),
+                    ChangeRequest::BrokerSetting { broker, .. } => {
+                        broker.is_none_or(|broker| broker == wanted)
+                    }
+                    _ => false,
+                };
+                let mut changes = plan.steps.iter().flat_map(ChangeStep::moved_partitions);
+                is_named || changes.any(|change| change.involves(wanted))
+            }
+            _ => finding_of(self).is_some_and(|finding| finding.broker == wanted),
+        }
+    }
+
+    /// Returns whether a request names the topic, or a decision is about its partitions.
+    pub fn involves_topic(&self, wanted: &TopicName) -> bool {
+        match self {
+            Self::Decided(decision) => {
+                // For a finding, the snapshot also has an unrelated partition that the guard needs.
+                let failed = decision.finding.as_ref().map(|finding| finding.broker);
+                let topology = &decision.snapshot.topology;
+                let moved = actions(decision)
+                    .flat_map(Action::moves)
+                    .flat_map(|moved| moved.partitions.iter());
+
+                topology
+                    .partitions
+                    .iter()
+                    .filter(|(_, partition)| {
+                        failed.is_none_or(|broker| partition.replicas.contains(&broker))
+                    })
+                    .map(|(id, _)| *id)
+                    .chain(moved)
+                    .filter_map(|id| topology.topics.get(&id.topic))
+                    .any(|topic| topic.name == wanted.text())
+            }
+            Self::Change(ChangeRecord::Requested { plan, .. }) => match &plan.request {
+                ChangeRequest::Replicas { topic, .. }
+                | ChangeRequest::Partitions { topic, .. }
+                | ChangeRequest::Setting { topic, .. }
+                | ChangeRequest::Create { topic, .. }
+                | ChangeRequest::Recover {
+                    scope: RecoveryScope::Topic(topic) | RecoveryScope::Partition { topic, .. },
+                } => topic == wanted,
+                ChangeRequest::Reassign { replicas } => replicas.contains_key(wanted),
+                _ => false,
+            },
+            _ => false,
+        }
+    }
+}
+
+fn actions(decision: &Decision) -> impl Iterator<Item = &Action> {
+    decision
+        .plan
+        .iter()
+        .flat_map(|plan| &plan.steps)
+        .map(|step| &step.action)
+}
+
+fn needs_no_action(why: &Inaction) -> bool {
+    matches!(
+        why,
+        Inaction::NothingToDo(_) | Inaction::NoPlan(NoPlan::NothingAffected | NoPlan::NotStableYet)
+    )
+}
+
+/// A record with its position in the audit log.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditEntry {
+    pub index: RecordIndex,
+    /// The chain's hash after this record, if the answering node has it.
+    pub hash: Option<Digest>,
+    pub record: Record,
+}

@@ -1,0 +1,139 @@
+//! Changes of the Kafka cluster, for `tanist events`. Each node keeps what it has seen, in this
+//! format.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::basics::ids::{BrokerId, ControllerId};
+use crate::kafka::topology::{BrokerState, PartitionRange};
+use crate::operator::question::NamedPartition;
+
+/// Partitions by topic name. The numbers of each topic are sorted.
+pub type NamedPartitions = BTreeMap<String, Vec<PartitionRange>>;
+
+/// A change of the Kafka cluster, with the time at which this node saw it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterEvent {
+    /// When the node saw the change, in milliseconds since 1970 UTC.
+    pub wall_ms: u64,
+    #[serde(flatten)]
+    pub change: ClusterChange,
+}
+
+/// One change. Partitions that have changed in the same way share one entry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ClusterChange {
+    /// The node has started. The other changes of this moment happened since `last_seen_wall_ms`.
+    Started {
+        last_seen_wall_ms: Option<u64>,
+    },
+    /// Another controller is active.
+    Controller {
+        from: ControllerId,
+        to: ControllerId,
+    },
+    /// `None` stands for a broker that is not registered.
+    Broker {
+        broker: BrokerId,
+        from: Option<BrokerState>,
+        to: Option<BrokerState>,
+    },
+    /// The process of a fenced broker does not run: it refuses connections.
+    BrokerEnded {
+        broker: BrokerId,
+    },
+    /// `None` stands for no leader.
+    Leaders {
+        from: Option<BrokerId>,
+        to: Option<BrokerId>,
+        partitions: NamedPartitions,
+    },
+    LeftIsr {
+        broker: BrokerId,
+        partitions: NamedPartitions,
+    },
+    JoinedIsr {
+        broker: BrokerId,
+        partitions: NamedPartitions,
+    },
+    ReplicasAdded {
+        broker: BrokerId,
+        partitions: NamedPartitions,
+    },
+    ReplicasRemoved {
+        broker: BrokerId,
+        partitions: NamedPartitions,
+    },
+    TopicCreated {
+        topic: String,
+        partitions: u32,
+    },
+    TopicDeleted {
+        topic: String,
+    },
+    PartitionsAdded {
+        topic: String,
+        from: u32,
+        to: u32,
+    },
+    TopicSetting {
+        topic: String,
+        name: String,
+        from: String,
+        to: String,
+    },
+}
+
+/// The answer to `tanist events`, oldest change first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EventsView {
+    /// When the node answered, in milliseconds since 1970 UTC.
+    pub now_wall_ms: u64,
+    pub events: Vec<ClusterEvent>,
+    /// Older events that match but are not returned.
+    pub left_out: u64,
+    /// When this node began to record events. `None` if there are none.
+    pub recorded_since_wall_ms: Option<u64>,
+}
+
+impl EventsView {
+    /// Keeps only the newest events.
+    pub fn keep_newest(&mut self, count: usize) {
+        let older = self.events.len().saturating_sub(count);
+        self.events.drain(..older);
+        self.left_out = self
+            .left_out
+            .saturating_add(u64::try_from(older).unwrap_or(u64::MAX));
+    }
+}
+
+/// The answer to the question who led a partition at a time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PastPartitionView {
+    pub partition: NamedPartition,
+    pub at_wall_ms: u64,
+    pub state: PastState,
+}
+
+/// The state of a partition at an earlier time, reconstructed from the events.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PastState {
+    Known {
+        leader: Option<BrokerId>,
+        /// `None` if the topic has been deleted since then.
+        isr: Option<BTreeSet<BrokerId>>,
+        /// When the leader changed before and after that time, if it did.
+        since_wall_ms: Option<u64>,
+        until_wall_ms: Option<u64>,
+    },
+    /// The partition did not exist yet.
+    NotCreated { created_wall_ms: u64 },
+    /// There is no such partition, and no event names it.
+    Unknown,
+    /// This node began to record events later.
+    NotRecorded { since_wall_ms: u64 },
+}

@@ -1,0 +1,90 @@
+//! What clients feel now: partitions that do not serve them, since when, and why.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::basics::ids::BrokerId;
+
+/// Partitions that do not serve their clients now, for the same reason.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct Impact {
+    pub effect: Availability,
+    /// The brokers that have to come back.
+    pub down: BTreeSet<BrokerId>,
+    /// Those of them whose process may still exist, so that they need a restart.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub hung: BTreeSet<BrokerId>,
+    /// Those of them that answer, although Kafka has fenced them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub fenced_but_running: BTreeSet<BrokerId>,
+    /// Those of them that run, but whose disks hang.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub stalled_disks: BTreeSet<BrokerId>,
+    /// Those of them that may still have records which an unclean election has lost.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub with_lost_records: BTreeSet<BrokerId>,
+    /// What is wrong with these brokers.
+    pub trouble: BrokerTrouble,
+    /// Followers that run but are not in sync. Empty if the leaders are the reason.
+    pub followers: BTreeSet<BrokerId>,
+    /// The leaders of the partitions. Empty if the followers do not copy from any leader.
+    pub leaders: BTreeSet<BrokerId>,
+    pub topics: TopicCounts,
+    /// When clients first noticed it, in milliseconds since 1970 UTC. `None` if it was so before
+    /// the node started.
+    pub since_wall_ms: Option<u64>,
+}
+
+/// How well a partition serves its clients. The worst state comes first.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Availability {
+    /// Clients can neither write nor read.
+    NoLeader,
+    /// Kafka still names a leader, but it does not answer.
+    LeaderUnreachable,
+    /// Writes with `acks=all` fail or time out.
+    RefusesWrites,
+    /// After the loss of one more replica, it has no leader or refuses writes.
+    AtMinIsr,
+    Full,
+}
+
+impl Availability {
+    /// Returns whether clients can write with `acks=all`.
+    pub fn accepts_writes(self) -> bool {
+        self >= Self::AtMinIsr
+    }
+}
+
+/// How many partitions serve clients, but would not after one more failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct PartitionsAtRisk {
+    /// Partitions with several replicas that need all of those that are in sync.
+    pub no_copy_to_spare: u32,
+    /// Partitions whose records are lost if one disk fails.
+    pub one_replica: u32,
+}
+
+/// Why brokers do not serve clients.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum BrokerTrouble {
+    #[default]
+    Down,
+    /// They leave connections open without an answer, and Kafka still counts on them.
+    Unresponsive,
+    /// They run, but clients cannot reach them.
+    CutOff,
+    /// They run, but their disks hang.
+    DiskHangs,
+}
+
+/// Number of partitions by topic name.
+pub type TopicCounts = BTreeMap<String, u32>;

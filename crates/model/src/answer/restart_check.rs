@@ -1,0 +1,84 @@
+//! The answer to `tanist restart-check`: may this broker be restarted now?
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::impact::{Impact, TopicCounts};
+use super::replication::Lag;
+use crate::basics::ids::{BrokerId, ChangeId, ControllerId, IncidentId};
+use crate::basics::time::OptionalMillis;
+use crate::failover::plan::PlanDigest;
+use crate::kafka::topology::NamedPartitions;
+
+/// The answer to `tanist restart-check`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RestartCheckView {
+    pub broker: BrokerId,
+    pub may_restart: bool,
+    /// Why not. Empty if the broker may be restarted.
+    pub reasons: Vec<RestartObjection>,
+    /// Whether the broker is down already.
+    pub is_down: bool,
+    /// Partitions that refuse writes because of the broker. After the restart, others lead them.
+    pub relieved: TopicCounts,
+    /// What clients feel now.
+    pub impacts: Vec<Impact>,
+}
+
+/// Why a broker must not be restarted now.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RestartObjection {
+    /// These brokers are registered, but not the one in the question.
+    UnknownBroker { known: BTreeSet<BrokerId> },
+    /// Tanist has not been able to read the cluster's metadata for this long. `None` if it never
+    /// has.
+    OldMetadata {
+        #[serde(with = "OptionalMillis", rename = "age_ms")]
+        age: Option<Duration>,
+    },
+    /// This other broker lags in the metadata log. That is the first sign of a disk that hangs.
+    MayHang { broker: BrokerId },
+    /// This other broker is down. Whatever has stopped it, such as new settings, may stop the next
+    /// one too.
+    OtherDown { broker: BrokerId },
+    /// The incident of this other broker is open, although it answers.
+    OpenIncident {
+        broker: BrokerId,
+        incident: IncidentId,
+    },
+    /// Tanist has no majority, so it may not know about incidents.
+    NoMajority,
+    /// Tanist does not know `min.insync.replicas` of these topics.
+    UnknownMinIsr { topics: BTreeSet<String> },
+    /// These partitions would lose their last in-sync replica.
+    Offline { partitions: NamedPartitions },
+    /// These partitions would refuse acks=all writes.
+    UnderMinIsr { partitions: NamedPartitions },
+    /// These partitions need all their replicas, so every restart interrupts them.
+    NoSpareReplica { partitions: NamedPartitions },
+    /// Another broker is down or still catches up with partitions of this one.
+    NotInSync {
+        broker: BrokerId,
+        partitions: NamedPartitions,
+        /// The largest lag, if it is known.
+        lag: Option<Lag>,
+    },
+    /// Clients of these topics have just noticed a failure, and its cause is not clear yet.
+    FreshFailure { topics: TopicCounts },
+    /// The broker is also a controller, and the controllers would lose their majority.
+    ControllerMajority {
+        not_following: BTreeSet<ControllerId>,
+    },
+    /// Tanist is changing the cluster.
+    PlanRunning { plan: PlanDigest },
+    /// Kafka copies replicas for a change. If a broker stops, copying can begin again from the
+    /// start.
+    Copying {
+        change: ChangeId,
+        seconds_left: Option<u64>,
+    },
+}

@@ -1,0 +1,232 @@
+//! The answers to `tanist risks`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::impact::{Impact, TopicCounts};
+use crate::basics::ids::{BrokerId, ControllerId, Rack};
+use crate::basics::time::Millis;
+use crate::failover::observation::{ProbeError, ProbeKind};
+use crate::kafka::topology::OFFSETS_TOPIC;
+use crate::operator::query::FailureTarget;
+
+/// What would hurt next.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RisksView {
+    /// When the node answered, in milliseconds since 1970 UTC.
+    pub now_wall_ms: u64,
+    /// What clients feel now, the worst first.
+    pub impacts: Vec<Impact>,
+    /// The worst comes first.
+    pub risks: Vec<Risk>,
+    /// How many brokers are registered. A partition cannot have more replicas.
+    pub brokers: usize,
+    /// The brokers and racks whose failure stops writes to a topic. The worst ones come first, and
+    /// at most ten are listed.
+    pub failures: Vec<FailureForecast>,
+    /// How many more there are.
+    pub more_failures: u32,
+    /// How long ago the metadata was last known to be right.
+    #[serde(with = "Millis", rename = "metadata_age_ms")]
+    pub metadata_age: Duration,
+    /// Data that this node cannot read. It may hide risks.
+    pub unavailable_probes: BTreeSet<UnavailableProbe>,
+}
+
+/// Something that makes the next failure worse, or that needs a person soon. The worst variants
+/// come first.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Risk {
+    NoOffsetsTopic(NoOffsetsTopic),
+    /// If one more controller fails, Kafka can neither elect leaders nor change topics.
+    ControllerMajority {
+        voters: u32,
+        silent: Vec<ControllerId>,
+    },
+    LogDirOffline {
+        broker: BrokerId,
+        path: String,
+    },
+    /// A certificate of this node, or of the broker or controller with this address.
+    CertificateExpires {
+        certificate: String,
+        expires_wall_ms: u64,
+        #[serde(default)]
+        has_expired: bool,
+    },
+    /// Replicas are out of sync, so the next failure stops writes with `acks=all`.
+    AtMinIsr {
+        topics: TopicCounts,
+        out_of_sync: BTreeSet<BrokerId>,
+    },
+    VolumeFull {
+        broker: BrokerId,
+        path: String,
+        used_percent: u8,
+        free_bytes: u64,
+        /// The broker's topics with tiered storage.
+        #[serde(default)]
+        tiered_topics: BTreeSet<String>,
+    },
+    /// At the present traffic, the disk is full after this time.
+    VolumeFills {
+        broker: BrokerId,
+        #[serde(with = "Millis", rename = "within_ms")]
+        within: Duration,
+        free_bytes: u64,
+        /// The topic that grows fastest on this broker, with its growth there in bytes per second.
+        fastest: Option<(String, u64)>,
+        /// The broker's topics with tiered storage.
+        #[serde(default)]
+        tiered_topics: BTreeSet<String>,
+    },
+    /// Schema Registry or Kafka Connect seems to keep its state in these topics, but their
+    /// `cleanup.policy` is not just `compact`.
+    StateNotCompacted {
+        topics: BTreeSet<String>,
+    },
+    /// Kafka's own topics with a single replica.
+    InternalTopicOneReplica {
+        topics: TopicCounts,
+    },
+    OneReplica {
+        topics: TopicCounts,
+    },
+    /// `min.insync.replicas` equals the number of replicas, so any failure stops writes with
+    /// `acks=all`.
+    NoSpareReplica {
+        topics: TopicCounts,
+        /// How many replicas each of these topics needs to survive a failure.
+        replicas_needed: BTreeMap<String, u32>,
+    },
+    /// All replicas are in this rack.
+    OneRack {
+        rack: Rack,
+        topics: TopicCounts,
+    },
+    /// So many replicas are in this rack that its failure stops writes with `acks=all`.
+    UnevenRacks {
+        rack: Rack,
+        topics: TopicCounts,
+    },
+    StalledReassignment {
+        #[serde(with = "Millis", rename = "stalled_for_ms")]
+        stalled_for: Duration,
+        topics: TopicCounts,
+    },
+    /// These topics limit their replication, but no reassignment is in progress.
+    ThrottleLeftBehind {
+        topics: BTreeSet<String>,
+    },
+    FewReplicas {
+        replicas_min: u32,
+        topics: TopicCounts,
+    },
+    UnevenLeaders {
+        broker: BrokerId,
+        leaders: u32,
+        average: u32,
+        remedy: LeaderRemedy,
+    },
+}
+
+/// Kafka cannot create `__consumer_offsets`, because the topic needs more replicas than there are
+/// brokers. So no consumer group can start.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+pub struct NoOffsetsTopic {
+    pub replicas: usize,
+    pub brokers: usize,
+}
+
+impl NoOffsetsTopic {
+    /// The setting of the brokers with the number of replicas.
+    pub const SETTING: &str = "offsets.topic.replication.factor";
+
+    /// Returns the problem if a cluster with these topics, this value of the setting and this many
+    /// brokers has it.
+    pub fn find<'a>(
+        mut topics: impl Iterator<Item = &'a str>,
+        setting: &str,
+        brokers: usize,
+    ) -> Option<Self> {
+        let replicas = setting.parse().ok()?;
+        (brokers < replicas && !topics.any(|name| name == OFFSETS_TOPIC))
+            .then_some(Self { replicas, brokers })
+    }
+}
+
+/// How the leaders can be spread evenly.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum LeaderRemedy {
+    ElectPreferredLeaders,
+    /// The preferred leaders are spread unevenly, too.
+    ReassignReplicas,
+}
+
+/// What happens if these brokers and racks fail together now.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct FailureForecast {
+    pub failed: BTreeSet<FailureTarget>,
+    /// These partitions have no leader that clients can reach, until a failed broker works again.
+    pub offline: TopicCounts,
+    /// These partitions refuse writes with `acks=all`.
+    pub under_min_isr: TopicCounts,
+    /// These partitions refuse writes with `acks=all` after one more failure.
+    pub at_min_isr: TopicCounts,
+    /// These partitions refuse writes because of the brokers, and accept them again when others
+    /// lead.
+    pub relieved: TopicCounts,
+}
+
+impl Risk {
+    /// Returns whether a person has to look at it soon. The others are about settings, and
+    /// `tanist advise` has a change for them.
+    pub fn is_urgent(&self) -> bool {
+        match self {
+            Self::NoOffsetsTopic(_)
+            | Self::ControllerMajority { .. }
+            | Self::LogDirOffline { .. }
+            | Self::CertificateExpires { .. }
+            | Self::AtMinIsr { .. }
+            | Self::VolumeFull { .. }
+            | Self::VolumeFills { .. }
+            | Self::StateNotCompacted { .. }
+            | Self::StalledReassignment { .. }
+            | Self::ThrottleLeftBehind { .. } => true,
+            Self::InternalTopicOneReplica { .. }
+            | Self::OneReplica { .. }
+            | Self::NoSpareReplica { .. }
+            | Self::OneRack { .. }
+            | Self::UnevenRacks { .. }
+            | Self::FewReplicas { .. }
+            | Self::UnevenLeaders { .. } => false,
+        }
+    }
+}
+
+impl FailureForecast {
+    /// Returns `true` if clients notice the failure.
+    pub fn stops_writes(&self) -> bool {
+        !self.offline.is_empty() || !self.under_min_isr.is_empty()
+    }
+}
+
+/// A probe that gives no results, with the reason.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+pub struct UnavailableProbe {
+    pub error: ProbeError,
+    pub probe: ProbeKind,
+    /// `None` if the probe is about the whole cluster.
+    pub broker: Option<BrokerId>,
+}

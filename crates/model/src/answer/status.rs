@@ -1,0 +1,438 @@
+//! The data that `tanist status` and `tanist plan` show. No decision depends on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::change::ChangeSummary;
+use super::impact::{BrokerTrouble, Impact, PartitionsAtRisk};
+use super::risk::UnavailableProbe;
+use crate::basics::ids::{
+    BrokerId, ClusterId, ControllerId, Digest, IncidentId, NodeId, Person, Rack, RecordIndex, Term,
+    TopicId,
+};
+use crate::basics::time::{LogTime, Millis, OptionalMillis};
+use crate::change::demotion::Demotions;
+use crate::change::restart::Restart;
+use crate::failover::decision::Inaction;
+use crate::failover::fast_failover::{FastFailover, KafkaRelease, OpenRequest};
+use crate::failover::finding_kind::FindingKind;
+use crate::failover::maintenance::Maintenances;
+use crate::failover::observation::{MetadataLagState, Reachability};
+use crate::failover::outcome::OutcomeStatus;
+use crate::failover::plan::{Origin, Plan, PlanDigest};
+use crate::failover::review::Review;
+use crate::failover::ruling::GuardRuling;
+use crate::failover::snapshot::MissingData;
+use crate::kafka::topology::BrokerState;
+use crate::operator::notification::Notification;
+use crate::settings::changeable::ChangedSettings;
+use crate::settings::mode::Mode;
+
+/// The status of the cluster and of Tanist, as one node sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StatusView {
+    pub node: NodeId,
+    /// When the node answered, in milliseconds since 1970 UTC.
+    pub now_wall_ms: u64,
+    /// What clients feel now, the worst first.
+    pub impacts: Vec<Impact>,
+    pub at_risk: PartitionsAtRisk,
+    /// For how long clients have not noticed the last failure any more. `None` if this is no news.
+    #[serde(
+        default,
+        with = "OptionalMillis",
+        rename = "works_again_for_ms",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub works_again_for: Option<Duration>,
+    /// `None` before the first record.
+    pub cluster: Option<ClusterId>,
+    pub leader: Option<NodeId>,
+    pub term: Term,
+    pub quorum: Quorum,
+    /// The mode in the leader's settings.
+    pub mode: Mode,
+    pub fast_failover: FastFailover,
+    /// The Kafka releases of the brokers that have answered this node.
+    pub releases: BTreeSet<KafkaRelease>,
+    /// The settings of Tanist that people have changed while it was running.
+    pub settings: ChangedSettings,
+    pub paused: Option<PauseView>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover_obstacle: Option<FailoverObstacle>,
+    /// The brokers in maintenance.
+    pub maintenance: Maintenances,
+    /// The demoted brokers.
+    #[serde(default)]
+    pub demotions: Demotions,
+    /// The newest rolling restart, also if it has ended.
+    #[serde(default)]
+    pub restart: Option<Restart>,
+    pub policy: Digest,
+    pub nodes: Vec<NodeView>,
+    pub controller: Option<ControllerId>,
+    pub brokers: Vec<BrokerView>,
+    pub incidents: Vec<IncidentView>,
+    pub plans: Vec<PlanSummary>,
+    /// Changes that wait for approval, run or are paused.
+    pub changes: Vec<ChangeSummary>,
+    /// The active alerts.
+    pub alerts: Vec<Notification>,
+    pub audit: AuditHead,
+    /// What the newest snapshot lacks. On a follower: what its own view lacks.
+    pub missing: BTreeSet<MissingData>,
+    /// Probes that have no result on this node.
+    pub unavailable_probes: BTreeSet<UnavailableProbe>,
+    /// Problems of this node and how to fix them, as complete sentences.
+    pub problems: Vec<String>,
+}
+
+/// Why Tanist could not replace a broker that failed now, although the trio has a leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FailoverObstacle {
+    /// So many nodes are in poor health that no majority can vote.
+    NodesAbstain,
+    /// No node reaches Kafka's active controller.
+    ControllerUnreachable,
+    /// Without the fastest broker, a plan would expire before it is sent.
+    BrokersTooSlow,
+}
+
+/// Whether the nodes can commit records.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Quorum {
+    /// At least two of the three nodes reach each other, as far as this node can tell.
+    Present,
+    /// This node has no leader, so it does not act.
+    Lost,
+}
+
+/// The person or the file that has paused Tanist.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PauseView {
+    /// An operator paused all nodes.
+    ByPerson {
+        by: Person,
+        reason: String,
+        /// In milliseconds since 1970 UTC.
+        since_wall_ms: u64,
+    },
+    ByFile {
+        node: NodeId,
+    },
+    /// The node cannot check whether its pause file exists. This also pauses automation.
+    FileUnreadable {
+        node: NodeId,
+    },
+    /// One node has begun or recovered the trio, and no other node has joined it yet.
+    UntilSecondNode,
+}
+
+/// What the answering node knows about one Tanist node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NodeView {
+    pub id: NodeId,
+    /// Time since its last message. `None` if there was none, 0 for the answering node.
+    #[serde(with = "OptionalMillis", rename = "heard_ago_ms")]
+    pub heard_ago: Option<Duration>,
+    /// From 0 (good) to 8.
+    pub local_health: Option<u8>,
+    pub reaches_controller: Option<bool>,
+    /// The digest of the policy in its own settings.
+    pub policy: Option<Digest>,
+}
+
+impl NodeView {
+    /// Returns whether the node that answers has heard from this one lately. Nodes send messages
+    /// many times a second.
+    pub fn is_heard(&self) -> bool {
+        self.heard_ago
+            .is_some_and(|ago| ago < Duration::from_secs(2))
+    }
+}
+
+/// One broker in the status: what Kafka says about it, and what the nodes see.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BrokerView {
+    pub id: BrokerId,
+    pub rack: Option<Rack>,
+    pub state: BrokerState,
+    pub partitions_led: u32,
+    pub replicas: u32,
+    /// Why it does not serve clients, according to the nodes. Kafka may not have noticed it yet.
+    pub trouble: Option<BrokerTrouble>,
+    /// What each node sees. Nodes without a report are missing.
+    pub observations: BTreeMap<NodeId, ObservationView>,
+    /// `None` if the broker's log directories were not read.
+    pub failed_log_dirs: Option<u32>,
+    /// `None` if the answering node has never observed the broker.
+    pub detection: Option<DetectionView>,
+}
+
+/// How long one node tolerates the silence of a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DetectionView {
+    /// The usual time between two answers (moving average).
+    #[serde(with = "Millis", rename = "response_gap_ms")]
+    pub response_gap: Duration,
+    /// The longest pause of the last day after which the broker answered again. Zero if there was
+    /// none.
+    #[serde(with = "Millis", rename = "longest_pause_ms")]
+    pub longest_pause: Duration,
+    /// Silence after which the broker counts as unreachable.
+    #[serde(with = "Millis", rename = "timeout_ms")]
+    pub timeout: Duration,
+}
+
+/// What one node sees of one broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ObservationView {
+    pub reachability: Reachability,
+    #[serde(with = "Millis", rename = "unchanged_for_ms")]
+    pub unchanged_for: Duration,
+    pub metadata_lag: MetadataLagState,
+}
+
+/// An open incident, as `tanist status` shows it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct IncidentView {
+    pub id: IncidentId,
+    pub kind: FindingKind,
+    pub broker: BrokerId,
+    #[serde(with = "Millis", rename = "open_for_ms")]
+    pub open_for: Duration,
+    /// The newest decision or action. `None` before the first decision.
+    pub state: Option<IncidentState>,
+    /// Whether a plan has given the broker's leadership to other brokers.
+    pub failed_over: bool,
+    /// When the broker leads its partitions again; none while it is unreachable or if it has none
+    /// to get back.
+    pub failback: Option<FailbackView>,
+    /// How many partitions have lost their replica on the broker.
+    pub lost_replicas: usize,
+    /// Failovers that can still change Kafka. Failbacks and changes of their partitions wait for
+    /// them.
+    pub open_requests: Vec<OpenRequest>,
+}
+
+/// When leadership returns to a broker that is reachable again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FailbackView {
+    /// How long the broker must be reachable first.
+    #[serde(with = "Millis", rename = "stable_time_ms")]
+    pub stable_time: Duration,
+    /// How much of this time is left.
+    #[serde(with = "Millis", rename = "remaining_ms")]
+    pub remaining: Duration,
+    /// Why it takes longer than it first seemed.
+    pub delay: Option<FailbackDelay>,
+}
+
+/// Why a broker that works again does not get its leadership back yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FailbackDelay {
+    /// Some of the partitions have no leader, so the broker cannot get in sync.
+    NoLeader,
+    /// The broker must first get back the replicas that it has lost.
+    LostReplicas,
+    /// The time began again, because the broker paused for seconds.
+    AnsweredLate,
+    /// The broker has paused several times in the last minutes. The time does not count until that
+    /// is over.
+    KeepsPausing,
+    /// The broker is suspected. It first gets one partition as a trial.
+    NeedsTrial,
+    /// The broker is suspected, and only a person can end that.
+    NeedsPerson,
+}
+
+/// The newest decision or action in an incident.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum IncidentState {
+    InFlight(PlanDigest),
+    NoAction(Inaction),
+    PendingApproval(PlanDigest),
+    Executed {
+        plan: PlanDigest,
+        status: OutcomeStatus,
+    },
+    /// The mode is `observe`. This plan would have been sent.
+    WouldAct(PlanDigest),
+}
+
+/// A plan's identity and state, without its steps.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlanSummary {
+    pub digest: PlanDigest,
+    pub incident: IncidentId,
+    pub state: PlanState,
+}
+
+/// Whether a plan waits, runs or is over.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PlanState {
+    PendingApproval {
+        approvals_needed: u8,
+        approved_by: BTreeSet<Person>,
+        #[serde(with = "Millis", rename = "expires_in_ms")]
+        expires_in: Duration,
+    },
+    InFlight,
+    /// The mode is `observe`. The plan would have been sent.
+    WouldAct,
+    Held,
+    /// The plan was carried out, rejected or replaced, or it has expired.
+    Finished,
+}
+
+/// A plan with the guard's ruling and the review, as `tanist plan show` prints it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlanView {
+    pub digest: PlanDigest,
+    pub incident: IncidentId,
+    pub decision_record: RecordIndex,
+    pub state: PlanState,
+    pub plan: Plan,
+    pub ruling: Option<GuardRuling>,
+    /// What the language model said about it, or its doubt about an earlier plan of the incident.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub review: Option<Box<Review>>,
+    pub topics: BTreeMap<TopicId, String>,
+}
+
+/// The position, hash and time of the newest record of the audit log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditHead {
+    pub index: RecordIndex,
+    /// `None` before the first record.
+    pub hash: Option<Digest>,
+    pub at: LogTime,
+}
+
+/// One part in which a plan differs from the plan that replaces it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlanDifference {
+    /// `steps`, `preconditions`, `undo`, `class` or `origin`.
+    pub part: String,
+    pub old: String,
+    pub new: String,
+}
+
+impl StatusView {
+    /// Returns whether this node runs alone, and so can only observe.
+    pub fn is_single_node(&self) -> bool {
+        self.nodes.len() == 1
+    }
+
+    /// Returns the brokers that more nodes fail to reach than get an answer from.
+    pub fn silent_brokers(&self) -> BTreeSet<BrokerId> {
+        self.brokers
+            .iter()
+            .filter(|broker| broker.is_unreachable())
+            .map(|broker| broker.id)
+            .collect()
+    }
+
+    /// Lets this much time pass for the open incidents.
+    pub fn advance(&mut self, span: Duration) {
+        for incident in &mut self.incidents {
+            incident.open_for = incident.open_for.saturating_add(span);
+            if let Some(failback) = &mut incident.failback {
+                failback.remaining = failback.remaining.saturating_sub(span);
+            }
+        }
+    }
+}
+
+impl BrokerView {
+    /// Returns whether more nodes reach the broker than not.
+    pub fn is_reachable(&self) -> bool {
+        let reached =
+            self.observed_by(|seen| matches!(seen, Reachability::Reachable | Reachability::Late));
+        self.observed_by(Reachability::is_unreachable) < reached
+    }
+
+    /// Returns whether more nodes fail to reach the broker than get an answer.
+    pub fn is_unreachable(&self) -> bool {
+        let answers = |seen| {
+            matches!(
+                seen,
+                Reachability::Reachable | Reachability::Late | Reachability::Recovering
+            )
+        };
+        self.observed_by(answers) < self.observed_by(Reachability::is_unreachable)
+    }
+
+    /// Returns whether more nodes get answers from the broker than not. It may have answered again
+    /// only just now.
+    pub fn answers(&self) -> bool {
+        let answers = |seen| {
+            matches!(
+                seen,
+                Reachability::Reachable | Reachability::Late | Reachability::Recovering
+            )
+        };
+        self.observed_by(Reachability::is_unreachable) < self.observed_by(answers)
+    }
+
+    /// Returns whether the broker answers, although Kafka has fenced or unregistered it.
+    pub fn is_fenced_but_running(&self) -> bool {
+        !matches!(self.state, BrokerState::Active | BrokerState::ShuttingDown) && self.answers()
+    }
+
+    /// Returns whether more nodes see the broker lag in the metadata log than not.
+    pub fn is_lagging(&self) -> bool {
+        let lagging = self
+            .observations
+            .values()
+            .filter(|seen| seen.metadata_lag.is_lagging())
+            .count();
+        self.observations.len() < 2 * lagging
+    }
+
+    /// Returns how long a node has not reached the broker. If several nodes cannot, the longest
+    /// time counts.
+    pub fn unreachable_for(&self) -> Duration {
+        let silent = self
+            .observations
+            .values()
+            .filter(|seen| seen.reachability.is_unreachable());
+        silent
+            .map(|seen| seen.unchanged_for)
+            .max()
+            .unwrap_or_default()
+    }
+
+    fn observed_by(&self, wanted: impl Fn(Reachability) -> bool) -> usize {
+        self.observations
+            .values()
+            .filter(|seen| wanted(seen.reachability))
+            .count()
+    }
+}
+
+impl PlanView {
+    /// Returns the broker that the plan is about, if there is exactly one.
+    pub fn broker(&self) -> Option<BrokerId> {
+        match &self.plan.origin {
+            Origin::Finding { broker, .. }
+            | Origin::Failback { broker, .. }
+            | Origin::Isolation { broker, .. } => Some(*broker),
+            Origin::Undo { .. }
+            | Origin::FailedTrial { .. }
+            | Origin::UnwantedRemoval { .. }
+            | Origin::Change { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! How groups, topics and brokers have developed in the last hour, for the charts of the web page.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The time that one point stands for, in milliseconds. Tanist reads the sizes of the logs this
+/// often.
+pub const STEP_MS: u64 = 30_000;
+
+/// How many points a trend has at most.
+pub const POINTS: usize = 120;
+
+/// How far back trends go. Longer history is the job of Prometheus.
+pub const KEPT_FOR: Duration = Duration::from_millis(STEP_MS * POINTS as u64);
+
+/// The series that answer one query. All of them end at the same time.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct TrendsView {
+    /// When the 30 s of the newest points began, in milliseconds since 1970 UTC.
+    pub newest_wall_ms: u64,
+    pub trends: Vec<Trend>,
+}
+
+/// The values of one measure during the last hour.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Trend {
+    /// The name of the broker, topic or group.
+    pub of: String,
+    pub measure: Measure,
+    /// One for each 30 s, the newest first. `None` where the value is not known. The list ends with
+    /// the oldest known value.
+    pub points: Vec<Option<u32>>,
+}
+
+/// What a trend shows, and in which unit. A point has the highest value of its 30 s, except for
+/// leaders, where it has the last.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Measure {
+    LagSeconds,
+    UnreadRecords,
+    /// What producers send to a topic.
+    BytesPerSecond,
+    /// How long a broker needs for pings, as the mean of 15 s.
+    AnswerMicroseconds,
+    Leaders,
+    /// The lag of the replica that is farthest behind.
+    ReplicaLagSeconds,
+}
+
+impl Trend {
+    /// Returns the newest value. The 30 s of the first point may only just have begun.
+    pub fn now(&self) -> Option<u32> {
+        self.points.iter().take(2).find_map(|point| *point)
+    }
+
+    /// Returns the largest point, or `None` if no point is known.
+    pub fn highest(&self) -> Option<u32> {
+        self.points.iter().flatten().copied().max()
+    }
+}

@@ -1,0 +1,316 @@
+//! A recorded change: who requested it, who approved it, and how far it is.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::basics::ids::{Actor, BrokerId, ChangeId, Person, RequestId};
+use crate::basics::input::Reason;
+use crate::basics::time::LogTime;
+use crate::change::effect::{ChangeEffect, Measurement};
+use crate::change::plan::{ChangePlan, ChangeStep, SettingChange};
+use crate::change::refusal::ChangeRefusal;
+use crate::failover::copying::{BlockingFollowers, CopyObstacle};
+use crate::failover::decision::Inaction;
+use crate::failover::outcome::StepRefusal;
+use crate::failover::review::{HoldReason, Review};
+
+/// A change as every Tanist node knows it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Change {
+    /// Shared, because the plan for a large cluster has megabytes.
+    pub plan: Arc<ChangePlan>,
+    pub by: Actor,
+    /// Why the person wants it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<Reason>,
+    /// Only for display.
+    pub requested_wall_ms: u64,
+    pub status: ChangeStatus,
+    /// Who has approved it, and how many different people have to.
+    pub approvals: BTreeSet<Person>,
+    pub approvals_needed: u8,
+    /// When it last got all its approvals.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approved_at: Option<LogTime>,
+    /// When the review was recorded that its approvers see.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reviewed_at: Option<LogTime>,
+    /// The texts of the house rules against which people have approved it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub waived_rules: BTreeSet<String>,
+    /// The causes despite which a person lets it move leaders, although followers cannot copy.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub accepted_obstacles: BTreeSet<CopyObstacle>,
+    /// How many steps Kafka has accepted.
+    pub steps_done: u16,
+    /// Whether something remains to be removed at the end, such as a throttle.
+    pub needs_cleanup: bool,
+    /// The brokers that were down when the throttle was removed. Kafka lets only a broker itself
+    /// change its settings, so they keep their rates until they return. Without throttled replicas,
+    /// a rate limits nothing.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub rates_left_on: BTreeSet<BrokerId>,
+    /// Why the next step is held back, if that is the last decision.
+    pub held: Option<Inaction>,
+    /// How many attempts have failed since the last success.
+    pub failed_attempts: u16,
+    /// When the first step was planned, and the cluster at that time.
+    pub began: Option<(LogTime, Measurement)>,
+    /// When the change was done, or ended otherwise.
+    pub ended_at: Option<LogTime>,
+    /// Measured some minutes later.
+    pub effect: Option<ChangeEffect>,
+    pub measured_at: Option<LogTime>,
+    /// The limit for copies, if Tanist has lowered it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub throttle_bytes_per_s: Option<u64>,
+    /// The throttles of somebody else that this change has replaced, as changes that restore them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub foreign_throttles: Vec<SettingChange>,
+    /// When Tanist last removed its own throttle.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unthrottled_at: Option<LogTime>,
+    /// The change whose plan was out of date. This one replaces it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<ChangeId>,
+    /// Whether an AI assistant has suggested it in the name of this person.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_assistant: bool,
+    /// What the language model says about its first step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub review: Option<Box<Review>>,
+}
+
+/// Whether a change waits, runs or has ended, and how it ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeStatus {
+    AwaitingApproval {
+        expires_at: LogTime,
+        /// Only if the change would have started by itself.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        doubt: Option<HoldReason>,
+    },
+    Running,
+    /// Copying has stopped. It begins again when somebody resumes the change.
+    Paused {
+        by: Person,
+        reason: String,
+    },
+    Done,
+    Rejected {
+        by: Person,
+        reason: String,
+    },
+    /// Too few people approved it in time.
+    Expired,
+    /// The cluster has changed since the plan was made, so that it cannot start any more.
+    OutOfDate {
+        why: ChangeRefusal,
+    },
+    /// Kafka refused a step several times.
+    Failed {
+        step: u16,
+        refusal: Option<StepRefusal>,
+        /// Kafka's own words.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        kafka_message: Option<String>,
+    },
+}
+
+impl ChangeStatus {
+    /// Returns whether a recovery has stopped because another replica than the best copy leads.
+    pub fn has_elected_other_replica(&self) -> bool {
+        matches!(
+            self,
+            Self::OutOfDate {
+                why: ChangeRefusal::OtherReplicaElected { .. }
+            }
+        )
+    }
+
+    /// Returns whether a change with this status has ended. A paused one has not.
+    pub fn is_final(&self) -> bool {
+        match self {
+            Self::AwaitingApproval { .. } | Self::Running | Self::Paused { .. } => false,
+            Self::Done
+            | Self::Rejected { .. }
+            | Self::Expired
+            | Self::OutOfDate { .. }
+            | Self::Failed { .. } => true,
+        }
+    }
+}
+
+/// What a record says about a change. The record belongs to the change by its incident ID.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeRecord {
+    Requested {
+        plan: Arc<ChangePlan>,
+        approvals_needed: u8,
+        expires_at: LogTime,
+        by: Actor,
+        request: RequestId,
+        /// See [`Change::replaces`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        replaces: Option<ChangeId>,
+        /// See [`Change::by_assistant`].
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        by_assistant: bool,
+        /// See [`Change::reason`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<Reason>,
+    },
+    Approved {
+        by: Person,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<Reason>,
+        request: RequestId,
+        /// Whether the language model had said that the change breaks a house rule.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        against_rule: bool,
+        /// The objection of the guard that this approval overrides.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        despite: Option<BlockingFollowers>,
+    },
+    /// `by` and `request` are missing if Tanist changed the status itself.
+    StatusChanged {
+        status: ChangeStatus,
+        by: Option<Person>,
+        request: Option<RequestId>,
+    },
+    /// The first step follows.
+    Began {
+        cluster: Measurement,
+        /// See [`Change::foreign_throttles`].
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        throttles: Vec<SettingChange>,
+    },
+    /// What the change has done.
+    Measured { effect: Box<ChangeEffect> },
+}
+
+impl Change {
+    /// Returns a new change. It runs at once if it needs no approval.
+    pub fn new(
+        plan: Arc<ChangePlan>,
+        by: Actor,
+        requested_wall_ms: u64,
+        approvals_needed: u8,
+        expires_at: LogTime,
+    ) -> Self {
+        let mut change = Self {
+            plan,
+            by,
+            reason: None,
+            requested_wall_ms,
+            status: ChangeStatus::AwaitingApproval {
+                expires_at,
+                doubt: None,
+            },
+            approvals: BTreeSet::new(),
+            approvals_needed,
+            approved_at: None,
+            reviewed_at: None,
+            waived_rules: BTreeSet::new(),
+            accepted_obstacles: BTreeSet::new(),
+            steps_done: 0,
+            needs_cleanup: false,
+            rates_left_on: BTreeSet::new(),
+            held: None,
+            failed_attempts: 0,
+            began: None,
+            ended_at: None,
+            effect: None,
+            measured_at: None,
+            throttle_bytes_per_s: None,
+            foreign_throttles: Vec::new(),
+            unthrottled_at: None,
+            replaces: None,
+            by_assistant: false,
+            review: None,
+        };
+
+        if approvals_needed == 0 {
+            change.start();
+        }
+
+        change
+    }
+
+    /// Returns the brokers because of which the running change may move no leader.
+    pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
+        if self.status != ChangeStatus::Running {
+            return None;
+        }
+        self.held.as_ref()?.blocking_followers()
+    }
+
+    /// Starts the change. It is done at once if Kafka has nothing to do.
+    pub fn start(&mut self) {
+        self.status = ChangeStatus::Running;
+        if self
+            .plan
+            .steps
+            .iter()
+            .all(|step| matches!(step, ChangeStep::ChangeTanist { .. }))
+        {
+            self.status = ChangeStatus::Done;
+            self.steps_done = 1;
+        }
+    }
+
+    /// Returns the last step of the plan: it removes the throttle, and restores the one from
+    /// before.
+    pub fn cleanup(&self) -> Option<ChangeStep> {
+        let mut step = self.plan.finally.clone()?;
+        if let ChangeStep::ChangeSettings { settings } = &mut step {
+            let key = |change: &SettingChange| (change.owner, change.name.clone());
+            let before: BTreeMap<_, _> = self
+                .foreign_throttles
+                .iter()
+                .map(|setting| (key(setting), &setting.to))
+                .collect();
+            for setting in settings {
+                if let Some(value) = before.get(&key(setting)) {
+                    setting.to.clone_from(value);
+                }
+            }
+        }
+
+        Some(step)
+    }
+
+    /// Estimates how long Kafka still copies data, if `left` of `all` partitions are not copied
+    /// yet.
+    pub fn seconds_left(&self, left: u32, all: u32) -> Option<u64> {
+        let preview = &self.plan.preview;
+        let seconds = preview.seconds?;
+        let planned = preview.throttle_bytes_per_s?;
+        let seconds = seconds
+            .checked_mul(u64::from(left))?
+            .checked_div(u64::from(all))?;
+        // Tanist may have lowered the limit.
+        let slower = planned.checked_div(self.throttle_bytes_per_s.unwrap_or(planned))?;
+        seconds.checked_mul(slower).filter(|seconds| *seconds > 0)
+    }
+
+    /// Returns whether Kafka has accepted a step, or may have.
+    pub fn has_begun(&self) -> bool {
+        self.steps_done > 0 || self.needs_cleanup
+    }
+
+    /// Returns whether Tanist still has to do something for the change without being asked.
+    pub fn is_active(&self) -> bool {
+        self.status == ChangeStatus::Running || self.needs_cleanup
+    }
+
+    /// Returns whether the status is final.
+    pub fn has_ended(&self) -> bool {
+        self.status.is_final()
+    }
+}

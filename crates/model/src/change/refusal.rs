@@ -1,0 +1,213 @@
+//! Why a requested change has no plan, or cannot go on.
+
+use std::collections::BTreeSet;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::plan::ChangedSince;
+use super::recovery::Unrecovered;
+use super::request::{ChangeRequest, TopicOwner};
+use crate::basics::ids::{BrokerId, ChangeId};
+use crate::basics::input::TopicName;
+use crate::kafka::topology::NamedPartitions;
+
+/// Brokers that run, but get no replicas.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ExcludedBrokers {
+    /// Until somebody returns them.
+    pub drained: BTreeSet<BrokerId>,
+    pub maintenance: BTreeSet<BrokerId>,
+}
+
+/// Why a request leads to no plan. `nearest` is the nearest request that would be allowed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeRefusal {
+    UnknownTopic {
+        topic: TopicName,
+        /// The most similar one comes first.
+        similar: Vec<String>,
+    },
+    UnknownPartition {
+        topic: TopicName,
+        number: i32,
+    },
+    UnknownBroker {
+        broker: BrokerId,
+        known: Vec<BrokerId>,
+    },
+    UnknownSetting {
+        name: String,
+        /// The most similar one comes first.
+        similar: Vec<String>,
+    },
+    InvalidValue {
+        name: String,
+        value: String,
+        allowed: String,
+    },
+    /// The setting must be the same on all brokers.
+    OnlyForAllBrokers {
+        name: String,
+        nearest: Box<ChangeRequest>,
+    },
+    UnknownChange {
+        change: ChangeId,
+    },
+    TopicExists {
+        topic: TopicName,
+    },
+    /// Kafka's metrics write `.` as `_`, so Kafka refuses two names that differ only in these.
+    TopicNameCollides {
+        topic: TopicName,
+        existing: String,
+    },
+    /// Everything is already as requested.
+    NothingToChange,
+    /// Kafka cannot remove partitions.
+    FewerPartitions {
+        current: u32,
+    },
+    /// One change moves at most `limit` partitions.
+    PlanTooLarge {
+        partitions: u32,
+        limit: u32,
+    },
+    /// A request can create only this many partitions at once.
+    TooManyPartitions {
+        limit: u32,
+        nearest: Box<ChangeRequest>,
+    },
+    /// Kafka finds the offsets of a consumer group by the number of partitions. With another
+    /// number, they are lost.
+    FixedPartitions {
+        topic: TopicName,
+    },
+    /// There are too few brokers that can take a replica of this topic.
+    TooFewBrokers {
+        topic: String,
+        needed: u16,
+        available: u16,
+        excluded: ExcludedBrokers,
+        nearest: Option<Box<ChangeRequest>>,
+    },
+    /// The replication factor would be below `min.insync.replicas`, or 0.
+    FactorTooLow {
+        lowest: u16,
+        nearest: Option<Box<ChangeRequest>>,
+    },
+    /// The broker's disk would be fuller than 85 %.
+    DiskWouldFill {
+        broker: BrokerId,
+        percent: u16,
+    },
+    /// No broker has enough space for these partitions without filling its disk above 85 %.
+    TooLittleDisk {
+        partitions: NamedPartitions,
+        excluded: ExcludedBrokers,
+    },
+    /// Partitions would have replicas in fewer racks than now.
+    FewerRacks {
+        partitions: NamedPartitions,
+        excluded: ExcludedBrokers,
+    },
+    /// A replica list that somebody has chosen names a broker twice, or no broker.
+    InvalidReplicas {
+        topic: TopicName,
+        number: i32,
+    },
+    /// The topic belongs to Kafka itself. The request must say that this is intended.
+    InternalTopic {
+        topic: TopicName,
+        nearest: Box<ChangeRequest>,
+    },
+    /// Another tool owns the topic and would undo the change. `patch` is what to apply there.
+    OwnedByTool {
+        topic: TopicName,
+        tool: TopicOwner,
+        patch: String,
+    },
+    /// The broker was not drained by Tanist, so it is unknown which replicas to move back.
+    NotDrained {
+        broker: BrokerId,
+    },
+    NotDemoted {
+        broker: BrokerId,
+    },
+    /// A broker in maintenance gets no leadership.
+    InMaintenance {
+        broker: BrokerId,
+    },
+    /// The change added partitions, created a topic or recovered partitions, which Tanist does not
+    /// undo.
+    CannotUndo {
+        change: ChangeId,
+    },
+    /// Partitions have no leader or are being reassigned.
+    Unhealthy {
+        partitions: NamedPartitions,
+    },
+    /// The broker cannot be drained, because these partitions of it have no leader.
+    NoLeaderToCopyFrom {
+        broker: BrokerId,
+        partitions: NamedPartitions,
+        /// The brokers that are down and that Kafka waits for.
+        awaited: BTreeSet<BrokerId>,
+    },
+    /// Kafka could not end the move of these partitions until this broker returns, because it has a
+    /// replica of them. `nearest` replaces its replicas. It is `None` if that would wait in turn
+    /// for the broker that the request drains.
+    ReplicaDown {
+        broker: BrokerId,
+        partitions: NamedPartitions,
+        nearest: Option<Box<ChangeRequest>>,
+    },
+    /// All partitions that a recovery is about have a leader.
+    NothingToRecover,
+    /// None of the partitions without a leader can be recovered now.
+    CannotRecover(Unrecovered),
+    /// Since the recovery was planned, a broker has returned or failed, or Kafka has elected the
+    /// replica for which it had waited. Earlier steps may have recovered other partitions.
+    CopiesChanged,
+    /// These brokers lead instead of the best copies, so more records may be lost than planned.
+    OtherReplicaElected {
+        partitions: NamedPartitions,
+        leaders: BTreeSet<BrokerId>,
+    },
+    /// Only admins change Tanist. Others may request an undo, and approve what an assistant
+    /// suggests.
+    OnlyForAdmins,
+    /// Somebody has changed everything since that an undo would restore.
+    ChangedSince(ChangedSince),
+    /// The change to undo has not ended. Kafka would copy everything, and then copy it back.
+    NotEnded {
+        change: ChangeId,
+    },
+    /// A demotion of the broker has not ended. It could take effect after the promotion.
+    DemotionIsOpen {
+        change: ChangeId,
+    },
+    /// A single node can only observe.
+    SingleNode,
+    /// Tanist sends nothing in mode `observe`, so it could not end this change.
+    ChangeIsRunning {
+        change: ChangeId,
+    },
+    /// The partitions of the plan have changed while it was made.
+    ClusterChanged,
+    /// Tanist was recovered from a backup or from one node while the change waited for approval.
+    TrioRecovered,
+    /// All Tanist nodes were down while the change waited for approval.
+    AllNodesDown,
+    /// The broker has been down for too long to get replicas.
+    BrokerDown {
+        broker: BrokerId,
+    },
+    /// The plans of the changes that wait or run concern too many partitions already.
+    TooManyOpenChanges,
+    /// Assistants have suggested many changes within an hour.
+    TooManySuggestions,
+    /// Tanist does not know the cluster yet.
+    ClusterUnknown,
+}

@@ -1,0 +1,406 @@
+//! What Tanist remembers about each broker. All nodes derive it from the committed records.
+//!
+//! Some failures show only while a broker leads, so their failover removes all signs of them. An
+//! incident tells people the story of a failure, but decisions read this record. `ARCHITECTURE.md`
+//! shows the phases in a diagram.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::fast_failover::OpenRequest;
+use super::finding::Finding;
+use super::finding_kind::FindingKind;
+use super::plan::{PlanDigest, RecordsAtRisk};
+use super::review::HoldReason;
+use super::ruling::Objection;
+use crate::basics::ids::{BrokerId, IncidentId, PartitionId, Person};
+use crate::basics::json::is_default;
+use crate::basics::time::{LogTime, Millis};
+use crate::kafka::topology::PartitionSet;
+
+/// How many earlier outages of a broker are remembered.
+pub const EARLIER_OUTAGES_MAX: usize = 10;
+
+/// For how long they are remembered.
+pub const EARLIER_OUTAGES_KEPT_FOR: Duration = Duration::from_hours(24);
+
+/// How often Tanist repeats a failed trial by itself. Each one can stop a partition for seconds.
+const TRIAL_REPEATS_MAX: u8 = 3;
+
+/// The default describes a broker against which Tanist holds nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BrokerRecord {
+    /// A new failure replaces the whole value. All other fields survive it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub outage: Option<BrokerOutage>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub repair: Repair,
+    /// How often it has failed before the present outage, by kind. The count ends when the broker
+    /// has neither an outage nor an alert.
+    #[serde(skip_serializing_if = "is_default")]
+    pub earlier_failures: BTreeMap<FindingKind, u16>,
+    /// With the time of the last finding for each. Only a [`Proof`] ends them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub suspicions: BTreeMap<Suspicion, LogTime>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub cool_down: Option<CoolDown>,
+    /// `None` if `isolate.command` has not run since the broker was last healthy.
+    #[serde(skip_serializing_if = "is_default")]
+    pub isolation: Option<Isolation>,
+    /// Its fast failovers that can still change Kafka. The outage lasts until they have ended.
+    #[serde(skip_serializing_if = "is_default")]
+    pub open_requests: Vec<OpenRequest>,
+    /// When a person last said that the broker works although it gets no records. Writes that
+    /// stopped earlier are no failure.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stopped_writes_accepted_at: Option<LogTime>,
+    /// When its earlier outages began, oldest first: at most [`EARLIER_OUTAGES_MAX`], for
+    /// [`EARLIER_OUTAGES_KEPT_FOR`]. Only the language model is told of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_outages: Vec<LogTime>,
+}
+
+/// The newest failure of a broker, until the broker is healthy and leads its partitions again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BrokerOutage {
+    pub incident: IncidentId,
+    pub cause: FindingKind,
+    /// Why the broker was down, while `cause` says that it is starting.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restarts_after: Option<FindingKind>,
+    pub failed_at: LogTime,
+    /// For how long the failure had lasted when Tanist found its cause.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(with = "Millis", rename = "found_after_ms")]
+    pub found_after: Duration,
+    pub phase: Phase,
+    /// How many plans it has had. Plans that changed nothing do not count, nor do failbacks that
+    /// restored something.
+    pub attempts: u16,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failed_trials: u8,
+    /// The partitions from whose ISR Tanist has taken the broker.
+    pub removed_from_isr: PartitionSet,
+    /// Whether Kafka has neither answered nor carried out a fast failover.
+    pub has_unanswered_failover: bool,
+    /// The partition of the trial that people were last asked to approve. Later plans keep it,
+    /// because an answer counts only for the same plan.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proposed_trial: Option<PartitionId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reviews: OutageReviews,
+    /// The guard's objections in the last decision, if all of them are open requests.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub held_by_requests: Vec<Objection>,
+}
+
+/// What has happened since a broker's first failure. It survives new failures, and ends with the
+/// last outage.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Repair {
+    pub began_at: LogTime,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restored: Restored,
+    /// Plans that an operator rejected. They do not ask for approval again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rejected_plans: BTreeSet<PlanDigest>,
+    /// Whether a fast failover has removed replicas although Kafka answered it in time. This
+    /// cluster then treats the request in another way than the tested ones.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub removed_replicas_at_once: bool,
+}
+
+/// Whether and how the changes of a failover were undone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Restored {
+    /// They were not, or there were none.
+    #[default]
+    No,
+    ByFailback,
+    /// By an operator's `undo`.
+    ByOperator,
+}
+
+/// What follows from the language model's reviews of the plans for one outage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct OutageReviews {
+    /// When the failover began to wait for its review. A new Raft leader does not wait anew.
+    pub awaited_since: Option<LogTime>,
+    /// Why the model doubts one of the plans. A person then decides about the failback.
+    pub doubt: Option<HoldReason>,
+    /// Whether a house rule holds the failover back. It does not hold the failback, which takes
+    /// back what the failover has done.
+    pub rule_holds_failover: bool,
+}
+
+/// How far Tanist is with a failed broker, from the confirmed failure to the failback.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Phase {
+    /// A majority has seen the failure, and no plan has run.
+    Confirmed,
+    /// A failover has begun or ended.
+    Evacuated,
+    /// `isolate.command` has been started.
+    Isolated,
+    /// The broker shows no failure any more, and waits for its failback.
+    Recovering,
+    /// The broker leads one partition, to show that it can.
+    OnTrial(Trial),
+    /// Tanist takes that partition back. See [`BrokerRecord::next_trial_at`] for what follows.
+    TrialFailed(Trial),
+}
+
+/// A recovered broker leads one partition, before it gets the others back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Trial {
+    pub partition: PartitionId,
+    pub began_at: LogTime,
+    /// The replicas before the trial, beginning with the leader of that time.
+    pub replicas_before: Vec<BrokerId>,
+    /// Whether the trial fails unless followers copy a new record. Otherwise, it fails only if they
+    /// stay behind.
+    pub needs_copy: bool,
+    /// Tanist takes the partition back only once. If the broker leads it again, somebody wanted
+    /// that.
+    pub is_taken_back: bool,
+    /// What taking it back has deleted. `None` if that is nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<RecordsAtRisk>,
+}
+
+/// A failure that may last although nothing shows it.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Suspicion {
+    FollowersCutOff,
+    /// The same, while producers wrote with acks=1. A trial that fails would delete their records.
+    FollowersCutOffWithAcksOne,
+    ClientsCutOff,
+}
+
+/// Why a broker may lead again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Proof {
+    /// It leads a partition that gets records, and its followers copy them.
+    FollowersCopied,
+    /// Its trial had no records to copy. For a suspected broker, only a person starts such a trial.
+    NothingToCopy,
+    PersonAgrees(Person),
+}
+
+/// A change of a [`BrokerRecord`] that follows neither from a finding nor from a plan.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Transition {
+    Recovered,
+    /// The broker does not lead the partition of its trial, so the trial shows nothing.
+    TrialAbandoned,
+    TrialFailed,
+    /// The trial has failed early, because its log kept growing although no follower copied. That
+    /// is the sign of producers with acks=1.
+    TrialFailedWithAcksOne,
+    /// Ends its trial and all suspicions.
+    Cleared(Proof),
+}
+
+/// Whether a broker may get leadership, from the best to the worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Eligibility {
+    Yes,
+    /// It has lost its leadership recently. No requested change chooses it. A failover prefers
+    /// others, unless they lag or it has only paused once.
+    NotPreferred,
+    /// It is suspected. Tanist gives it one partition as a trial, and others only as a last resort.
+    AfterTrial,
+}
+
+/// The time after a failover in which other brokers are preferred as leaders.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CoolDown {
+    pub cause: FindingKind,
+    pub until: LogTime,
+}
+
+/// What has become of the attempt to isolate a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Isolation {
+    /// The command runs, or its result is not known.
+    Started,
+    Done,
+    Failed,
+}
+
+impl BrokerRecord {
+    /// Returns whether the broker's past lets it lead. Failovers, failbacks, changes and advice all
+    /// ask this.
+    pub fn may_lead(&self, now: LogTime) -> Eligibility {
+        let cools_down = self
+            .cool_down
+            .is_some_and(|cool_down| now < cool_down.until);
+
+        if !self.suspicions.is_empty() {
+            Eligibility::AfterTrial
+        } else if cools_down {
+            Eligibility::NotPreferred
+        } else {
+            Eligibility::Yes
+        }
+    }
+
+    /// Returns how often the broker has failed, by kind, including its present outage. A broker
+    /// that somebody has shut down no longer keeps failing.
+    pub fn failures(&self) -> BTreeMap<FindingKind, u16> {
+        let mut failures = self.earlier_failures.clone();
+        match self.outage.as_ref().map(BrokerOutage::counts_as) {
+            Some(FindingKind::BrokerShutDown) => failures.clear(),
+            Some(kind) => {
+                let count = failures.entry(kind).or_default();
+                *count = count.saturating_add(1);
+            }
+            None => {}
+        }
+        failures
+    }
+
+    /// Returns the phase of the broker's outage, or `None` if it has no outage.
+    pub fn phase(&self) -> Option<&Phase> {
+        self.outage.as_ref().map(|outage| &outage.phase)
+    }
+
+    /// Returns the trial if the outage is in the phase [`Phase::TrialFailed`].
+    pub fn failed_trial(&self) -> Option<&Trial> {
+        match self.phase()? {
+            Phase::TrialFailed(trial) => Some(trial),
+            _ => None,
+        }
+    }
+
+    /// Returns when Tanist repeats a failed trial: after two, four and eight times `failback_after`.
+    ///
+    /// Returns `None` if only a person may start the next one, because a trial may delete records of
+    /// producers with acks=1, or could prove nothing.
+    pub fn next_trial_at(&self, failback_after: Duration) -> Option<LogTime> {
+        let trial = self.failed_trial()?;
+        let failures = self.outage.as_ref()?.failed_trials;
+        let has_unknown_loss = trial
+            .loss
+            .as_ref()
+            .is_some_and(|loss| loss.records.is_none());
+        let needs_approval = self
+            .suspicions
+            .keys()
+            .any(|suspicion| *suspicion != Suspicion::FollowersCutOff);
+        if !trial.is_taken_back
+            || failures > TRIAL_REPEATS_MAX
+            || has_unknown_loss
+            || needs_approval
+        {
+            return None;
+        }
+
+        Some(
+            trial
+                .began_at
+                .plus(failback_after.saturating_mul(2_u32.pow(failures.into()))),
+        )
+    }
+}
+
+impl Eligibility {
+    /// Returns whether the broker needs at least a trial before it leads again.
+    pub fn is_suspected(self) -> bool {
+        self == Self::AfterTrial
+    }
+}
+
+impl BrokerOutage {
+    /// Returns an outage that has just been confirmed, with no attempt at a failover yet.
+    pub fn new(incident: IncidentId, cause: FindingKind, failed_at: LogTime) -> Self {
+        Self {
+            incident,
+            cause,
+            restarts_after: None,
+            failed_at,
+            found_after: Duration::ZERO,
+            phase: Phase::Confirmed,
+            attempts: 0,
+            failed_trials: 0,
+            removed_from_isr: PartitionSet::default(),
+            has_unanswered_failover: false,
+            proposed_trial: None,
+            reviews: OutageReviews::default(),
+            held_by_requests: Vec::new(),
+        }
+    }
+
+    /// Returns the kind as which the failure counts. A broker that starts again has still crashed.
+    pub fn counts_as(&self) -> FindingKind {
+        self.restarts_after.unwrap_or(self.cause)
+    }
+
+    /// Returns whether the outage is past [`Phase::Confirmed`].
+    pub fn has_had_plan(&self) -> bool {
+        self.phase != Phase::Confirmed
+    }
+}
+
+impl OutageReviews {
+    /// Returns why a failover that has waited for its review is left to a person.
+    pub fn failover_doubt(&self) -> Option<HoldReason> {
+        self.awaited_since?;
+        if self.rule_holds_failover {
+            Some(HoldReason::BreaksRule)
+        } else {
+            self.doubt
+        }
+    }
+}
+
+impl Suspicion {
+    /// Returns what remains of a finding when its signs are gone.
+    pub fn of(finding: &Finding) -> Option<Self> {
+        match finding.kind {
+            FindingKind::FollowersCutOff | FindingKind::WritesStuck
+                if finding.acks_one_records() > 0 =>
+            {
+                Some(Self::FollowersCutOffWithAcksOne)
+            }
+            FindingKind::FollowersCutOff | FindingKind::WritesStuck => Some(Self::FollowersCutOff),
+            FindingKind::ClientWritesStopped => Some(Self::ClientsCutOff),
+            // These also show while the broker only follows. It is repaired when it has been
+            // healthy for long enough.
+            FindingKind::BrokerRecovering
+            | FindingKind::BrokerShutDown
+            | FindingKind::LeaderUnreachable
+            | FindingKind::BrokerCrashed
+            | FindingKind::BrokerUnresponsive
+            | FindingKind::ClientListenerUnreachable
+            | FindingKind::DiskStalled
+            | FindingKind::SlowFollower
+            | FindingKind::MetadataLagging
+            | FindingKind::UnregisteredButRunning
+            | FindingKind::ConflictingViews
+            | FindingKind::Unknown => None,
+        }
+    }
+
+    /// Returns the failure that may last.
+    pub fn kind(self) -> FindingKind {
+        match self {
+            Self::FollowersCutOff | Self::FollowersCutOffWithAcksOne => {
+                FindingKind::FollowersCutOff
+            }
+            Self::ClientsCutOff => FindingKind::ClientWritesStopped,
+        }
+    }
+}

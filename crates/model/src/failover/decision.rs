@@ -1,0 +1,182 @@
+//! Decisions, with everything that is needed to compute them again.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::copying::BlockingFollowers;
+use super::fast_failover::LeftInIsr;
+use super::finding::Finding;
+use super::finding_kind::FindingKind;
+use super::plan::{Ineligible, Plan, PlanDigest};
+use super::review::ReviewOutcome;
+use super::ruling::{GuardRuling, Objection};
+use super::snapshot::Snapshot;
+use crate::basics::ids::BrokerId;
+use crate::basics::time::{LogTime, Millis};
+use crate::kafka::topology::PartitionSet;
+
+/// What Tanist has decided, with the evidence that is needed to compute it again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Decision {
+    /// `None` for a failback or an undo.
+    pub finding: Option<Finding>,
+    /// Contains only the partitions that the decision depends on.
+    pub snapshot: Box<Snapshot>,
+    pub plan: Option<Plan>,
+    pub plan_digest: Option<PlanDigest>,
+    pub ruling: Option<GuardRuling>,
+    /// The result of the review, also if none was requested. `None` until the review arrives.
+    pub review: Option<ReviewOutcome>,
+    pub verdict: DecidedAction,
+}
+
+impl Decision {
+    /// See [`GuardRuling::blocking_followers`].
+    pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
+        self.ruling.as_ref()?.blocking_followers()
+    }
+}
+
+/// Whether a plan runs, waits for approval or is only recorded, or why nothing happens.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum DecidedAction {
+    /// The plan runs after this record is committed.
+    Act {
+        /// How long after the commit the first step may be sent.
+        #[serde(with = "Millis", rename = "valid_for_ms")]
+        valid_for: Duration,
+        /// After a failover, other brokers are preferred as new leaders until then.
+        cool_down_until: LogTime,
+    },
+    /// The mode is `observe`. The plan would have been sent.
+    WouldAct,
+    AwaitApproval {
+        expires_at: LogTime,
+        approvals_needed: u8,
+    },
+    DoNothing(Inaction),
+}
+
+/// Why Tanist does not act.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Inaction {
+    /// The finding needs no action, for example because the broker is restarting.
+    NothingToDo(FindingKind),
+    /// Tanist only alerts about findings of this kind.
+    WarningOnly(FindingKind),
+    Held(Vec<Objection>),
+    NoPlan(NoPlan),
+    /// The broker has failed together with this one, and one plan covers both.
+    InPlanFor(BrokerId),
+    /// The plan was carried out as often as one incident allows, and the failure remains.
+    RetriesExhausted,
+    /// The plan would expire before it is sent. Only dry runs say this: a real failover tries.
+    BrokersTooSlow,
+    /// The failover begins to wait for the language model (`llm.failover_waits`).
+    AwaitsReview,
+    /// Other replicas have fallen behind while a change copies data, which could be the reason.
+    ReplicasBehind,
+    /// A change copies data to this broker, which is down.
+    BrokerDown(BrokerId),
+}
+
+impl Inaction {
+    /// Returns `true` if two reasons differ only in numbers that change all the time, such as ages.
+    pub fn same_kind(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Held(left), Self::Held(right)) => {
+                left.len() == right.len()
+                    && self.blocking_followers() == other.blocking_followers()
+                    && left
+                        .iter()
+                        .zip(right)
+                        .all(|(this, that)| this.name() == that.name())
+            }
+            (Self::NoPlan(this), Self::NoPlan(that)) => {
+                std::mem::discriminant(this) == std::mem::discriminant(that)
+            }
+            _ => self == other,
+        }
+    }
+
+    /// Returns the brokers because of which the guard allows no new leader.
+    pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
+        let Self::Held(objections) = self else {
+            return None;
+        };
+
+        objections.iter().find_map(|objection| match objection {
+            Objection::CannotCopy(followers) => Some(followers),
+            _ => None,
+        })
+    }
+
+    /// Returns whether an operator must be told that Tanist does not act for this reason.
+    pub fn needs_alert(&self) -> bool {
+        match self {
+            // Tanist cannot protect brokers that it cannot judge, so an operator must know.
+            Self::NothingToDo(FindingKind::Unknown | FindingKind::ConflictingViews) => true,
+            Self::NothingToDo(_)
+            | Self::InPlanFor(_)
+            | Self::AwaitsReview
+            | Self::ReplicasBehind
+            | Self::BrokerDown(_)
+            | Self::NoPlan(
+                NoPlan::NothingAffected | NoPlan::NothingToRestore | NoPlan::NotStableYet,
+            ) => false,
+            Self::Held(objections) if objections.iter().all(Objection::is_temporary) => false,
+            Self::WarningOnly(_)
+            | Self::Held(_)
+            | Self::NoPlan(
+                NoPlan::NoEligibleReplica(_)
+                | NoPlan::ElectionPostponed(..)
+                | NoPlan::NotReadyToRestore(_)
+                | NoPlan::TopologyUnknown
+                | NoPlan::BrokerNeeded(_)
+                | NoPlan::LeftInIsr(_)
+                | NoPlan::ReplicaUnregistered(..)
+                | NoPlan::NotProven
+                | NoPlan::NotCopied,
+            )
+            | Self::BrokersTooSlow
+            | Self::RetriesExhausted => true,
+        }
+    }
+}
+
+/// Why the planner has made no plan.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum NoPlan {
+    /// A failover would change nothing. The broker may still lead: a slow follower keeps its
+    /// leadership.
+    NothingAffected,
+    NoEligibleReplica(PartitionSet),
+    /// Other replicas can lead these partitions as soon as this reason has ended.
+    ElectionPostponed(Ineligible, PartitionSet),
+    /// Kafka refuses every new order of these partitions, because they have a replica on this
+    /// unregistered broker.
+    ReplicaUnregistered(BrokerId, PartitionSet),
+    TopologyUnknown,
+    /// The broker leads nothing, but writes with `acks=all` to these partitions wait until it
+    /// returns or Kafka fences it.
+    BrokerNeeded(PartitionSet),
+    /// The broker leads nothing, and these partitions would accept writes without it. But they get
+    /// no fast failover.
+    LeftInIsr(Vec<LeftInIsr>),
+    /// The broker has not been healthy for long enough to lead again.
+    NotStableYet,
+    /// When the broker led one partition again, the followers did not copy from it.
+    NotCopied,
+    /// The broker is suspected, and no trial can show whether it is repaired.
+    NotProven,
+    /// These partitions cannot get their original leader back yet, mostly because a replica is not
+    /// in sync.
+    NotReadyToRestore(PartitionSet),
+
+    NothingToRestore,
+}

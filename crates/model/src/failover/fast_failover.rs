@@ -1,0 +1,162 @@
+//! Fast failovers: Tanist takes a failed broker out of the ISRs, so that writes with `acks=all`
+//! need not wait for it.
+//!
+//! Kafka does not document the request for this. If it arrives late, it can cost a partition its
+//! replica on the failed broker. `docs/internals/kafka-behaviour.md` explains the request, and how
+//! Tanist prevents that.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::basics::ids::BrokerId;
+use crate::kafka::topology::PartitionSet;
+use crate::settings::definition::SettingValue;
+
+/// On which Kafka releases Tanist uses fast failovers. Later values are bolder.
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Default,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::Display,
+    strum::EnumString,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum FastFailover {
+    /// Tanist sends only requests that Kafka documents.
+    Never,
+    /// On the releases that the project has tested.
+    #[default]
+    Tested,
+    Always,
+}
+
+/// A Kafka release, named by the highest `metadata.version` that a broker supports (KIP-778), or 0
+/// if it names none.
+///
+/// Patch releases have the same number. The controllers can run another release than the brokers.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(transparent)]
+pub struct KafkaRelease(pub i16);
+
+impl KafkaRelease {
+    /// Kafka 3.9.
+    pub const V3_9: Self = Self(21);
+    /// Kafka 4.0.
+    pub const V4_0: Self = Self(25);
+    /// Kafka 4.1.
+    pub const V4_1: Self = Self(27);
+    /// Kafka 4.2.
+    pub const V4_2: Self = Self(29);
+    /// Kafka 4.3.
+    pub const V4_3: Self = Self(30);
+    /// Kafka 4.4.
+    pub const V4_4: Self = Self(33);
+    /// Any release of Confluent Server. It names a `metadata.version` of Apache Kafka, but has its
+    /// own controller code.
+    pub const CONFLUENT: Self = Self(-1);
+
+    /// `make differential` has recorded what each of these does with the request. Oldest first.
+    pub const TESTED: [(Self, &str); 6] = [
+        (Self::V3_9, "3.9"),
+        (Self::V4_0, "4.0"),
+        (Self::V4_1, "4.1"),
+        (Self::V4_2, "4.2"),
+        (Self::V4_3, "4.3"),
+        (Self::V4_4, "4.4"),
+    ];
+
+    /// Returns whether fast failovers were tested with exactly this release.
+    pub fn is_tested(self) -> bool {
+        Self::TESTED.iter().any(|(tested, _)| *tested == self)
+    }
+}
+
+impl fmt::Display for KafkaRelease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [(oldest, oldest_name), .., (newest, newest_name)] = Self::TESTED;
+        match Self::TESTED.iter().find(|(tested, _)| tested == self) {
+            Some((_, name)) => write!(f, "Kafka {name}"),
+            None if *self == Self::CONFLUENT => f.write_str("Confluent Server"),
+            None if self.0 == 0 => f.write_str("a Kafka release that names no metadata.version"),
+            None if *self < oldest => write!(f, "a Kafka release before {oldest_name}"),
+            None if *self > newest => write!(f, "a Kafka release after {newest_name}"),
+            None => write!(f, "the Kafka release with metadata.version {}", self.0),
+        }
+    }
+}
+
+/// Partitions that get no fast failover. Their writes with `acks=all` wait until Kafka itself
+/// removes the failed broker from the ISR.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct LeftInIsr {
+    pub why: NoFastFailover,
+    pub partitions: PartitionSet,
+}
+
+/// Why Tanist leaves a failed broker in the ISR of a partition.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum NoFastFailover {
+    /// `act.fast_failover` is `never`.
+    SwitchedOff,
+    UntestedRelease,
+    /// Kafka has not answered an earlier request of this kind.
+    Unanswered,
+    Reassigning,
+    /// Kafka might refuse a list of these replicas, because a broker is cordoned or not registered.
+    ReplicaRefused,
+    /// A late request would also remove the replica that is out of sync.
+    ReplicaOutOfSync,
+    /// Another replica is on a failed broker too, and is about to leave the ISR.
+    OtherReplicaFailed,
+    /// The request begins a new leader epoch, in which a throttle would hold another follower back.
+    ThrottleExhausted,
+    /// The broker may recover before Kafka drops it, and a throttle would delay its return.
+    ThrottledReturn,
+    /// Fewer than `min.insync.replicas` would be left.
+    TooFewReplicas,
+    MinIsrUnknown,
+    /// Kafka's controllers may not know the log directories of the replicas yet, and could halt.
+    DirectoriesUnknown,
+    /// No other replica can lead.
+    NoOtherLeader,
+}
+
+/// The request of a fast failover that can still cost these partitions a replica.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct OpenRequest {
+    pub partitions: PartitionSet,
+    /// The brokers that may still pass the request on to the controllers. Empty if Kafka has
+    /// answered it, but may have begun to remove replicas.
+    pub held_by: BTreeSet<BrokerId>,
+}
+
+/// Why an open request can no longer reach the controllers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RequestEnd {
+    Answered,
+    /// The brokers that may have held it have stopped, or have been connected to the controllers
+    /// for long enough.
+    NoLongerHeld,
+    /// A broker may still hold it, but Tanist has waited for 30 minutes, and repairs must go on.
+    GivenUp,
+}
+
+impl SettingValue for FastFailover {}

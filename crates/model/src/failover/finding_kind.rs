@@ -1,0 +1,161 @@
+//! The kinds of failures that Tanist tells apart.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use strum::VariantArray;
+
+use crate::basics::json::is_default;
+use crate::basics::time::Millis;
+
+/// The failure kinds. `docs/guides/failures.md` describes how each is handled.
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    VariantArray,
+    strum::Display,
+    strum::IntoStaticStr,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum FindingKind {
+    /// The broker is starting. Tanist leaves it alone.
+    BrokerRecovering,
+    /// The broker has completed a controlled shutdown.
+    BrokerShutDown,
+    /// A leader does not answer, and it is not yet known whether it still follows the metadata log.
+    LeaderUnreachable,
+    /// The broker refuses connections and lags in the metadata log: its process has ended.
+    BrokerCrashed,
+    /// The broker does not answer and lags in the metadata log: the process is frozen, or the host
+    /// is down or cut off.
+    BrokerUnresponsive,
+    /// The broker is unreachable for clients but still follows the metadata log.
+    ClientListenerUnreachable,
+    /// The broker answers and reaches the controllers, but stores neither the metadata log nor
+    /// records.
+    DiskStalled,
+    /// The broker leads and answers, but no follower copies from it.
+    FollowersCutOff,
+    /// The broker answers and is in sync according to Kafka, but does not copy from several
+    /// leaders.
+    SlowFollower,
+    /// Writes to partitions of this leader have waited for followers for half of
+    /// `replica.lag.time.max.ms`. The leader or these followers can be the cause.
+    WritesStuck,
+    /// The broker seems healthy, but clients have stopped writing to it, and only to it.
+    ClientWritesStopped,
+    /// The broker answers but lags in the metadata log: it is cut off from the controllers, or its
+    /// disk has stalled while clients write nothing.
+    MetadataLagging,
+    /// The broker answers but is unregistered, so it needs a restart.
+    UnregisteredButRunning,
+    ConflictingViews,
+    /// Too few nodes can judge the broker.
+    Unknown,
+}
+
+/// What one node has seen of a broker that answers, but does not do its work. Kafka does not notice
+/// such a failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct GrayFailure {
+    /// A kind for which [`FindingKind::is_gray`] holds.
+    pub kind: FindingKind,
+    /// Time since its first sign.
+    #[serde(with = "Millis", rename = "lasts_ms")]
+    pub lasts: Duration,
+    /// How many partitions show it. It can affect more, because Tanist reads only some of them
+    /// every second.
+    pub partitions: u32,
+    /// `false` if the same signs can have a harmless cause. A person then decides.
+    pub is_certain: bool,
+    /// Whether writes have stood still for half of `replica.lag.time.max.ms`. Doubts about the cause
+    /// then no longer delay a failover, because Kafka is about to shrink the ISRs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_overdue: bool,
+    /// The records that producers with acks=1 keep adding, and that no follower has. Another leader
+    /// would delete them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub acks_one_records: u64,
+}
+
+impl FindingKind {
+    /// Says what is wrong with the broker of this name. Prompts use other names than people do.
+    pub fn problem(self, broker: &str) -> String {
+        match self {
+            Self::BrokerRecovering => format!("{broker} is starting"),
+            Self::BrokerShutDown => format!("{broker} was shut down"),
+            Self::LeaderUnreachable => format!("{broker} is unreachable"),
+            Self::BrokerCrashed => format!("{broker} has crashed"),
+            Self::BrokerUnresponsive => format!("{broker} does not respond"),
+            Self::ClientListenerUnreachable => format!("clients cannot connect to {broker}"),
+            Self::DiskStalled => format!("the disk of {broker} hangs"),
+            Self::FollowersCutOff => format!("other brokers do not copy from {broker}"),
+            Self::SlowFollower => format!("{broker} does not copy from other brokers"),
+            Self::WritesStuck => format!("writes to {broker} are stuck"),
+            Self::ClientWritesStopped => format!("clients have stopped writing to {broker}"),
+            Self::MetadataLagging => format!("{broker} lags in the metadata log"),
+            Self::UnregisteredButRunning => {
+                format!("{broker} runs but is not registered with Kafka")
+            }
+            Self::ConflictingViews => format!("the Tanist nodes disagree about {broker}"),
+            Self::Unknown => format!("the Tanist nodes cannot judge {broker}"),
+        }
+    }
+
+    /// Returns `true` if clients cannot reach the broker, and it was not shut down.
+    pub fn is_failure(self) -> bool {
+        matches!(
+            self,
+            Self::LeaderUnreachable
+                | Self::BrokerCrashed
+                | Self::BrokerUnresponsive
+                | Self::ClientListenerUnreachable
+        )
+    }
+
+    /// Returns `true` if the broker answers Tanist, but writes do not work because of it.
+    pub fn is_gray(self) -> bool {
+        matches!(
+            self,
+            Self::DiskStalled
+                | Self::FollowersCutOff
+                | Self::SlowFollower
+                | Self::ClientWritesStopped
+                | Self::WritesStuck
+        )
+    }
+
+    /// Returns `true` if the broker leads partitions that its followers do not copy.
+    pub fn lacks_followers(self) -> bool {
+        matches!(self, Self::FollowersCutOff | Self::WritesStuck)
+    }
+
+    /// Returns `true` if the broker keeps connections open, but does not answer the writes on them.
+    pub fn hangs(self) -> bool {
+        matches!(self, Self::BrokerUnresponsive | Self::DiskStalled)
+    }
+
+    /// Returns `true` if Tanist answers this kind with a failover.
+    pub fn needs_failover(self) -> bool {
+        self.is_failure() || self.is_gray()
+    }
+
+    /// Returns `true` if the broker's process does not serve clients, for whatever reason.
+    pub fn has_stopped(self) -> bool {
+        self.is_failure() || matches!(self, Self::BrokerShutDown | Self::BrokerRecovering)
+    }
+
+    /// Returns the kind as one word, such as `LeaderUnreachable`.
+    pub fn name(self) -> &'static str {
+        self.into()
+    }
+}

@@ -1,0 +1,349 @@
+//! Plans: ordered steps with preconditions, an undo, a risk and a digest.
+//!
+//! A plan leaves no choice to the code that carries it out.
+
+mod choice;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::copying::CopyObstacle;
+use super::fast_failover::LeftInIsr;
+use super::finding_kind::FindingKind;
+use crate::basics::ids::{
+    Actor, BrokerId, ChangeId, Digest, IncidentId, LeaderEpoch, PartitionId, Person,
+};
+use crate::change::plan::{ChangeStage, ChangeStep, Risk};
+use crate::kafka::topology::{Partition, PartitionSet};
+
+pub use choice::{
+    Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice, LogEndsAge, Promotion,
+    Score,
+};
+
+/// Ordered steps that change Kafka, with their preconditions, their risk and an undo.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Plan {
+    /// The plan that this plan replaces or follows, if any.
+    pub parent: Option<Digest>,
+    pub origin: Origin,
+    /// The other brokers that a failover replaces, because they have failed together with the one
+    /// in `origin`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub also_failed: BTreeMap<BrokerId, FindingKind>,
+    pub risk: Risk,
+    pub steps: Vec<Step>,
+    /// The original assignment of each partition, from before Tanist first changed it.
+    pub undo: Vec<OriginalAssignment>,
+    /// acks=1 records that are lost if a live leader is moved.
+    pub records_at_risk: Vec<RecordsAtRisk>,
+    /// The partitions that get no fast failover, by reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_in_isr: Vec<LeftInIsr>,
+    /// All candidates for each partition, with their scores or the reason why they are not
+    /// eligible.
+    pub choices: Vec<LeaderChoice>,
+}
+
+impl Plan {
+    /// Returns the brokers whose findings the plan answers.
+    pub fn failed_brokers(&self) -> impl Iterator<Item = (BrokerId, FindingKind)> {
+        let first = if let Origin::Finding { broker, kind } = self.origin {
+            Some((broker, kind))
+        } else {
+            None
+        };
+        first.into_iter().chain(
+            self.also_failed
+                .iter()
+                .map(|(broker, kind)| (*broker, *kind)),
+        )
+    }
+
+    /// Returns the moves of all steps. A partition can be in several.
+    pub fn moves(&self) -> impl Iterator<Item = &Move> {
+        self.steps.iter().flat_map(|step| step.action.moves())
+    }
+
+    /// Returns the moves that give partitions another leader.
+    pub fn elections(&self) -> impl Iterator<Item = &Move> {
+        self.moves()
+            .filter(|moved| moved.leader != Some(moved.new_leader))
+    }
+
+    /// Returns the broker that the plan isolates. Such a plan has no other step.
+    pub fn isolated_broker(&self) -> Option<BrokerId> {
+        match self.steps.first()?.action {
+            Action::Isolate { broker } => Some(broker),
+            _ => None,
+        }
+    }
+
+    /// Returns the records that only the broker on trial had, if this plan takes its partition back.
+    /// `None` if there were none.
+    pub fn trial_loss(&self) -> Option<&RecordsAtRisk> {
+        if !matches!(self.origin, Origin::FailedTrial { .. }) {
+            return None;
+        }
+        self.records_at_risk
+            .iter()
+            .find(|risk| risk.records != Some(0))
+    }
+
+    /// Returns the partitions whose original replica order the plan records.
+    pub fn partitions_in_undo(&self) -> impl Iterator<Item = PartitionId> {
+        self.undo
+            .iter()
+            .flat_map(|original| original.partitions.iter())
+    }
+}
+
+/// acks=1 records of one topic that may be lost because the new leader does not have them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RecordsAtRisk {
+    pub partitions: PartitionSet,
+    /// `None` if the old leader's log end offset is unknown.
+    pub records: Option<u64>,
+}
+
+/// The failure, recovery or request that has led to a plan.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Origin {
+    Finding {
+        kind: FindingKind,
+        broker: BrokerId,
+    },
+    /// Restores the original replica order after the broker has recovered.
+    Failback {
+        broker: BrokerId,
+        incident: IncidentId,
+    },
+    /// Restores the original replica order because an operator asked for it.
+    Undo {
+        incident: IncidentId,
+        by: Person,
+    },
+    /// Takes the partition of a failed trial back from the broker on trial.
+    FailedTrial {
+        incident: IncidentId,
+    },
+    /// Cancels the removal of replicas that a request of a fast failover has started.
+    UnwantedRemoval {
+        incident: IncidentId,
+    },
+    /// Isolates a failed broker because an operator asked for it.
+    Isolation {
+        broker: BrokerId,
+        by: Person,
+    },
+    /// One step of a change that somebody requested.
+    Change {
+        change: ChangeId,
+        stage: ChangeStage,
+        by: Actor,
+        /// See [`Change::accepted_obstacles`](crate::audit::change::Change::accepted_obstacles).
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        despite: BTreeSet<CopyObstacle>,
+    },
+}
+
+/// One action of a plan, with the conditions under which it is sent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Step {
+    pub number: u16,
+    pub when: StepCondition,
+    pub action: Action,
+    /// The guard and the actuator check these again just before the step is sent.
+    pub preconditions: Vec<Precondition>,
+}
+
+/// When a step of a plan may be sent.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum StepCondition {
+    /// As soon as the intent is committed.
+    Immediately,
+    /// After the previous step was verified. Used for the batches of a failback.
+    AfterPreviousStep,
+    /// [`HEAD_START`] after Kafka has answered the previous step, even if that is not verified yet.
+    AfterHeadStart,
+}
+
+/// How long the busiest partitions of a large failover are ahead of the others. Brokers apply a
+/// whole batch of changes before its first partition works, and need about half of this time for a
+/// hundred partitions.
+pub const HEAD_START: Duration = Duration::from_secs(1);
+
+/// What one step of a plan does to the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    /// Removes a failed broker from the ISR of these partitions, elects their new leaders and
+    /// reorders their replicas, all with one `AlterPartitionReassignments` request. The broker
+    /// stays a replica and rejoins the ISR when it returns.
+    RemoveFromIsr { broker: BrokerId, moves: Vec<Move> },
+    /// Changes the order of the replicas (`AlterPartitionReassignments`), then elects the preferred
+    /// leaders (`ElectLeaders`).
+    ReorderAndElect { moves: Vec<Move> },
+    /// Elects the preferred leaders (`ElectLeaders`). The order is already right.
+    ElectPreferred { moves: Vec<Move> },
+    /// Unregisters the broker (`UnregisterBroker`). If it is alive, it becomes
+    /// `UnregisteredButRunning`.
+    Unregister { broker: BrokerId },
+    /// Runs `isolate.command`, the operator's program that resets the broker's connections or ends
+    /// its process. This frees the clients that wait for the broker. It is the only step that is no
+    /// request to Kafka, and it cannot be undone.
+    Isolate { broker: BrokerId },
+    /// Carries out a step of a requested change. It is never part of a failover.
+    Change(ChangeStep),
+}
+
+/// A new replica order for partitions that have the same leader, leader epoch and replicas.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Move {
+    pub partitions: PartitionSet,
+    /// The leader when the plan was made. The epoch and the old replicas are from the same time.
+    pub leader: Option<BrokerId>,
+    pub leader_epoch: LeaderEpoch,
+    pub old_replicas: Vec<BrokerId>,
+    /// The same brokers in the new order.
+    pub new_replicas: Vec<BrokerId>,
+    /// The leader after the step. It can be the present one.
+    pub new_leader: BrokerId,
+}
+
+impl Move {
+    /// Returns `true` unless `current` is older than the plan.
+    ///
+    /// A broker that was stopped or cut off from the controllers can return old metadata for
+    /// minutes. During a failback, the old leader is the wanted one, so old metadata would look
+    /// like success.
+    pub fn is_not_newer_than(&self, current: &Partition) -> bool {
+        self.leader_epoch <= current.leader_epoch
+    }
+
+    /// Returns `true` if no replica keeps its place in the list.
+    pub fn changes_every_place(&self) -> bool {
+        self.old_replicas
+            .iter()
+            .zip(&self.new_replicas)
+            .all(|(old, new)| old != new)
+    }
+
+    /// Returns `true` if `current` shows the new leader. If the leader had to change, its epoch
+    /// must be higher than in the plan.
+    pub fn is_elected_in(&self, current: &Partition) -> bool {
+        let is_recent = if self.leader == Some(self.new_leader) {
+            self.is_not_newer_than(current)
+        } else {
+            self.leader_epoch < current.leader_epoch
+        };
+        current.leader == Some(self.new_leader) && is_recent
+    }
+}
+
+/// Something that must still be true when a step is sent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Precondition {
+    /// The partitions still have the same replicas, and the new leader is in the ISR (or in the
+    /// ELR, if the ISR is empty).
+    ///
+    /// Partitions for which this is no longer true are left out and reported. If none are left, the
+    /// step is `Stale`.
+    MovesStillValid,
+    /// A majority still reports the broker as unreachable.
+    StillUnreachable(BrokerId),
+    /// A majority still sees this gray failure of the broker.
+    StillFailing(BrokerId, FindingKind),
+    Reachable(BrokerId),
+    AllInSync,
+    NotReassigning,
+}
+
+/// The replicas and the leader of partitions before Tanist first changed them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OriginalAssignment {
+    pub partitions: PartitionSet,
+    pub replicas: Vec<BrokerId>,
+    pub leader: Option<BrokerId>,
+}
+
+/// The digest that identifies a plan. An approval is valid for one digest.
+pub type PlanDigest = Digest;
+
+/// The state that a step should produce, which is checked afterwards.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExpectedState {
+    ReplicaOrderAndLeader,
+    /// The broker leads nothing and shares no ISR with other brokers.
+    BrokerOutOfIsrs,
+    /// Kafka's answer is enough.
+    Accepted,
+}
+
+impl Action {
+    /// Returns what Tanist must see before the action counts as done.
+    pub fn expected_state(&self) -> ExpectedState {
+        match self {
+            Self::RemoveFromIsr { .. }
+            | Self::ReorderAndElect { .. }
+            | Self::ElectPreferred { .. } => ExpectedState::ReplicaOrderAndLeader,
+            Self::Unregister { .. } => ExpectedState::BrokerOutOfIsrs,
+            Self::Isolate { .. } | Self::Change(_) => ExpectedState::Accepted,
+        }
+    }
+
+    /// Returns the risk of this kind of action. Only moves of leadership count as reversible.
+    pub fn risk(&self) -> Risk {
+        match self {
+            Self::RemoveFromIsr { .. }
+            | Self::ReorderAndElect { .. }
+            | Self::ElectPreferred { .. } => Risk::Reversible,
+            Self::Change(ChangeStep::Recover { .. }) => Risk::DataLoss,
+            Self::Unregister { .. } | Self::Isolate { .. } | Self::Change(_) => Risk::Costly,
+        }
+    }
+
+    /// Returns the moves of leadership. Empty for all other actions, including requested changes.
+    pub fn moves(&self) -> &[Move] {
+        match self {
+            Self::RemoveFromIsr { moves, .. }
+            | Self::ReorderAndElect { moves }
+            | Self::ElectPreferred { moves } => moves,
+            Self::Unregister { .. } | Self::Isolate { .. } | Self::Change(_) => &[],
+        }
+    }
+
+    /// Returns the name of the variant, or that of the step for a requested change.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::RemoveFromIsr { .. } => "RemoveFromIsr",
+            Self::ReorderAndElect { .. } => "ReorderAndElect",
+            Self::ElectPreferred { .. } => "ElectPreferred",
+            Self::Unregister { .. } => "Unregister",
+            Self::Isolate { .. } => "Isolate",
+            Self::Change(step) => step.name(),
+        }
+    }
+}
+
+impl Origin {
+    /// Returns the person who has asked for this very plan. Tanist plans the steps of a change.
+    pub fn requester(&self) -> Option<&Person> {
+        match self {
+            Self::Undo { by, .. } | Self::Isolation { by, .. } => Some(by),
+            Self::Finding { .. }
+            | Self::Failback { .. }
+            | Self::FailedTrial { .. }
+            | Self::UnwantedRemoval { .. }
+            | Self::Change { .. } => None,
+        }
+    }
+}

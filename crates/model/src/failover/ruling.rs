@@ -1,0 +1,170 @@
+//! Rulings: the guard's answer about a plan. If the guard stops a plan, it gives every reason.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::copying::BlockingFollowers;
+use crate::basics::ids::{BrokerId, IncidentId, PartitionId, Rack};
+use crate::basics::time::Millis;
+use crate::change::plan::Risk;
+use crate::kafka::topology::PartitionSet;
+
+/// The guard's answer about a plan: it may run, it needs approval, or it is held back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[must_use]
+pub enum GuardRuling {
+    Allowed,
+    /// The plan may run after enough people have approved it.
+    NeedsApproval {
+        risk: Risk,
+        approvals_needed: u8,
+        /// How long the plan waits for approval.
+        #[serde(with = "Millis", rename = "expires_in_ms")]
+        expires_in: Duration,
+        /// The approval accepts that writes would wait for these brokers.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        blocking_followers: Option<BlockingFollowers>,
+    },
+    Held(Vec<Objection>),
+}
+
+impl GuardRuling {
+    /// Returns the brokers that would block writes as followers if a person approved the plan.
+    pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
+        match self {
+            Self::NeedsApproval {
+                blocking_followers, ..
+            } => blocking_followers.as_ref(),
+            Self::Allowed | Self::Held(_) => None,
+        }
+    }
+}
+
+/// One reason why the guard stops a plan.
+#[derive(
+    Debug,
+    Clone,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::IntoStaticStr,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Objection {
+    /// Too few nodes confirm the failure.
+    NoMajority {
+        votes: u8,
+        needed: u8,
+    },
+    /// The deciding node does not reach Kafka's active controller.
+    ControllerUnreachable,
+    /// Only this broker supplied the metadata, although others could have been asked.
+    SingleMetadataSource(BrokerId),
+    StaleSnapshot {
+        #[serde(with = "Millis", rename = "age_ms")]
+        age: Duration,
+        #[serde(with = "Millis", rename = "limit_ms")]
+        limit: Duration,
+    },
+    /// Another tool or a person is moving these partitions.
+    ReassignmentInProgress(PartitionSet),
+    Maintenance(BrokerId),
+    Paused,
+    /// The plan gives leadership to a suspected broker, without a trial and without need.
+    Suspected(BrokerId),
+    /// Too many brokers are unreachable, or brokers in several racks. Tanist's own network may be
+    /// at fault.
+    BlastRadius {
+        unreachable: u32,
+        limit: u32,
+        racks: BTreeSet<Rack>,
+    },
+    ClientTraffic {
+        active_partitions: u32,
+    },
+    /// No node has seen yet whether clients still write to the broker.
+    ClientTrafficUnknown,
+    /// New connections to this running broker are accepted and closed, and no busy partition has
+    /// stopped growing. Clients that are connected may still be able to work.
+    OnlyClosedConnections(BrokerId),
+    /// The new leader is not in sync, is unreachable, or lags in the metadata log.
+    TargetNotInSync {
+        partition: PartitionId,
+        target: BrokerId,
+    },
+    /// A new leader would wait for members of its ISR. A person can override this objection.
+    CannotCopy(BlockingFollowers),
+    /// The new order would change the set of replicas, or elect another leader than the plan says.
+    NotAPermutation {
+        partition: PartitionId,
+    },
+    /// The request could halt Kafka's controllers, because they do not know the log directories of
+    /// new replicas yet.
+    MayHaltControllers(PartitionSet),
+    /// A fast failover of these partitions is not allowed, or could cost them more than one
+    /// replica.
+    MayLoseReplicas(PartitionSet),
+    /// These brokers may still pass an earlier failover on to the controllers, which would undo or
+    /// disturb the plan.
+    OpenRequest {
+        partitions: PartitionSet,
+        held_by: BTreeSet<BrokerId>,
+    },
+    /// Partitions would be left below `min.insync.replicas`, and Kafka alone would not cause that.
+    MinIsr(PartitionSet),
+    /// Partitions that work now would become unavailable, and Kafka alone would not cause that.
+    Collateral(PartitionSet),
+    /// A replica list names an unregistered broker, or too few registered brokers would remain for
+    /// the highest replication factor.
+    NamesUnregistered(BrokerId),
+    NamesCordoned(BrokerId),
+    /// The broker is the only ISR or ELR member of these partitions.
+    OnlyMember {
+        broker: BrokerId,
+        partitions: PartitionSet,
+    },
+    TooManyMoves {
+        moves: u32,
+        limit: u32,
+    },
+    /// Too many acks=1 records of a topic would be lost.
+    AtRisk {
+        partitions: PartitionSet,
+        /// `None` if a log end offset is unknown.
+        records: Option<u64>,
+        limit: u64,
+    },
+    /// The process of the broker has ended. `isolate.command` could end the one that is starting.
+    ProcessEnded(BrokerId),
+    PlanInFlight(IncidentId),
+    ClusterStateChanged,
+}
+
+impl Objection {
+    /// Returns `true` if the objection passes by itself, so that no alert is needed.
+    pub fn is_temporary(&self) -> bool {
+        matches!(
+            self,
+            Self::ClientTrafficUnknown
+                | Self::PlanInFlight(_)
+                | Self::ClusterStateChanged
+                | Self::StaleSnapshot { .. }
+                | Self::SingleMetadataSource(_)
+                | Self::MayHaltControllers(_)
+                | Self::OpenRequest { .. }
+        )
+    }
+
+    /// Returns the kind of the objection as one word, without its data.
+    pub fn name(&self) -> &'static str {
+        self.into()
+    }
+}

@@ -1,0 +1,242 @@
+//! Snapshots: everything that one decision depends on, from all nodes, with a list of missing data.
+//!
+//! Together with the policy, a snapshot is complete, so a recorded decision can be computed again
+//! at any time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::broker_record::{BrokerOutage, BrokerRecord, EARLIER_OUTAGES_KEPT_FOR, Eligibility};
+use super::copying::{CopyObstacle, Cure, ExhaustedThrottle};
+use super::fast_failover::KafkaRelease;
+use super::observation::{LogEnd, ProbeError, ProbeKind, Report};
+use crate::basics::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, TopicId};
+use crate::basics::json::is_default;
+use crate::basics::time::{LogTime, Millis};
+use crate::kafka::per_replica::PerReplica;
+use crate::kafka::topology::{Partition, PartitionSet, Topology};
+
+/// Everything that one decision depends on, apart from the policy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Snapshot {
+    pub taken_at: LogTime,
+    /// The Raft leader.
+    pub taken_by: NodeId,
+    pub controller: Option<ControllerId>,
+    /// The latest report of each node. The leader's own report has age 0.
+    pub reports: BTreeMap<NodeId, ReceivedReport>,
+    /// All Tanist nodes. A majority counts all of them, even those without a report.
+    pub voters: BTreeSet<NodeId>,
+    pub topology: Arc<Topology>,
+    #[serde(with = "Millis", rename = "topology_age_ms")]
+    pub topology_age: Duration,
+    /// The brokers that have sent the topology.
+    pub topology_sources: BTreeSet<BrokerId>,
+    /// The load of each broker in the whole cluster. `topology` may contain only the partitions
+    /// that the decision affects.
+    pub loads: BTreeMap<BrokerId, BrokerLoad>,
+    /// From the regular readings, which are some seconds old.
+    pub log_ends: PerReplica<LogEnd>,
+    /// The log ends of in-sync followers, read after the first sign that their leader has failed.
+    #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
+    pub fresh_log_ends: PerReplica<LogEnd>,
+    /// How fast each replica's log grew in the newest interval in which it grew. Idle logs are
+    /// missing.
+    #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
+    pub records_in_per_sec: PerReplica<u64>,
+    /// How fast each replica grew between the last two readings of its broker's log directories.
+    /// Replicas that did not grow are missing.
+    #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
+    pub bytes_in_per_sec: PerReplica<u64>,
+    /// Partitions that are being reassigned, from `ListPartitionReassignments`.
+    pub reassigning: BTreeSet<PartitionId>,
+    /// Brokers whose log directories are all cordoned (KIP-1066). They must not lead, and no
+    /// replica list may name them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub cordoned: BTreeSet<BrokerId>,
+    /// Replicas whose log directory is certainly in Kafka's metadata, on brokers with several log
+    /// directories or an unknown number of them. On all other brokers, it always is.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub known_directories: BTreeMap<BrokerId, Arc<PartitionSet>>,
+    /// The releases of brokers on which the project has not tested fast failovers.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub untested_releases: BTreeSet<KafkaRelease>,
+    /// Brokers that Kafka has unfenced some seconds ago, and that have not answered since. They may
+    /// not have opened their client ports yet.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub just_unfenced: BTreeSet<BrokerId>,
+    /// Topics with throttled replicas, unless the limits are far above the traffic.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub throttled_topics: BTreeSet<TopicId>,
+    /// Brokers whose throttle as a follower is below their traffic.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub exhausted_throttles: BTreeMap<BrokerId, ExhaustedThrottle>,
+    /// In-sync followers that have lacked records for seconds, with the partitions whose writes
+    /// wait for them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stalled_followers: BTreeMap<BrokerId, PartitionSet>,
+    /// The partitions that have stood still for half of `replica.lag.time.max.ms`, by what would
+    /// end their wait.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stuck: Vec<(Cure, PartitionSet)>,
+    /// Brokers that copy from no leader, with the signs of that in the whole cluster.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub not_copying: BTreeMap<BrokerId, BTreeSet<CopyObstacle>>,
+    /// Constraints from Tanist's own replicated state.
+    pub constraints: ActiveConstraints,
+    pub missing: BTreeSet<MissingData>,
+}
+
+impl Snapshot {
+    /// Returns whether the brokers that answer belong to another Kafka cluster. Their answers say
+    /// nothing about the brokers of this snapshot.
+    pub fn reaches_other_cluster(&self) -> bool {
+        let other = MissingData::Probe(ProbeKind::Metadata, ProbeError::WrongCluster);
+        self.missing.contains(&other)
+    }
+
+    /// Returns whether the topology is too old to show what an active broker leads now.
+    pub fn may_lead_unseen(&self, broker: BrokerId) -> bool {
+        self.missing.contains(&MissingData::Topology) && self.topology.is_active(broker)
+    }
+
+    /// Returns when the remembered earlier outages of a broker began, oldest first.
+    pub fn earlier_outages(&self, broker: BrokerId) -> &[LogTime] {
+        let Some(record) = self.constraints.brokers.get(&broker) else {
+            return &[];
+        };
+
+        // The state forgets old outages only with the next record.
+        let began = &record.earlier_outages;
+        let too_old =
+            began.partition_point(|at| self.taken_at.since(*at) >= EARLIER_OUTAGES_KEPT_FOR);
+        began.get(too_old..).unwrap_or_default()
+    }
+
+    /// Returns whether writes to the partition have waited for this follower for seconds.
+    pub fn writes_wait_for(&self, follower: BrokerId, id: &PartitionId) -> bool {
+        self.stalled_followers
+            .get(&follower)
+            .is_some_and(|partitions| partitions.contains(id))
+    }
+
+    /// Returns whether a partition is stuck, and this can end its wait.
+    pub fn is_cure(&self, cure: Cure, id: &PartitionId) -> bool {
+        self.stuck
+            .iter()
+            .any(|(known, partitions)| *known == cure && partitions.contains(id))
+    }
+
+    /// Returns whether a partition is stuck, and an election can end its wait.
+    pub fn needs_election(&self, id: &PartitionId) -> bool {
+        self.stuck
+            .iter()
+            .any(|(cure, partitions)| matches!(cure, Cure::Elect(_)) && partitions.contains(id))
+    }
+
+    /// Returns the broker's recorded outage, or `None` if it has none.
+    pub fn outage(&self, broker: BrokerId) -> Option<&BrokerOutage> {
+        self.constraints.brokers.get(&broker)?.outage.as_ref()
+    }
+
+    /// See [`BrokerRecord::may_lead`].
+    pub fn may_lead(&self, broker: BrokerId) -> Eligibility {
+        self.constraints
+            .brokers
+            .get(&broker)
+            .map_or(Eligibility::Yes, |record| record.may_lead(self.taken_at))
+    }
+
+    /// Returns the broker whose outage an open incident is about.
+    pub fn broker_of(&self, incident: IncidentId) -> Option<BrokerId> {
+        let mut brokers = self.constraints.brokers.keys().copied();
+        brokers.find(|broker| {
+            self.outage(*broker)
+                .is_some_and(|outage| outage.incident == incident)
+        })
+    }
+
+    /// Returns `true` if Kafka's metadata certainly names the log directories of all replicas, or
+    /// of all but one. Otherwise, a request that names the partition several times can halt Kafka's
+    /// controllers.
+    pub fn knows_directories(&self, id: &PartitionId, partition: &Partition) -> bool {
+        let is_unknown = |broker: &&BrokerId| {
+            self.known_directories
+                .get(broker)
+                .is_some_and(|known| !known.contains(id))
+        };
+        partition.replicas.iter().filter(is_unknown).count() < 2
+    }
+}
+
+/// How many partitions, how much data and how much traffic one broker has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct BrokerLoad {
+    pub partitions_led: u32,
+    /// Partitions of internal topics that it leads. It is the coordinator of their groups and
+    /// transactions.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub internal_partitions_led: u32,
+    pub replicas: u32,
+    /// ISRs with at least two members, one of which is this broker.
+    pub shared_isrs: u32,
+    /// `None` if its log directories were not read.
+    pub bytes: Option<u64>,
+    /// Growth of the partitions that it leads. `None` until its log directories were read twice.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes_in_per_sec: Option<u64>,
+}
+
+/// Pauses, maintenance and the past of brokers, from Tanist's replicated state.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ActiveConstraints {
+    /// Also `true` if a node cannot read its pause file.
+    pub paused: bool,
+    pub maintenance: BTreeSet<BrokerId>,
+    /// Brokers that people have demoted. They are the last choice as new leaders.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub demoted: BTreeSet<BrokerId>,
+    /// The incident whose plan is running. Only one disruptive plan runs at a time.
+    pub in_flight: Option<IncidentId>,
+    /// What Tanist remembers about brokers that have failed.
+    pub brokers: BTreeMap<BrokerId, BrokerRecord>,
+    /// `None` if the Raft leader has no `isolate.command`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<IsolationLimits>,
+}
+
+/// When Tanist may isolate a broker without asking a person.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct IsolationLimits {
+    /// The setting `isolate.after`.
+    #[serde(with = "Millis", rename = "after_ms")]
+    pub after: Duration,
+    /// The brokers without whose process Kafka's controllers are known to keep their majority.
+    pub dispensable: BTreeSet<BrokerId>,
+}
+
+/// Something that was not known when a snapshot was taken.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum MissingData {
+    Report(NodeId),
+    Topology,
+    LogEnds(BrokerId),
+    Probe(ProbeKind, ProbeError),
+    /// The effective `min.insync.replicas` of some topics is unknown.
+    MinIsr,
+    Controller,
+}
+
+/// A node's report, with its age at the time of the snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReceivedReport {
+    pub node: NodeId,
+    #[serde(with = "Millis", rename = "age_ms")]
+    pub age: Duration,
+    pub report: Report,
+}

@@ -1,0 +1,33 @@
+//! Replication throttles (KIP-73). They limit how fast replicas outside the ISR are copied.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::topology::PartitionSet;
+use crate::basics::ids::BrokerId;
+
+/// The limits of each broker in bytes per second: what it sends as a leader, and what it receives.
+pub const THROTTLE_RATES: [&str; 2] = [
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+];
+
+/// The settings of topics that name the throttled replicas: those that send, and those that
+/// receive.
+pub const THROTTLED_REPLICAS: [&str; 2] = [
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+];
+
+/// Copies that a throttle delays too much.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ThrottledCopies {
+    pub partitions: PartitionSet,
+    /// The brokers with the limit.
+    pub brokers: BTreeSet<BrokerId>,
+    /// The lowest limit.
+    pub bytes_per_s: u64,
+    /// How long copying takes. `None` if producers write faster than the limit, so that it never
+    /// ends.
+    pub takes: Option<Duration>,
+}

@@ -1,0 +1,10 @@
+//! The settings of Tanist, and those of topics and brokers that people can change through it.
+
+pub mod alert_level;
+pub mod broker;
+pub mod changeable;
+pub mod definition;
+pub mod mode;
+pub mod node;
+pub mod people;
+pub mod topic;

@@ -1,0 +1,46 @@
+//! The settings outside of the policy that must be the same in the files of all nodes.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::people::UserRole;
+use crate::basics::ids::{Digest, Person};
+
+/// A part of one node's settings file. Values that can contain secrets are digests.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NodeSettings {
+    /// `api.roles`, or its first entries if there are very many.
+    pub roles: BTreeMap<Person, UserRole>,
+    /// How many more entries `api.roles` has.
+    pub unlisted_roles: usize,
+    /// The digest of each [`ComparedSetting`] that is set.
+    pub digests: BTreeMap<ComparedSetting, Digest>,
+}
+
+/// What the nodes compare.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum ComparedSetting {
+    Roles,
+    IsolateCommand,
+    Receivers,
+}
+
+impl ComparedSetting {
+    /// All settings that the nodes compare.
+    pub const ALL: [Self; 3] = [Self::Roles, Self::IsolateCommand, Self::Receivers];
+}
+
+impl NodeSettings {
+    /// Returns the settings that have another value in `other`.
+    pub fn differences(&self, other: &Self) -> Vec<ComparedSetting> {
+        ComparedSetting::ALL
+            .into_iter()
+            .filter(|setting| self.digests.get(setting) != other.digests.get(setting))
+            .collect()
+    }
+}
