@@ -8,9 +8,10 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 LAB := $(TARGET)/release/tanist-lab
 # The program with optimised simulations, which run six times faster. It shares all dependencies with the debug build.
 SIMULATOR := $(TARGET)/simulator/debug/tanist
-OPTIMISE := $(foreach crate,model core sim,--config profile.dev.package.tanist-$(crate).opt-level=1)
+PURE := $(filter-out measure,$(subst _,-,$(notdir $(wildcard crates/*))))
+OPTIMISE := $(foreach crate,$(filter-out text,$(PURE)) sim,--config profile.dev.package.tanist-$(crate).opt-level=1)
 # Random worlds need the speed of a release build, and `debug_assert!`.
-ASSERT := $(foreach crate,model text core,--config profile.release.package.tanist-$(crate).debug-assertions=true)
+ASSERT := $(foreach crate,$(PURE),--config profile.release.package.tanist-$(crate).debug-assertions=true)
 # The faults of `bench-clients` that also measure new connections.
 PROBED_FAULTS := kill-probed,kill-probed-many,hang-probed,hang-probed-many
 

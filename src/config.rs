@@ -1,6 +1,6 @@
 //! The settings of a node: a TOML file, overridden by variables such as `TANIST__ACT__MODE`.
 //!
-//! [`sections`] and [`tanist_core::decide::policy`] define the settings.
+//! [`sections`] and [`tanist_failover::policy`] define the settings.
 
 mod host_port;
 pub mod import;

@@ -14,15 +14,15 @@ use tokio::time::MissedTickBehavior;
 use tracing::{Instrument as _, Span};
 
 use crate::ports::{Actuator, Ledger, LedgerEvent, Probe, Reviewer};
-use tanist_core::control::event::{
+use tanist_controller::event::{
     AuditReport, CommittedRecord, Effect, Event, GroupSummary, NodeRole, PauseFile, StepResult,
 };
-use tanist_core::control::planning::{PlanningJob, RequestSender};
-use tanist_core::control::requests::router::{Routed, Router};
-use tanist_core::control::state::State;
-use tanist_core::control::timing::{LocalTimings, TICK_INTERVAL};
-use tanist_core::control::{Controller, Now};
-use tanist_core::decide::policy::Mode;
+use tanist_controller::planning::{PlanningJob, RequestSender};
+use tanist_controller::requests::router::{Routed, Router};
+use tanist_controller::state::State;
+use tanist_controller::timing::{LocalTimings, TICK_INTERVAL};
+use tanist_controller::{Controller, Now};
+use tanist_failover::policy::Mode;
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::audit::gap::AuditGap;
 use tanist_model::audit::record::{Body, Record};

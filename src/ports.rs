@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
 
-pub use tanist_core::control::event::PeerMessage;
-use tanist_core::control::event::{NodeRole, ReadBackResult};
-pub use tanist_core::kafka::Applied;
+pub use tanist_controller::event::PeerMessage;
+use tanist_controller::event::{NodeRole, ReadBackResult};
+pub use tanist_kafka::Applied;
 use tanist_model::basics::ids::{BrokerId, NodeId, RaftIndex, Term};
 use tanist_model::failover::observation::{Observation, ProbeRequest};
 use tanist_model::failover::plan::Step;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tanist_core::decide::balance::{BalanceInput, BrokerCapacity, PlacedPartition};
+use tanist_balance::{BalanceInput, BrokerCapacity, PlacedPartition};
 use tanist_model::basics::ids::{BrokerId, PartitionId, Rack, TopicId};
 
 pub(crate) struct ClusterSpec {

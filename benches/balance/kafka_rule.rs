@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tanist_core::decide::balance::{
+use tanist_balance::{
     Balance, BalanceInput, BalanceLimits, GoalProgress, PlacedPartition, ReplicaMove,
     balance_leaders,
 };

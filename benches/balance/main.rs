@@ -17,11 +17,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use nix::time::{ClockId, clock_gettime};
-use tanist_core::decide::balance::{
+use tanist_balance::{
     Balance, BalanceInput, BalanceLimits, Goal, PlacedPartition, balance_leaders, balance_replicas,
 };
-use tanist_core::decide::change::{PlannedWork, advise, plan_change};
-use tanist_core::decide::policy::Policy;
+use tanist_change_planner::{PlannedWork, advise, plan_change};
+use tanist_failover::policy::Policy;
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::{BalanceGoal, ChangeRequest};
 

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tanist_core::decide::balance::{BalanceInput, BrokerCapacity};
-use tanist_core::decide::readings::Readings;
+use tanist_balance::{BalanceInput, BrokerCapacity};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{Fact, LogDirsReading, Observation, TopologyReading};
 use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_observe::readings::Readings;
 
 const SECOND: Timestamp = Timestamp(1_000_000);
 

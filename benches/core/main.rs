@@ -18,10 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
-use tanist_core::decide::assemble::{SnapshotInputs, assemble};
-use tanist_core::decide::evaluate::evaluate;
-use tanist_core::decide::policy::Policy;
-use tanist_core::decide::tracker::BrokerTracker;
+use tanist_failover::evaluate::evaluate;
+use tanist_failover::policy::Policy;
 use tanist_model::basics::ids::{
     BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, NodeId, Offset, PartitionId,
     TopicId,
@@ -35,6 +33,8 @@ use tanist_model::failover::observation::{
 use tanist_model::failover::ruling::GuardRuling;
 use tanist_model::failover::snapshot::{ActiveConstraints, Snapshot};
 use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_observe::assemble::{SnapshotInputs, assemble};
+use tanist_observe::tracker::BrokerTracker;
 
 const BROKERS: i32 = 9;
 const NOW: Timestamp = Timestamp(60_000_000);

@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
-use tanist_core::decide::change::{PlannedWork, plan_change};
-use tanist_core::decide::policy::Policy;
-use tanist_core::decide::readings::Readings;
+use tanist_change_planner::{PlannedWork, plan_change};
+use tanist_failover::policy::Policy;
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset};
 use tanist_model::change::recovery::{RecoveryScope, SurvivingCopy};
 use tanist_model::change::request::ChangeRequest;
@@ -17,6 +16,7 @@ use tanist_model::failover::observation::{
     CopiesReading, CopyAnswer, Fact, Observation, TopologyReading,
 };
 use tanist_model::kafka::topology::{BrokerState, Topology};
+use tanist_observe::readings::Readings;
 
 use super::table::{RUNS, replace_table};
 use super::{NOW, ReplicaLayout, cpu_time, topology};

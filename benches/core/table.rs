@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use serde::Serialize;
-use tanist_core::decide::policy::{Mode, Policy};
+use tanist_failover::policy::{Mode, Policy};
 
 use super::{LAYOUTS, PARTITION_COUNTS, ReplicaLayout, cpu_time, decide, topology, tracker};
 

@@ -2,11 +2,11 @@
 
 use std::hint::black_box;
 
-use tanist_core::monitor::trends::Trends;
 use tanist_model::answer::group::{GroupState, GroupView, Progress};
 use tanist_model::answer::replication::Lag;
 use tanist_model::answer::trend::{POINTS, STEP_MS};
 use tanist_model::basics::ids::TopicId;
+use tanist_monitor::trends::Trends;
 
 use super::table::replace_table;
 use super::what_if::memory_mb;

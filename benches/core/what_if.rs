@@ -9,10 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use tanist_core::decide::partition_health::FreshFailures;
-use tanist_core::decide::policy::{Mode, Policy};
-use tanist_core::decide::tracker::BrokerTracker;
-use tanist_core::decide::what_if::{ClusterSnapshot, answer};
+use tanist_dry_run::what_if::{ClusterSnapshot, answer};
+use tanist_failover::policy::{Mode, Policy};
 use tanist_model::answer::dry_run::ActionSummary;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::ids::{BrokerId, Offset, Rack};
@@ -21,6 +19,8 @@ use tanist_model::failover::observation::{
 };
 use tanist_model::kafka::topology::{BrokerState, Registration, Topology};
 use tanist_model::operator::dry_run::WhatIf;
+use tanist_observe::partition_health::FreshFailures;
+use tanist_observe::tracker::BrokerTracker;
 
 use super::table::replace_table;
 use super::{NOW, ReplicaLayout, cpu_time, report, snapshot, topology, tracker};

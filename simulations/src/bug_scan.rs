@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use tanist_core::decide::policy::Mode;
+use tanist_failover::policy::Mode;
 
 use super::checks::{INVARIANTS, Violation};
 use super::injected_bug::InjectedBug;

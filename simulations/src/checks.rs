@@ -24,9 +24,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
-use tanist_core::control::event::OperationId;
-use tanist_core::control::state::State;
-use tanist_core::decide::policy::{Mode, Policy};
+use tanist_controller::event::OperationId;
+use tanist_controller::state::State;
+use tanist_failover::policy::{Mode, Policy};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{
     BrokerId, ChangeId, Digest, IncidentId, NodeId, PartitionId, Person, RecordIndex, Term,

@@ -8,10 +8,9 @@ mod view;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_core::control::Now;
-use tanist_core::decide::policy::{Mode, Policy};
-use tanist_core::kafka::ElectionKind;
-use tanist_core::monitor::SharedMonitor;
+use tanist_controller::Now;
+use tanist_failover::policy::{Mode, Policy};
+use tanist_kafka::ElectionKind;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::record::Record;
 use tanist_model::basics::ids::{BrokerId, NodeId, RecordIndex};
@@ -19,6 +18,7 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::review::Review;
 use tanist_model::operator::request::OperatorRequest;
 use tanist_model::settings::changeable::ChangedSettings;
+use tanist_monitor::SharedMonitor;
 
 use super::kafka::fault::{Fault, FaultTarget};
 use super::kafka::protocol::Acks;

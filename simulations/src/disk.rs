@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tanist_core::consensus::{Persist, PersistToken, RecoveredState};
+use tanist_consensus::{Persist, PersistToken, RecoveredState};
 use tanist_model::basics::time::Timestamp;
 
 use super::sim_rng::SimRng;

@@ -22,10 +22,10 @@ use super::kafka::protocol::{
 };
 use super::network::{Answered, Call, SimulatedNetwork};
 use super::process_io::{CheckEvent, ProcessContext, ProcessInput};
-use tanist_core::control::event::{Event, NodeRole, OperationId, StepResult};
-use tanist_core::decide::policy::PLAN_VALID_FOR;
-use tanist_core::kafka::timing::PollIntervals;
-use tanist_core::kafka::{
+use tanist_controller::event::{Event, NodeRole, OperationId, StepResult};
+use tanist_failover::policy::PLAN_VALID_FOR;
+use tanist_kafka::timing::PollIntervals;
+use tanist_kafka::{
     Applied, CallError, Cause, Client, ElectionKind, Network, Purpose, Reply, Request, StepSender,
 };
 use tanist_model::basics::ids::{BrokerId, Listener, Term};

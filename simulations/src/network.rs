@@ -1,4 +1,4 @@
-//! The network of a simulated node. It turns everything that the code in [`tanist_core::kafka`]
+//! The network of a simulated node. It turns everything that the code in [`tanist_kafka`]
 //! waits for into a [`Call`], which the [`KafkaRunner`](super::kafka_runner::KafkaRunner) carries
 //! out.
 
@@ -12,9 +12,7 @@ use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 
 use super::kafka::protocol::{Answer, ClusterRequest, Quorum};
-use tanist_core::kafka::{
-    CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request, TopicSettings,
-};
+use tanist_kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request, TopicSettings};
 use tanist_model::basics::ids::{BrokerId, ControllerId, Term};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::fast_failover::KafkaRelease;

@@ -6,14 +6,14 @@ mod process;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use tanist_core::consensus::{Members, Peer, PeerOptions, PersistToken, RecoveredState};
-use tanist_core::control::event::PauseFile;
-use tanist_core::control::state::State;
-use tanist_core::control::{Controller, ControllerOptions, LlmReview};
-use tanist_core::decide::policy::Policy;
-use tanist_core::monitor::{Monitor, SharedMonitor};
+use tanist_consensus::{Members, Peer, PeerOptions, PersistToken, RecoveredState};
+use tanist_controller::event::PauseFile;
+use tanist_controller::state::State;
+use tanist_controller::{Controller, ControllerOptions, LlmReview};
+use tanist_failover::policy::Policy;
 use tanist_model::basics::ids::{BrokerId, Listener, NodeId};
 use tanist_model::basics::time::Timestamp;
+use tanist_monitor::{Monitor, SharedMonitor};
 
 use super::clock::Clock;
 use super::disk::{Disk, SyncDurability};

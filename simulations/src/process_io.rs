@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use tanist_core::consensus::wire::RaftPeerMessage;
-use tanist_core::consensus::{Persist, PersistToken};
-use tanist_core::control::Now;
-use tanist_core::control::event::{CommittedRecord, NodeRole, OperationId, PauseFile, PeerMessage};
+use tanist_consensus::wire::RaftPeerMessage;
+use tanist_consensus::{Persist, PersistToken};
+use tanist_controller::Now;
+use tanist_controller::event::{CommittedRecord, NodeRole, OperationId, PauseFile, PeerMessage};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::ids::{IncidentId, NodeId, Term};
 use tanist_model::basics::time::Timestamp;

@@ -14,7 +14,7 @@ mod shrink;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tanist_core::decide::policy::Mode;
+use tanist_failover::policy::Mode;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::NodeId;
 use tanist_model::basics::time::Timestamp;

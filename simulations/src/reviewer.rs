@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use tanist_core::decide::review::{evaluate_reply, skipped_review};
 use tanist_model::basics::ids::{IncidentId, NodeId};
 use tanist_model::failover::plan::PlanDigest;
 use tanist_model::failover::review::{NoReview, Review, ReviewBrief, ReviewVerdict};
+use tanist_review::{evaluate_reply, skipped_review};
 
 use super::sim_rng::SimRng;
 

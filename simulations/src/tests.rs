@@ -8,7 +8,7 @@ use super::kafka::fault::{Fault, Listener};
 use super::kafka::protocol::Acks;
 use super::kafka::spec::{ClusterSpec, Version, WriteRate};
 use super::world::{Statistics, TimelineEvent, World, WorldSetup};
-use tanist_core::decide::policy::{Mode, Policy};
+use tanist_failover::policy::{Mode, Policy};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, NodeId};

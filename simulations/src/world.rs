@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use super::claims::{Claims, Reality};
 use crate::never_worse::Experience;
-use tanist_core::control::Now;
-use tanist_core::decide::policy::{Mode, Policy};
-use tanist_core::monitor::SharedMonitor;
+use tanist_controller::Now;
+use tanist_failover::policy::{Mode, Policy};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::record::Record;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId, RecordIndex, Term};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::settings::alert_level::AlertLevel;
+use tanist_monitor::SharedMonitor;
 
 use super::checks::{Checks, DetectionStats, FaultHistory, Scene, Violation};
 use super::clock::WALL_START_MS;
@@ -522,7 +522,7 @@ impl World {
     /// Returns the node that acts as leader, or the one with the higher term if there are two.
     pub fn leader(&self) -> Option<NodeId> {
         let leading = |machine: &Machine| match machine.process.as_ref()?.controller.role() {
-            tanist_core::control::event::NodeRole::Leader(term) => Some((term, machine.id)),
+            tanist_controller::event::NodeRole::Leader(term) => Some((term, machine.id)),
             _ => None,
         };
         self.machines
@@ -533,7 +533,7 @@ impl World {
     }
 
     /// Returns a node's copy of the replicated state, or `None` if the node has no process.
-    pub fn state_of(&self, id: NodeId) -> Option<&tanist_core::control::state::State> {
+    pub fn state_of(&self, id: NodeId) -> Option<&tanist_controller::state::State> {
         Some(self.machines.get(&id)?.process.as_ref()?.controller.state())
     }
 

@@ -9,7 +9,7 @@ use anyhow::{Context as _, anyhow};
 use tokio::process::Command;
 
 use crate::ports::{Actuator, Applied};
-use tanist_core::kafka::{ApplyError, ReadBackResult};
+use tanist_kafka::{ApplyError, ReadBackResult};
 use tanist_model::basics::ids::{BrokerId, Term};
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::failover::plan::{Action, Step};

@@ -1,5 +1,5 @@
 //! Access to Kafka over TCP: the wire protocol, and the network for the code in
-//! [`tanist_core::kafka`].
+//! [`tanist_kafka`].
 
 mod groups;
 mod requests;
@@ -23,8 +23,8 @@ pub use self::groups::GroupReader;
 pub use self::tcp::TcpNetwork;
 use self::wire::{Endpoint, Options};
 use crate::ports::{Actuator, Probe};
-use tanist_core::kafka::timing::PollIntervals;
-use tanist_core::kafka::{Applied, Client, Network, ReadBackResult, StepSender};
+use tanist_kafka::timing::PollIntervals;
+use tanist_kafka::{Applied, Client, Network, ReadBackResult, StepSender};
 use tanist_model::basics::ids::{BrokerId, ClusterId, Listener, NodeRole, Term};
 use tanist_model::failover::observation::{Observation, ProbeRequest};
 use tanist_model::failover::plan::Step;

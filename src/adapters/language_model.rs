@@ -27,9 +27,9 @@ use self::request::{Workaround, chat_request, review_request, with_workarounds};
 use super::clock;
 use crate::ports::Reviewer;
 pub use exam::exam_questions;
-use tanist_core::decide::review::skipped_review;
 use tanist_model::failover::review::{ModelFailure, NoReview, Review, ReviewAnswer, ReviewBrief};
 use tanist_model::operator::chat::{ChatMessage, ModelTurn};
+use tanist_review::skipped_review;
 
 /// How long the model may take for one message of the chat.
 const CHAT_TIMEOUT: Duration = Duration::from_secs(90);

@@ -17,9 +17,7 @@ use crate::adapters::peers::{LinkEvent, LinkStatus, PeerFrame, PeerLinks};
 use crate::adapters::store::redb_log::{RaftStore, StoreError};
 use crate::adapters::vital::vital;
 use crate::ports::{Ledger, LedgerEvent, PeerMessage};
-use tanist_core::consensus::{
-    Members, Peer, PeerOptions, PeerStatus, RaftRole, StartError, name_of,
-};
+use tanist_consensus::{Members, Peer, PeerOptions, PeerStatus, RaftRole, StartError, name_of};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{NodeId, NodeRole, RaftIndex};
 
@@ -309,8 +307,8 @@ impl SentFrames {
 mod tests {
     use super::*;
     use crate::adapters::store::redb_log::StoreOwner;
-    use tanist_core::consensus::RecoveredState;
-    use tanist_core::consensus::wire::{MessageKind, RaftPeerMessage};
+    use tanist_consensus::RecoveredState;
+    use tanist_consensus::wire::{MessageKind, RaftPeerMessage};
     use tanist_model::basics::ids::ClusterId;
 
     #[tokio::test]

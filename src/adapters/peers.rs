@@ -29,7 +29,7 @@ use self::outbox::Outbox;
 pub use self::outbox::SendOutcome;
 pub use self::tls::TlsFiles;
 use crate::adapters::renewed::Renewed;
-use tanist_core::consensus::{Admission, NotAdmitted, Standing, TrioId, wire};
+use tanist_consensus::{Admission, NotAdmitted, Standing, TrioId, wire};
 use tanist_model::basics::ids::{NodeId, RaftIndex};
 
 /// Who this node is, where it listens, and which nodes it accepts.

@@ -6,8 +6,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use tokio::sync::mpsc;
 
 use super::thread_priority::lower_priority;
-use tanist_core::control::event::Event;
-use tanist_core::control::planning::PlanningJob;
+use tanist_controller::event::Event;
+use tanist_controller::planning::PlanningJob;
 
 /// A plan for a large cluster takes seconds, so the node refuses further requests.
 const WAITING_JOBS_MAX: usize = 8;

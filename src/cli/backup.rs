@@ -18,7 +18,7 @@ use crate::command_language::arguments::Target;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent as _;
-use tanist_core::control::state::State;
+use tanist_controller::state::State;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::verification::MissingRecords;
 use tanist_model::audit::export::{ExportCheck, verify_export};

@@ -21,7 +21,7 @@ use crate::node::checkup::{DOCTOR_TIMEOUT, UNUSED_NAME, broker_setting, check, c
 use crate::node::data_dir::read_cluster_id;
 use crate::node::kafka_access::{KafkaAccess, principal};
 use crate::node::language_model::language_model;
-use tanist_core::decide::tanist_settings::with_changed_settings;
+use tanist_change_planner::tanist_settings::with_changed_settings;
 use tanist_model::answer::checkup::{Checkup, CheckupSettings, ModeSource};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::status::StatusView;

@@ -12,7 +12,7 @@ use super::progress_bar::ProgressBar;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::respondent::Respondent as _;
-use tanist_core::decide::what_if::{self, ClusterSnapshot};
+use tanist_dry_run::what_if::{self, ClusterSnapshot};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::request::RequestBody;

@@ -12,7 +12,7 @@ use crate::config::Settings;
 use crate::node;
 use crate::node::data_dir::{CLUSTER_FILE, raft_dir};
 use crate::node::kafka_access::{KafkaAccess, query_cluster_id};
-use tanist_core::consensus::{Admission, Members, RecoveredState, raft_id};
+use tanist_consensus::{Admission, Members, RecoveredState, raft_id};
 use tanist_model::basics::ids::ClusterId;
 use tanist_text::render;
 

@@ -19,7 +19,7 @@ use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::command_language::people::{create_token, token_request};
 use crate::command_language::respondent::Respondent;
 use crate::command_language::terminal;
-use tanist_core::decide::change::write_reassignment;
+use tanist_change_planner::write_reassignment;
 use tanist_model::answer::replication::PartitionView;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::restart_check::RestartObjection;

@@ -24,11 +24,9 @@ use crate::command_language::output::OutputFormat;
 use crate::config::Settings;
 use crate::node::audit_options;
 use crate::node::data_dir::{raft_dir, read_cluster_id};
-use tanist_core::consensus::wire::EntryKind;
-use tanist_core::consensus::{
-    HardState, LogPosition, RecoveredState, SnapshotData, TrioId, raft_id,
-};
-use tanist_core::control::state::{State, UnappliedEntry};
+use tanist_consensus::wire::EntryKind;
+use tanist_consensus::{HardState, LogPosition, RecoveredState, SnapshotData, TrioId, raft_id};
+use tanist_controller::state::{State, UnappliedEntry};
 use tanist_model::audit::record::{Body, RECORD_VERSION, Record};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
@@ -244,7 +242,7 @@ fn person() -> Person {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_core::consensus::{LogEntry, Members, NotAdmitted};
+    use tanist_consensus::{LogEntry, Members, NotAdmitted};
     use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
     #[tokio::test]

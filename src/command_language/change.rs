@@ -7,7 +7,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use super::arguments::Query;
 use super::demotion::{DemoteArguments, PromoteArguments};
 use super::recovery::RecoverArguments;
-use tanist_core::decide::change::read_reassignment;
+use tanist_change_planner::read_reassignment;
 use tanist_model::basics::ids::{BrokerId, ChangeId};
 use tanist_model::basics::input::{Reason, TopicName};
 use tanist_model::change::request::{BalanceGoal, ChangeCommand, ChangeRequest, PartitionCount};

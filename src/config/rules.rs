@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use http::Uri;
 
-use tanist_core::consensus::NAME_MAX;
-use tanist_core::decide::policy::Mode;
+use tanist_consensus::NAME_MAX;
+use tanist_failover::policy::Mode;
 use tanist_model::basics::ids::NodeId;
 use tanist_model::kafka::login::SaslMechanism;
 

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use tanist_core::decide::policy::Policy;
-use tanist_core::monitor::AnswerSettings;
+use tanist_failover::policy::Policy;
 use tanist_model::basics::ids::{BrokerId, ClusterId, NodeId, Person};
 use tanist_model::kafka::login::SaslMechanism;
 use tanist_model::settings::alert_level::AlertLevel;
@@ -17,6 +16,7 @@ use tanist_model::settings::definition::{
     Bytes, ListItem, Presence, Setting, SettingValue, settings,
 };
 use tanist_model::settings::people::UserRole;
+use tanist_monitor::AnswerSettings;
 
 use super::host_port::HostPort;
 

@@ -3,7 +3,7 @@
 use expect_test::{Expect, expect, expect_file};
 
 use super::*;
-use tanist_core::decide::policy::Mode;
+use tanist_failover::policy::Mode;
 use tanist_model::basics::ids::{ClusterId, NodeId};
 use tanist_model::settings::definition::Permille;
 

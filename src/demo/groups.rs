@@ -9,10 +9,10 @@ use tokio::sync::watch;
 
 use crate::node::node_clock::NodeClock;
 use crate::node::services::consumer_groups::GroupReports;
-use tanist_core::monitor::groups::{Commit, DescribedGroup, GroupMonitor, GroupsReading, LogRange};
-use tanist_core::monitor::{SharedMonitor, TopicMetrics};
 use tanist_model::answer::group::{GroupState, Member, ReadingCost};
 use tanist_model::basics::ids::{Offset, PartitionId};
+use tanist_monitor::groups::{Commit, DescribedGroup, GroupMonitor, GroupsReading, LogRange};
+use tanist_monitor::{SharedMonitor, TopicMetrics};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 

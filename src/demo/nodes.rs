@@ -38,7 +38,7 @@ use crate::server::http::HttpServer;
 use crate::server::page::site::SiteOptions;
 use crate::server::people::People;
 use crate::server::socket::SocketServer;
-use tanist_core::control::Now;
+use tanist_controller::Now;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;

@@ -6,9 +6,9 @@ use nix::time::{ClockId, clock_gettime};
 
 use super::*;
 use crate::ports::{Applied, PeerMessage};
-use tanist_core::control::event::{OperationId, PauseFile, ReadBackResult};
-use tanist_core::control::{ControllerOptions, LlmReview};
-use tanist_core::decide::policy::Policy;
+use tanist_controller::event::{OperationId, PauseFile, ReadBackResult};
+use tanist_controller::{ControllerOptions, LlmReview};
+use tanist_failover::policy::Policy;
 use tanist_model::audit::chunk::to_entries;
 use tanist_model::audit::record::{Body, RECORD_VERSION};
 use tanist_model::basics::canonical_json::{from_canonical_bytes, to_canonical_bytes};

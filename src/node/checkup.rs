@@ -13,8 +13,8 @@ use crate::adapters::kafka::wire::{
     WireError,
 };
 use crate::command_language::exit::{CommandError, ExitStatus};
-use tanist_core::decide::policy::Mode;
-use tanist_core::kafka::ReplicationFactorChange;
+use tanist_failover::policy::Mode;
+use tanist_kafka::ReplicationFactorChange;
 use tanist_model::answer::advice::KafkaTimeout;
 use tanist_model::answer::checkup::{Ability, Access, Checkup, CheckupSettings};
 use tanist_model::answer::risk::NoOffsetsTopic;

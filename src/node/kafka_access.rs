@@ -18,9 +18,9 @@ use crate::adapters::kafka::wire::{
 };
 use crate::config::sections::{ListenerSecurity, SecurityProtocol};
 use crate::config::{HostPort, Settings};
-use tanist_core::monitor::risks::expiring_certificates;
 use tanist_model::basics::ids::ClusterId;
 use tanist_model::kafka::login::{CertificateExpiry, LoginProblems, SaslMechanism};
+use tanist_monitor::risks::expiring_certificates;
 use tanist_text::render::risk_text;
 
 const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);

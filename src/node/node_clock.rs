@@ -4,7 +4,7 @@ use jiff::civil::DateTime;
 use tokio::sync::watch;
 
 use crate::adapters::clock;
-use tanist_core::control::Now;
+use tanist_controller::Now;
 use tanist_model::basics::time::Timestamp;
 
 #[derive(Debug, Clone)]

@@ -14,7 +14,7 @@ use crate::adapters::peers::tls::certificate_name;
 use crate::adapters::peers::{LinkEvent, LinkOptions, PeerIdentity, PeerLinks, TlsFiles};
 use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity, NewRecord, OpenedStore};
 use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
-use tanist_core::consensus::{Admission, Members, PeerOptions, RecoveredState};
+use tanist_consensus::{Admission, Members, PeerOptions, RecoveredState};
 use tanist_model::audit::record::{Body, RECORD_VERSION, Record};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;

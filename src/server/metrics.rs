@@ -17,10 +17,6 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use strum::VariantArray;
 
-use tanist_core::monitor::groups::GroupReport;
-use tanist_core::monitor::{
-    BUCKETS, ClusterMetrics, DurationCounts, ReplicationMetrics, TopicMetrics,
-};
 use tanist_model::answer::replication::BrokerReplicasView;
 use tanist_model::answer::status::{IncidentState, PlanState, StatusView};
 use tanist_model::basics::ids::{BrokerId, RecordIndex};
@@ -29,6 +25,8 @@ use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::LogDirState;
 use tanist_model::kafka::login::LoginProblems;
 use tanist_model::settings::mode::Mode;
+use tanist_monitor::groups::GroupReport;
+use tanist_monitor::{BUCKETS, ClusterMetrics, DurationCounts, ReplicationMetrics, TopicMetrics};
 
 /// Each node sends a report every 250 ms.
 const NODE_SILENCE_MAX: Duration = Duration::from_secs(2);

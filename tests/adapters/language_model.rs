@@ -14,12 +14,12 @@ use tanist::adapters::clock;
 use tanist::adapters::language_model::{LanguageModel, ModelOptions, exam_questions};
 use tanist::command_language::assistant::chat_tools;
 use tanist::ports::Reviewer as _;
-use tanist_core::decide::review::exam::RightAnswer;
-use tanist_core::decide::review::{ProceedReason, ReviewOutcome, system_message, user_message};
 use tanist_model::failover::review::{
     NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, RuleId,
 };
 use tanist_model::operator::chat::{ChatMessage, ModelTurn, ToolCall};
+use tanist_review::exam::RightAnswer;
+use tanist_review::{ProceedReason, ReviewOutcome, system_message, user_message};
 use turns::next_turn;
 
 /// The deadline of a question to a mock that never finishes its answer.

@@ -10,7 +10,7 @@ mod writer;
 use std::fs;
 
 use tanist::adapters::store::redb_log::{RaftStore, StoreError, StoreOwner};
-use tanist_core::consensus::{Members, RecoveredState, SnapshotData, SnapshotWrite, TrioId};
+use tanist_consensus::{Members, RecoveredState, SnapshotData, SnapshotWrite, TrioId};
 use tanist_model::basics::ids::{ClusterId, NodeId, RaftIndex, Term};
 use writer::{first, owner, persist, prepared};
 

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use tanist_core::decide::balance::{
+use tanist_balance::{
     Balance, BalanceInput, BalanceLimits, Goal, PlacedPartition, balance_leaders, balance_replicas,
 };
 use tanist_model::basics::ids::BrokerId;

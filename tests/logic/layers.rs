@@ -5,16 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-const CONTROL: &str = "crates/core/src/control";
+const CONTROLLER: &str = "crates/controller/src";
+const MODEL: &str = "crates/model/src";
 
-/// The modules of the core and of the program, with their layers. A module uses strictly lower
-/// layers and itself.
+/// The modules of the program, with their layers. A module uses strictly lower layers and itself.
 const LAYERS: &[(&str, u8)] = &[
-    ("crates/core/src/decide", 1),
-    ("crates/core/src/kafka", 1),
-    ("crates/core/src/control", 2),
-    ("crates/core/src/consensus", 2),
-    ("crates/core/src/monitor", 2),
     ("src/ports", 1),
     ("src/places", 1),
     ("src/driver", 2),
@@ -27,12 +22,9 @@ const LAYERS: &[(&str, u8)] = &[
     ("src/cli", 5),
 ];
 
-const PURE_CRATES: &[&str] = &[
-    "crates/model/src",
-    "crates/text/src",
-    "crates/core/src",
-    "simulations/src",
-];
+/// The guard must not share a mistake with the code that it checks. So it uses only these modules
+/// of its crate, and counts the votes itself.
+const GUARD_MAY_USE: &[&str] = &["guard", "copy_check", "policy", "timing"];
 
 /// What pure code must not contain.
 const IMPURE: &[&str] = &[
@@ -59,7 +51,7 @@ const IMPURE: &[&str] = &[
 /// Pure files and folders that may use an impure word, with the reason.
 const EXCEPTIONS: &[(&str, &[&str], &str)] = &[
     (
-        "crates/core/src/kafka/",
+        "crates/kafka/src/",
         &["async", "await"],
         "waits only for the trait `Network`, so the simulator can run this code",
     ),
@@ -92,13 +84,13 @@ const TELL_OF_INCIDENTS: &[&str] = &[
 
 #[test]
 fn decisions_read_no_incident() {
-    let folder = source(CONTROL);
+    let folder = source(CONTROLLER);
     for file in rust_files(&folder) {
         let name = file.strip_prefix(&folder).unwrap().display().to_string();
         let tells = TELL_OF_INCIDENTS.iter().any(|path| name.starts_with(path));
         assert!(
             tells || !reads_incidents(&std::fs::read_to_string(&file).unwrap()),
-            "control/{name} reads an incident: put the fact into `BrokerRecord`"
+            "{name} reads an incident: put the fact into `BrokerRecord`"
         );
     }
 }
@@ -124,10 +116,9 @@ fn reads_incidents(text: &str) -> bool {
 fn modules_use_only_lower_layers() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut found = Vec::new();
-    for file in PURE_CRATES
+    for file in program_crates()
         .iter()
-        .chain(&["src"])
-        .flat_map(|folder| rust_files(&root.join(folder)))
+        .flat_map(|folder| rust_files(&folder.join("src")))
     {
         let name = file.strip_prefix(root).unwrap().display().to_string();
         let text = std::fs::read_to_string(&file).unwrap();
@@ -147,8 +138,40 @@ fn modules_use_only_lower_layers() {
 }
 
 #[test]
-fn controller_keeps_the_order_of_its_table() {
-    let table = std::fs::read_to_string(source(CONTROL).with_extension("rs")).unwrap();
+fn guard_uses_neither_the_planner_nor_its_votes() {
+    let folder = source("crates/failover/src");
+    let modules: BTreeSet<String> = imports("crates/failover/src")
+        .keys()
+        .map(|file| file.split("::").next().unwrap().to_owned())
+        .collect();
+    let mut files = rust_files(&folder.join("guard"));
+    files.retain(|file| !file.ends_with("tests.rs"));
+    files.extend(
+        GUARD_MAY_USE
+            .iter()
+            .map(|module| folder.join(module).with_extension("rs")),
+    );
+
+    for file in files {
+        let code = without_comments_and_strings(&std::fs::read_to_string(&file).unwrap())
+            .replace("super::", "crate::");
+        for module in &modules {
+            assert!(
+                GUARD_MAY_USE.contains(&module.as_str()) || !uses_module(&code, module),
+                "{file:?} must not use {module}"
+            );
+        }
+    }
+}
+
+#[test]
+fn controller_and_model_keep_the_order_of_their_tables() {
+    check_table(CONTROLLER);
+    check_table(MODEL);
+}
+
+fn check_table(folder: &str) {
+    let table = std::fs::read_to_string(source(folder).join("lib.rs")).unwrap();
     let rows: Vec<&str> = table
         .lines()
         .filter_map(|line| line.strip_prefix("//! |")?.split('|').next())
@@ -159,17 +182,17 @@ fn controller_keeps_the_order_of_its_table() {
             .iter()
             .position(|names| names.contains(&format!("`{module}`")));
         (
-            row.unwrap_or_else(|| panic!("add {module} to the table in control.rs")),
+            row.unwrap_or_else(|| panic!("add {module} to the table in {folder}/lib.rs")),
             module.to_owned(),
         )
     };
 
-    for (file, imports) in controller_imports() {
+    for (file, imports) in imports(folder) {
         let (own_row, own) = row_of(&file);
         for (row, module) in imports.iter().map(|imported| row_of(imported)) {
             assert!(
                 module == own || own_row < row,
-                "control::{file} must not use {module}"
+                "{folder}: {file} must not use {module}"
             );
         }
     }
@@ -177,9 +200,25 @@ fn controller_keeps_the_order_of_its_table() {
 
 #[test]
 fn controller_has_no_circle_of_imports() {
+    check_no_circle(imports(CONTROLLER));
+}
+
+#[test]
+fn model_has_no_circle_of_imports() {
+    // A module such as `kafka::topology` counts as one with its private files.
+    let module = |file: &String| file.split("::").take(2).collect::<Vec<_>>().join("::");
+    let mut modules: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for (file, imported) in imports(MODEL) {
+        let own = module(&file);
+        let others = imported.iter().map(module).filter(|other| *other != own);
+        modules.entry(own.clone()).or_default().extend(others);
+    }
+    check_no_circle(modules);
+}
+
+fn check_no_circle(mut left: BTreeMap<String, BTreeSet<String>>) {
     // Take away the files that import none of the remaining ones. What is left is in a circle, or
     // imports one.
-    let mut left = controller_imports();
     while let Some(free) = left
         .keys()
         .find(|file| left[*file].iter().all(|other| !left.contains_key(other)))
@@ -193,29 +232,37 @@ fn controller_has_no_circle_of_imports() {
 /// `deny.toml` allows OpenSSL below rdkafka, and cannot tell the program from its tests.
 #[test]
 fn program_does_not_depend_on_rdkafka() {
-    for folder in PURE_CRATES.iter().chain(&["src"]) {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join(folder)
-            .join("../Cargo.toml");
+    for folder in program_crates() {
+        let path = folder.join("Cargo.toml");
         let manifest: toml::Table =
             toml::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
         for name in ["rdkafka", "rdkafka-sys"] {
             assert!(
                 manifest["dependencies"].get(name).is_none(),
-                "{folder} uses {name}"
+                "{folder:?} uses {name}"
             );
         }
     }
+}
+
+/// Returns the folders of the crates that the program consists of. All but its own are pure.
+fn program_crates() -> Vec<PathBuf> {
+    std::fs::read_dir(source("crates"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .filter(|folder| !folder.ends_with("measure"))
+        .chain([source("simulations"), source("")])
+        .collect()
 }
 
 fn source(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-/// Returns the files of the controller, such as `alerts::tracker`, each with the other ones that it
+/// Returns the files of a crate, such as `alerts::tracker`, each with the other ones that it
 /// imports.
-fn controller_imports() -> BTreeMap<String, BTreeSet<String>> {
-    let folder = source(CONTROL);
+fn imports(folder: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let folder = source(folder);
     let module = |file: &Path| {
         file.strip_prefix(&folder)
             .unwrap()
@@ -228,7 +275,7 @@ fn controller_imports() -> BTreeMap<String, BTreeSet<String>> {
     let files: BTreeMap<String, PathBuf> = rust_files(&folder)
         .into_iter()
         .map(|file| (module(&file), file))
-        .filter(|(name, _)| !name.starts_with("tests"))
+        .filter(|(name, _)| !name.contains("tests") && name != "lib")
         .collect();
     let imports = |name: &str, file: &Path| {
         let parent = name
@@ -240,11 +287,12 @@ fn controller_imports() -> BTreeMap<String, BTreeSet<String>> {
             let sibling = line
                 .strip_prefix("use super::")
                 .map(|path| format!("{parent}{path}"));
-            sibling.or_else(|| line.strip_prefix("use crate::control::").map(str::to_owned))
+            sibling.or_else(|| line.strip_prefix("use crate::").map(str::to_owned))
         });
 
         // The longest name is that of the file, and not that of its folder.
         let file_of = |path: String| {
+            let path = path.replace(';', "::");
             files
                 .keys()
                 .rfind(|file| path.starts_with(&format!("{file}::")))
@@ -266,9 +314,9 @@ fn forbidden_imports_are_reported() {
         assert_eq!(violations(name, text), expected, "{text}")
     };
     check(
-        "crates/core/src/decide/plan.rs",
-        "use crate::{decide::Plan, control::Controller};",
-        &["must not use control"],
+        "src/server/http.rs",
+        "use crate::{config::Config, node::Node};",
+        &["must not use node"],
     );
     check(
         "src/config.rs",
@@ -293,7 +341,7 @@ fn forbidden_imports_are_reported() {
         &[],
     );
     check(
-        "crates/core/src/decide/score.rs",
+        "crates/failover/src/score.rs",
         "fn score() {}\n#[cfg(test)]\nmod tests { use std::fs; }",
         &[],
     );
@@ -311,7 +359,7 @@ fn violations(name: &str, text: &str) -> Vec<String> {
     let mut found = layer_violations(name, &code);
     // Unit tests stand at the end of a file or in files of their own.
     let is_test = name.contains("tests") || code.contains("#![cfg(test)]");
-    if PURE_CRATES.iter().any(|folder| name.starts_with(folder)) && !is_test {
+    if !name.starts_with("src/") && !is_test {
         let product = code.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
         let excepted = |word: &str| {
             EXCEPTIONS

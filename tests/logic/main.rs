@@ -7,6 +7,7 @@ mod missing;
 
 mod balance;
 mod consensus;
+mod decisions;
 mod documents;
 mod injected_bugs;
 mod layers;

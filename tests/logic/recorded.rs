@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tanist_core::decide::policy::Policy;
-use tanist_core::decide::replay::{ReplayResult, replay};
+use tanist_dry_run::replay::{ReplayResult, replay};
+use tanist_failover::policy::Policy;
 use tanist_model::audit::export::{from_line, read_lines, verify_export};
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::canonical_json::from_canonical_bytes;

@@ -12,10 +12,10 @@ use std::time::Duration;
 use tanist::adapters::language_model::{LanguageModel, ModelOptions, exam_questions};
 use tanist::command_language::assistant::chat_tools;
 use tanist::ports::Reviewer as _;
-use tanist_core::decide::review::user_message;
 use tanist_lab::ModelServer;
 use tanist_model::failover::review::ReviewAnswer;
 use tanist_model::operator::chat::ChatMessage;
+use tanist_review::user_message;
 use turns::next_turn;
 
 fn tiny_reviewer(base_url: &str) -> Arc<LanguageModel> {

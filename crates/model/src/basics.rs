@@ -7,5 +7,6 @@ pub mod ids;
 pub mod input;
 pub(crate) mod json;
 pub mod moment;
+pub mod pairs;
 pub mod similar;
 pub mod time;

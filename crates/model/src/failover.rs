@@ -3,7 +3,6 @@
 //! from the plan on.
 
 pub mod broker_record;
-pub mod copy_check;
 pub mod copying;
 pub mod decision;
 pub mod fast_failover;

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_core::control::event::CommittedRecord;
-use tanist_core::control::state::State;
+use tanist_controller::event::CommittedRecord;
+use tanist_controller::state::State;
 use tanist_model::audit::record::{Body, Record, Resolution};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};

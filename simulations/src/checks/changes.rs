@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use crate::kafka::fast_failover::cancelled_partitions;
 use crate::kafka::truth::RemovedReplica;
-use tanist_core::control::event::CommittedRecord;
-use tanist_core::control::state::State;
+use tanist_controller::event::CommittedRecord;
+use tanist_controller::state::State;
 use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, NodeId, PartitionId, Person};
 use tanist_model::basics::time::Timestamp;

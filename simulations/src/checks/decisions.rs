@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tanist_core::control::event::PeerReport;
-use tanist_core::decide::policy::{Mode, Policy};
-use tanist_core::decide::replay::{ReplayResult, replay};
+use tanist_controller::event::PeerReport;
+use tanist_dry_run::replay::{ReplayResult, replay};
+use tanist_failover::policy::{Mode, Policy};
 use tanist_model::audit::record::Record;
 use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId};
 use tanist_model::basics::time::LogTime;

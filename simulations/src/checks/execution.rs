@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::kafka::fast_failover::failover_partitions;
 use crate::kafka::protocol::{CallId, ElectionKind, ReplicationFactorChange, Request};
-use tanist_core::control::event::{CommittedRecord, OperationId};
-use tanist_core::decide::policy::Mode;
+use tanist_controller::event::{CommittedRecord, OperationId};
+use tanist_failover::policy::Mode;
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{BrokerId, NodeId, Term};
 use tanist_model::change::plan::SettingOwner;

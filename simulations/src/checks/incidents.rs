@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::node::ISOLATE_AFTER;
-use tanist_core::decide::policy::PLAN_VALID_FOR;
+use tanist_failover::policy::PLAN_VALID_FOR;
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::Timestamp;

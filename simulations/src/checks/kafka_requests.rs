@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{Acks, Reassignment, Request};
-use tanist_core::decide::policy::{METADATA_LAG_AGE_MAX, PLAN_VALID_FOR};
+use tanist_failover::policy::{METADATA_LAG_AGE_MAX, PLAN_VALID_FOR};
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::{ChangeStep, ReplicaChange};
@@ -457,7 +457,7 @@ mod tests {
     use crate::kafka::spec::{ClusterSpec, Version};
     use crate::net::Net;
     use crate::sim_rng::SimRng;
-    use tanist_core::decide::policy::Policy;
+    use tanist_failover::policy::Policy;
     use tanist_model::basics::ids::{Digest, LeaderEpoch, RecordIndex, Term, TopicId};
     use tanist_model::change::plan::{Risk, SettingChange, SettingOwner};
     use tanist_model::failover::finding_kind::FindingKind;

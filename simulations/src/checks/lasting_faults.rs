@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{AFTEREFFECTS_MAX, Checks, FaultHistory, Scene, Violation, gray_deadlines};
 use crate::kafka::fault::FaultKind;
-use tanist_core::decide::policy::PLAN_VALID_FOR;
+use tanist_failover::policy::PLAN_VALID_FOR;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::finding::Finding;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::consumers::ConsumerLoss;
 use crate::kafka::protocol::{Reassignment, Request};
 use crate::kafka::truth::{LostRange, UncleanElection};
-use tanist_core::control::event::OperationId;
+use tanist_controller::event::OperationId;
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, NodeId, PartitionId};
 use tanist_model::change::plan::ChangeStep;
 use tanist_model::change::recovery::{Loss, MissingCopy, PartitionRecovery};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::kafka::protocol::Client;
 use crate::net::Cut;
 use crate::node::Process;
-use tanist_core::control::event::{CommittedRecord, NodeRole};
+use tanist_controller::event::{CommittedRecord, NodeRole};
 use tanist_model::basics::ids::NodeId;
 
 use super::schedule::SAMPLE_INTERVAL;

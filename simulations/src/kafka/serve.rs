@@ -11,7 +11,7 @@ use super::protocol::{Answer, ClusterRequest, Endpoint, LogDirs, Reply, Request}
 use super::spec::Version;
 use super::state::{Broker, DiskState, IncarnationId, PartitionIndex, ProcessState, Socket};
 use super::{Kafka, timing};
-use tanist_core::kafka::FetchedEpochEnd;
+use tanist_kafka::FetchedEpochEnd;
 use tanist_model::basics::ids::{BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::change::plan::SettingOwner;
 use tanist_model::failover::observation::LogEnd;

@@ -15,9 +15,9 @@ use crate::kafka::protocol::{
 };
 use crate::kafka::spec::{ClusterSpec, Version};
 use crate::process_io::{CheckEvent, ProcessContext, ProcessInput, ProcessOutput};
-use tanist_core::control::event::{Event, NodeRole, OperationId};
-use tanist_core::kafka::preflight::step_status;
-use tanist_core::kafka::timing::{PollIntervals, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT};
+use tanist_controller::event::{Event, NodeRole, OperationId};
+use tanist_kafka::preflight::step_status;
+use tanist_kafka::timing::{PollIntervals, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT};
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId, Term};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::outcome::{NotSentReason, StepRefusal, StepStatus};

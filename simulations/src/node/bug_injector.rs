@@ -8,9 +8,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::injected_bug::InjectedBug;
-use tanist_core::control::event::{Effect, Event, NodeRole, OperationId, PeerReport, StepResult};
-use tanist_core::control::state::State;
-use tanist_core::decide::policy::Policy;
+use tanist_controller::event::{Effect, Event, NodeRole, OperationId, PeerReport, StepResult};
+use tanist_controller::state::State;
+use tanist_failover::policy::Policy;
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{BrokerId, NodeId, Term};
 use tanist_model::basics::time::Timestamp;

@@ -8,7 +8,7 @@ use crate::kafka::protocol::ElectionKind;
 use crate::net::{Cut, LinkFault};
 use crate::scenario::{Command, ExternalChange, NodeAction, OperatorAction, WorldSettings};
 use crate::sim_rng::SimRng;
-use tanist_core::control::event::PauseFile;
+use tanist_controller::event::PauseFile;
 use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId};
 use tanist_model::basics::time::truncate_to_ms;
 

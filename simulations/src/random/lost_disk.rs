@@ -8,7 +8,7 @@ use super::{CONVERGE_TIMEOUT, RandomWorld};
 use crate::kafka::fault::{Direction, Fault, FaultKind, TANIST_NODES};
 use crate::scenario::{ChangeAction, Command, NodeAction, OperatorAction};
 use crate::sim_rng::SimRng;
-use tanist_core::decide::policy::Mode;
+use tanist_failover::policy::Mode;
 use tanist_model::basics::ids::{BrokerId, NodeId};
 use tanist_model::basics::time::truncate_to_ms;
 

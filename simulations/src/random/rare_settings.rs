@@ -11,7 +11,7 @@ use crate::injected_bug::InjectedBug;
 use crate::net::Cut;
 use crate::scenario::NodeAction;
 use crate::sim_rng::SimRng;
-use tanist_core::decide::policy::Mode;
+use tanist_failover::policy::Mode;
 use tanist_model::basics::ids::NodeId;
 use tanist_model::failover::fast_failover::FastFailover;
 

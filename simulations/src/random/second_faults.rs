@@ -12,7 +12,7 @@ use crate::kafka::fault::{AffectedListeners, Direction, Fault, FaultKind, FaultT
 
 use crate::scenario::{Command, Moment};
 use crate::sim_rng::SimRng;
-use tanist_core::decide::policy::Mode;
+use tanist_failover::policy::Mode;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::truncate_to_ms;
 

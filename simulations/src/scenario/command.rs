@@ -7,7 +7,7 @@ use crate::disk::DiskFault;
 use crate::kafka::fault::Fault;
 use crate::kafka::protocol::ElectionKind;
 use crate::net::{Cut, LinkFault};
-use tanist_core::control::event::PauseFile;
+use tanist_controller::event::PauseFile;
 use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId};
 use tanist_model::change::request::BalanceGoal;
 use tanist_model::operator::request::RequestBody;

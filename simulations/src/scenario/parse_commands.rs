@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::checks::INVARIANTS;
 use crate::disk::DiskFault;
 use crate::net::{Cut, LinkFault};
-use tanist_core::control::event::PauseFile;
+use tanist_controller::event::PauseFile;
 use tanist_model::basics::ids::NodeId;
 use tanist_model::change::request::{BalanceGoal, ChangeCommand};
 use tanist_model::change::restart::Interruption;

@@ -11,7 +11,7 @@ use crate::kafka::protocol::{
 };
 use crate::never_worse::harm;
 use crate::world::{NodeFaultError, TimelineEvent, World};
-use tanist_core::control::event::PauseFile;
+use tanist_controller::event::PauseFile;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::change::ChangeStatus;
 use tanist_model::audit::record::{Body, Record};

@@ -11,7 +11,7 @@ use crate::kafka::protocol::ReplicaAssignment;
 use crate::kafka::spec::{ClusterSpec, Settings, Version, WriteRate, isolated_controllers};
 use crate::reviewer::{EXAMPLE_RULES, SimulatedReviewer};
 use crate::world::WorldSetup;
-use tanist_core::decide::policy::{Mode, Policy};
+use tanist_failover::policy::{Mode, Policy};
 use tanist_model::basics::ids::{BrokerId, ControllerId};
 use tanist_model::failover::fast_failover::FastFailover;
 use tanist_model::failover::review::HouseRule;

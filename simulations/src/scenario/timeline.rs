@@ -7,7 +7,7 @@ use crate::cluster_watcher::ClusterChange;
 use crate::inbox::AlertMessage;
 use crate::kafka::protocol::{ElectionKind, ReplicationFactorChange, Request};
 use crate::world::TimelineEvent;
-use tanist_core::kafka::NewSettings;
+use tanist_kafka::NewSettings;
 use tanist_model::audit::change::ChangeRecord;
 use tanist_model::audit::record::{Body, Record, Withdrawal};
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, PartitionId};

@@ -10,11 +10,11 @@ use std::time::Duration;
 use crate::reviewer::SimulatedReviewer;
 use crate::scenario::{Command, CommandParser, Player, WorldSettings};
 use crate::world::World;
-use tanist_core::decide::policy::{Mode, Policy};
-use tanist_core::decide::review::build_brief;
-use tanist_core::decide::review::exam::{ExamQuestion, RightAnswer};
+use tanist_failover::policy::{Mode, Policy};
 use tanist_model::basics::ids::{BrokerId, ChangeId};
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_review::build_brief;
+use tanist_review::exam::{ExamQuestion, RightAnswer};
 
 use tanist_model::audit::record::Body;
 use tanist_model::basics::time::LogTime;

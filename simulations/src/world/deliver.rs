@@ -8,7 +8,7 @@ use crate::kafka::protocol::Client;
 use crate::node::RunState;
 use crate::process_io::{CheckEvent, Frame, ProcessContext, ProcessInput, ProcessOutput};
 use crate::reviewer::{OpenReview, SimulatedReviewer};
-use tanist_core::control::event::{NodeRole, PeerMessage};
+use tanist_controller::event::{NodeRole, PeerMessage};
 use tanist_model::audit::record::finding_of;
 use tanist_model::basics::ids::NodeId;
 use tanist_model::basics::time::Timestamp;
@@ -222,7 +222,7 @@ impl World {
         }
     }
 
-    fn persist(&mut self, node: NodeId, persist: tanist_core::consensus::Persist) {
+    fn persist(&mut self, node: NodeId, persist: tanist_consensus::Persist) {
         let token = persist.token;
         let synced = persist.must_sync;
         let now = self.now;

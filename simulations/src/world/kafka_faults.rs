@@ -10,7 +10,7 @@ use crate::injected_bug::InjectedBug;
 use crate::kafka::fault::{Fault, FaultKind, FaultTarget, ImpossibleFault};
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint, Request};
 use crate::node::Machine;
-use tanist_core::decide::policy::DetectPolicy;
+use tanist_failover::policy::DetectPolicy;
 use tanist_model::basics::ids::{BrokerId, ControllerId};
 use tanist_model::basics::time::Timestamp;
 

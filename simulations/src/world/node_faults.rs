@@ -8,8 +8,8 @@ use crate::kafka::protocol::{Client, ConnectionId, Endpoint};
 use crate::net::{Cut, LinkFault};
 use crate::node::{RunState, StartError};
 use crate::process_io::{ProcessContext, ProcessInput};
-use tanist_core::consensus::raft_id;
-use tanist_core::control::event::PauseFile;
+use tanist_consensus::raft_id;
+use tanist_controller::event::PauseFile;
 use tanist_model::basics::ids::{NodeId, Person, RequestId};
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 

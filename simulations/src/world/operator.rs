@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::kafka::fault::Fault;
-use tanist_core::control::state::Incident;
+use tanist_controller::state::Incident;
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::basics::ids::{BrokerId, ChangeId};
 use tanist_model::basics::input::DigestPrefix;
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
     use crate::kafka::spec::{ClusterSpec, Version};
     use crate::world::WorldSetup;
-    use tanist_core::decide::policy::Mode;
+    use tanist_failover::policy::Mode;
 
     const BROKER: BrokerId = BrokerId(1);
 

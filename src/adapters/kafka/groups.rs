@@ -15,14 +15,14 @@ use super::wire::{
     TopicPartition, WireError, is_denial,
 };
 use crate::adapters::clock;
-use tanist_core::kafka::Client;
-use tanist_core::monitor::groups::{
-    Commit, DescribedGroup, GroupsReading, LogRange, TimeAnswers, TimeQuestions,
-};
+use tanist_kafka::Client;
 use tanist_model::answer::group::{GroupState, ReadingCost, UnwatchedGroup};
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::kafka::topology::Topology;
+use tanist_monitor::groups::{
+    Commit, DescribedGroup, GroupsReading, LogRange, TimeAnswers, TimeQuestions,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -62,7 +62,7 @@ pub use reader::Malformed;
 pub use security::{
     HostNameCheck, LoginError, Reword, SaslOptions, Security, SecurityOptions, TlsOptions,
 };
-pub use tanist_core::kafka::{ElectionKind, ReplicationFactorChange, is_denial};
+pub use tanist_kafka::{ElectionKind, ReplicationFactorChange, is_denial};
 pub use tls::certificate_file_expiry;
 pub use token::{ClientEncoding, TokenOptions};
 pub use topology::{BrokerNode, PartitionView, TopicFilter, TopicView, Topology};

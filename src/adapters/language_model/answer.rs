@@ -6,9 +6,9 @@
 use serde_json::{Map, Value};
 
 use super::failure::CallError;
-use tanist_core::decide::review::evaluate_reply;
 use tanist_model::failover::review::{NoReview, ReviewAnswer, ReviewBrief};
 use tanist_model::operator::chat::{ChatMessage, ToolCall};
+use tanist_review::evaluate_reply;
 
 const THOUGHTS_START: &str = "<think>";
 const THOUGHTS_END: &str = "</think>";

@@ -7,10 +7,10 @@ use serde_json::Value;
 use super::LanguageModel;
 use crate::adapters::clock;
 use crate::ports::Reviewer as _;
-use tanist_core::decide::review::exam::{CHAT_QUESTION, ExamQuestion};
 use tanist_model::failover::review::exam::ExamResult;
 use tanist_model::failover::review::{ModelFailure, NoReview, ReviewAnswer};
 use tanist_model::operator::chat::ChatMessage;
+use tanist_review::exam::{CHAT_QUESTION, ExamQuestion};
 
 /// No plan waits longer for its review (`llm.timeout`).
 const ANSWER_TIMEOUT: Duration = Duration::from_mins(2);

@@ -3,9 +3,9 @@
 use serde_json::{Map, Value, json};
 
 use super::ModelOptions;
-use tanist_core::decide::review::{reply_schema, system_message, user_message};
 use tanist_model::failover::review::ReviewBrief;
 use tanist_model::operator::chat::{ChatMessage, ToolCall};
+use tanist_review::{reply_schema, system_message, user_message};
 use tanist_text::render::house_rules::weekday_and_time;
 
 /// The longest answer in the chat, unless `llm.answer_tokens_max` is higher.

@@ -8,7 +8,7 @@ use super::{CHECKPOINT_NOTE, Checkpoint};
 use crate::adapters::clock;
 use crate::adapters::store::redb_log::{RaftStore, StoreError};
 use crate::adapters::vital::EndOnPanic;
-use tanist_core::consensus::{Persist, PersistToken};
+use tanist_consensus::{Persist, PersistToken};
 
 #[derive(Debug)]
 pub(super) enum DiskResult {

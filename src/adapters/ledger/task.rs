@@ -12,7 +12,7 @@ use super::{FAULT_NOTE, LedgerCommand, LedgerStatus};
 use crate::adapters::peers::handshake::Reason;
 use crate::adapters::peers::{LinkEvent, PeerFrame, PeerLinks, SendOutcome};
 use crate::ports::{LedgerEvent, PeerMessage};
-use tanist_core::consensus::{Input, Output, Peer, PeerFault, RaftProposal, Rejected};
+use tanist_consensus::{Input, Output, Peer, PeerFault, RaftProposal, Rejected};
 use tanist_model::basics::ids::{NodeId, NodeRole};
 
 const MEMBERS_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use tokio_util::codec::LengthDelimitedCodec;
 
-use tanist_core::consensus::wire::{self, HistoryChunk, HistoryRequest, RaftPeerMessage};
+use tanist_consensus::wire::{self, HistoryChunk, HistoryRequest, RaftPeerMessage};
 
 /// A hello has a few hundred bytes. This limit applies until the other end has completed the
 /// handshake, so that a stranger cannot fill this node's memory.
@@ -85,7 +85,7 @@ mod tests {
     use tokio_util::codec::Decoder as _;
 
     use super::*;
-    use tanist_core::consensus::wire::{LogEntry, Snapshot};
+    use tanist_consensus::wire::{LogEntry, Snapshot};
 
     fn raft_frame() -> Frame {
         let entry = LogEntry {

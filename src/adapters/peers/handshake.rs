@@ -5,8 +5,8 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use tanist_core::consensus::wire;
-pub use tanist_core::consensus::wire::refusal::Reason;
+use tanist_consensus::wire;
+pub use tanist_consensus::wire::refusal::Reason;
 use tanist_model::basics::ids::{ClusterId, NodeId};
 
 /// Increase this when a change of the frames would confuse older versions.

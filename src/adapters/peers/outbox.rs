@@ -141,7 +141,7 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_core::consensus::wire::RaftPeerMessage;
+    use tanist_consensus::wire::RaftPeerMessage;
 
     fn raft(term: u64) -> PeerFrame {
         PeerFrame::Raft(Box::new(RaftPeerMessage {

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use tanist_core::monitor::events::ClusterState;
 use tanist_model::answer::event::ClusterEvent;
+use tanist_monitor::events::ClusterState;
 
 /// The oldest file is deleted when all files together are too large. So a single file must be much
 /// smaller.

@@ -24,9 +24,7 @@ use redb::{
 pub use self::error::StoreError;
 use self::rows::{get, put, read_entry, read_state};
 use self::write_counter::WriteCounter;
-use tanist_core::consensus::{
-    LogEntry, LogPosition, Persist, RecoveredState, snapshot_from_wire, wire,
-};
+use tanist_consensus::{LogEntry, LogPosition, Persist, RecoveredState, snapshot_from_wire, wire};
 use tanist_model::basics::ids::{ClusterId, NodeId, RaftIndex};
 
 const FORMAT_VERSION: u32 = 1;
@@ -352,7 +350,7 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use tanist_core::consensus::Members;
+    use tanist_consensus::Members;
 
     #[test]
     fn directory_with_another_format_is_refused() {

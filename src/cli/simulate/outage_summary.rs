@@ -7,7 +7,7 @@ use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, Table};
 use serde_json::{Value, json};
 
-use tanist_core::decide::policy::Mode;
+use tanist_failover::policy::Mode;
 use tanist_sim::outage_meter::{Outage, OutageSummary};
 use tanist_sim::scenario::Comparison;
 

@@ -12,12 +12,12 @@ use crate::config::sections::TopicMetricNames;
 use crate::node::recent::Recent;
 use crate::server::http::{MonitoringPage, PageUnavailable};
 use crate::server::metrics::{Metrics, TextFormat};
-use tanist_core::monitor::AnswerSettings;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::status::StatusView;
 use tanist_model::basics::ids::{BrokerId, Person, RequestId};
 use tanist_model::failover::snapshot::MissingData;
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
+use tanist_monitor::AnswerSettings;
 
 /// The event loop mostly answers within a millisecond.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);

@@ -6,8 +6,8 @@ use tokio::sync::watch;
 
 use crate::node::checkup::{ConnectError, try_connect};
 use crate::node::kafka_access::KafkaAccess;
-use tanist_core::monitor::SharedMonitor;
 use tanist_model::failover::observation::ProbeKind;
+use tanist_monitor::SharedMonitor;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

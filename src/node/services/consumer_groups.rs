@@ -17,11 +17,11 @@ use crate::adapters::kafka::{GroupReader, TcpNetwork};
 use crate::adapters::thread_priority::lower_priority;
 use crate::config::Settings;
 use crate::config::sections::TopicMetricNames;
-use tanist_core::control::event::GroupSummary;
-use tanist_core::kafka::Client;
-use tanist_core::monitor::SharedMonitor;
-use tanist_core::monitor::groups::{GroupContext, GroupMonitor, GroupReport};
+use tanist_controller::event::GroupSummary;
+use tanist_kafka::Client;
 use tanist_model::basics::ids::NodeRole;
+use tanist_monitor::SharedMonitor;
+use tanist_monitor::groups::{GroupContext, GroupMonitor, GroupReport};
 
 /// Consumers commit every 5 s by default, so more readings would show little news.
 const PAUSE_MIN: Duration = Duration::from_secs(10);

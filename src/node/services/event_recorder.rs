@@ -8,10 +8,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::adapters::clock;
 use crate::adapters::store::events::EventFiles;
 use crate::node::node_clock::NodeClock;
-use tanist_core::decide::policy::Mode;
-use tanist_core::monitor::SharedMonitor;
-use tanist_core::monitor::events::{ClusterState, LateReadings, changes, past_state, select};
-use tanist_core::monitor::pauses::PauseHistory;
+use tanist_failover::policy::Mode;
 use tanist_model::answer::advice::Advice;
 use tanist_model::answer::event::{
     ClusterChange, ClusterEvent, EventsView, PastPartitionView, PastState,
@@ -19,6 +16,9 @@ use tanist_model::answer::event::{
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::basics::moment::{Moment, Period};
 use tanist_model::operator::query::{EventFilter, PastPartition};
+use tanist_monitor::SharedMonitor;
+use tanist_monitor::events::{ClusterState, LateReadings, changes, past_state, select};
+use tanist_monitor::pauses::PauseHistory;
 use tanist_text::render::moment_ms;
 
 /// Changes that are undone within this time may not be recorded.

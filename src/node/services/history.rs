@@ -21,8 +21,8 @@ use crate::adapters::store::audit::{
     AuditError, AuditStore, IndexKeys, NewRecord, OpenError, OpenedStore, PageLimit, StoreCondition,
 };
 use crate::driver::HistoryUpdate;
-use tanist_core::consensus::wire::{HistoryChunk, HistoryRequest};
-use tanist_core::control::event::{AuditReport, CommittedRecord};
+use tanist_consensus::wire::{HistoryChunk, HistoryRequest};
+use tanist_controller::event::{AuditReport, CommittedRecord};
 use tanist_model::audit::gap::AuditGap;
 use tanist_model::audit::record::Record;
 use tanist_model::basics::canonical_json::from_canonical_bytes;

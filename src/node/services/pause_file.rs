@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use tanist_core::control::event::PauseFile;
+use tanist_controller::event::PauseFile;
 
 const PAUSE_FILE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 

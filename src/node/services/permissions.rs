@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::adapters::kafka::wire::{Allowed, Connection, Operation, Rights, WireError};
 use crate::node::kafka_access::KafkaAccess;
-use tanist_core::decide::policy::Mode;
+use tanist_failover::policy::Mode;
 
 /// Permissions rarely change. After a change, `tanist status` is up to date within a minute.
 const PERMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(60);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 use crate::driver::HistoryUpdate;
-use tanist_core::control::event::CommittedRecord;
+use tanist_controller::event::CommittedRecord;
 use tanist_model::basics::ids::RecordIndex;
 use tanist_text::render;
 

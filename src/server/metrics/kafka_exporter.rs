@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::{MetricsWriter, NO_LABELS};
-use tanist_core::monitor::TopicMetrics;
-use tanist_core::monitor::groups::GroupReport;
 use tanist_model::answer::group::GroupPartition;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::kafka::topology::Partition;
+use tanist_monitor::TopicMetrics;
+use tanist_monitor::groups::GroupReport;
 
 struct PartitionRow<'a> {
     topic: &'a str,

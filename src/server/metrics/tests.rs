@@ -6,11 +6,10 @@ use std::fmt::Write;
 use expect_test::{expect, expect_file};
 
 use super::*;
-use tanist_core::control::event::{Effect, Event, PauseFile};
-use tanist_core::control::state::State;
-use tanist_core::control::{Controller, ControllerOptions, LlmReview, Now};
-use tanist_core::decide::policy::Policy;
-use tanist_core::monitor::Monitor;
+use tanist_controller::event::{Effect, Event, PauseFile};
+use tanist_controller::state::State;
+use tanist_controller::{Controller, ControllerOptions, LlmReview, Now};
+use tanist_failover::policy::Policy;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::ids::{
     LeaderEpoch, Listener, NodeId, Offset, PartitionId, Person, Rack, RequestId, TopicId,
@@ -23,6 +22,7 @@ use tanist_model::failover::observation::{
 use tanist_model::fixture::history;
 use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
+use tanist_monitor::Monitor;
 
 const NOW: Timestamp = Timestamp(100_000_000);
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 use super::forms::{Attempt, carry_out, fingerprint};
 use super::site::{Screen, Site, SiteOptions};
 use crate::server::access::Visitor;
-use tanist_core::monitor::{AnswerSettings, SharedMonitor};
 use tanist_model::answer::change::{ChangeSummary, ChangeView};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::status::{BrokerView, ObservationView, StatusView};
@@ -24,6 +23,7 @@ use tanist_model::failover::observation::{
 use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_model::settings::people::UserRole;
+use tanist_monitor::{AnswerSettings, SharedMonitor};
 
 const BROKERS: i32 = 200;
 const TOPICS: i32 = 4000;

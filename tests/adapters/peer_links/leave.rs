@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use tanist::adapters::ledger::transfer_leadership;
-use tanist_core::consensus::{Members, RaftRole, RecoveredState};
-use tanist_core::control::event::NodeRole;
+use tanist_consensus::{Members, RaftRole, RecoveredState};
+use tanist_controller::event::NodeRole;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::ids::NodeId;
 use tanist_model::operator::request::RequestBody;

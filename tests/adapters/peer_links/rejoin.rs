@@ -1,6 +1,6 @@
 //! Tests the replacement of a lost node. The nodes are complete except for Kafka.
 
-use tanist_core::consensus::{Members, RecoveredState};
+use tanist_consensus::{Members, RecoveredState};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::basics::ids::NodeId;
 use tanist_model::basics::input::Reason;

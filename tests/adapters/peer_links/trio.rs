@@ -6,7 +6,7 @@ use std::time::Duration;
 use tanist::adapters::peers::{
     LinkEvent, LinkOptions, PeerFrame, PeerIdentity, PeerLinks, Refusal, TlsFiles,
 };
-use tanist_core::consensus::Admission;
+use tanist_consensus::Admission;
 use tanist_model::basics::ids::{ClusterId, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use bytes::Bytes;
 use tanist::adapters::store::redb_log::{RaftStore, StoreError, StoreOwner};
-use tanist_core::consensus::wire::EntryKind;
-use tanist_core::consensus::{HardState, LogEntry, Members, Persist, PersistToken, RecoveredState};
+use tanist_consensus::wire::EntryKind;
+use tanist_consensus::{HardState, LogEntry, Members, Persist, PersistToken, RecoveredState};
 use tanist_model::basics::ids::{ClusterId, NodeId, RaftIndex, Term};
 
 pub(crate) struct First {

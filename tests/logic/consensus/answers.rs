@@ -1,8 +1,8 @@
 //! How a single peer answers proposals, member changes and other requests.
 
 use bytes::Bytes;
-use tanist_core::consensus::wire::{MessageKind, RaftPeerMessage};
-use tanist_core::consensus::{
+use tanist_consensus::wire::{MessageKind, RaftPeerMessage};
+use tanist_consensus::{
     DropReason, Input, MemberChange, Output, Peer, PeerOptions, RaftProposal, RaftRole,
     RecoveredState,
 };

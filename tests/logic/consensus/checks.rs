@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use sha2::{Digest as _, Sha256};
-use tanist_core::consensus::{CommittedEntries, Leadership, RaftRole};
+use tanist_consensus::{CommittedEntries, Leadership, RaftRole};
 use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
 /// A broken invariant.

@@ -4,8 +4,8 @@
 //! (the test `raft_store` checks this). Here, a partly written one must either be harmless or be
 //! refused by `RecoveredState::check`. If it is refused, the disk keeps its previous state.
 
-use tanist_core::consensus::wire::EntryKind;
-use tanist_core::consensus::{Persist, PersistToken, RecoveredState};
+use tanist_consensus::wire::EntryKind;
+use tanist_consensus::{Persist, PersistToken, RecoveredState};
 use tanist_model::basics::ids::RaftIndex;
 
 /// Whether the disk syncs writes before it confirms them.

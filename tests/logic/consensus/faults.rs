@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tanist_core::consensus::{Input, RaftProposal};
+use tanist_consensus::{Input, RaftProposal};
 
 use crate::consensus::checks::Violation;
 use crate::consensus::rejoin::Rejoin;

@@ -1,8 +1,8 @@
 //! Sends invalid messages to a peer in every role. It must refuse or ignore them, and never panic.
 
 use bytes::Bytes;
-use tanist_core::consensus::wire::{LogEntry, Members as WireMembers, RaftPeerMessage, Snapshot};
-use tanist_core::consensus::{Input, Members, Output, PeerFault, Rejected};
+use tanist_consensus::wire::{LogEntry, Members as WireMembers, RaftPeerMessage, Snapshot};
+use tanist_consensus::{Input, Members, Output, PeerFault, Rejected};
 use tanist_model::basics::ids::{NodeId, RaftIndex};
 
 use crate::consensus::random::Random;

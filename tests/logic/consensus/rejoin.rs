@@ -1,6 +1,6 @@
 //! Empty nodes: they found a trio, join one, or wait.
 
-use tanist_core::consensus::{
+use tanist_consensus::{
     Admission, Input, MemberChange, Members, NotAdmitted, RecoveredState, raft_id,
 };
 use tanist_model::basics::ids::NodeId;

@@ -1,8 +1,8 @@
 //! A single peer with a perfect disk that receives handwritten messages.
 
 use bytes::Bytes;
-use tanist_core::consensus::wire::{LogEntry, MessageKind, RaftPeerMessage};
-use tanist_core::consensus::{
+use tanist_consensus::wire::{LogEntry, MessageKind, RaftPeerMessage};
+use tanist_consensus::{
     Input, Members, Output, Peer, PeerOptions, RaftProposal, RaftRole, RecoveredState,
 };
 use tanist_model::basics::ids::{NodeId, RaftIndex};

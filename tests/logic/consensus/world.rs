@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
-use tanist_core::consensus::wire::RaftPeerMessage;
-use tanist_core::consensus::{
+use tanist_consensus::wire::RaftPeerMessage;
+use tanist_consensus::{
     Input, Members, Output, Peer, PeerOptions, PersistToken, RaftRole, RecoveredState, Rejected,
     name_of, raft_id,
 };

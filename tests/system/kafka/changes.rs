@@ -9,8 +9,8 @@ use tanist::adapters::kafka::wire::{
     Configured, Connection, Endpoint, Options, Rights, TopicPartition, TopicView,
 };
 use tanist::adapters::kafka::{KafkaActuator, KafkaOptions, KafkaProbe};
-use tanist_core::control::event::NodeRole;
-use tanist_core::kafka::ApplyError;
+use tanist_controller::event::NodeRole;
+use tanist_kafka::ApplyError;
 use tanist_lab::{
     Acks, BrokerId, ClusterOptions, KraftMode, LabRequests, Listener, NodeId, Testbed,
 };

@@ -7,7 +7,7 @@ use std::path::Path;
 use prost::Message as _;
 use redb::ReadableTable as _;
 use sha2::{Digest as _, Sha256};
-use tanist_core::consensus::wire::StoredIdentity;
+use tanist_consensus::wire::StoredIdentity;
 use tanist_lab::trio::Trio;
 
 use crate::test_trio::options;

@@ -1,4 +1,4 @@
-//! Subtraction whose result cannot be negative.
+//! Arithmetic that never wraps around.
 
 /// For a difference that only a bug could make negative. If a negative difference is possible and
 /// means "none", as between two readings of different age, use `saturating_sub`.
@@ -21,6 +21,11 @@ macro_rules! impl_minus {
 }
 
 impl_minus!(u8, u16, u32, u64, usize, std::time::Duration);
+
+/// Converts a number of things for records and answers, which use 32 bits.
+pub fn count(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
 
 #[cfg(test)]
 mod tests {

@@ -240,3 +240,30 @@ pub struct ReceivedReport {
     pub age: Duration,
     pub report: Report,
 }
+
+pub fn broker_loads(topology: &Topology) -> BTreeMap<BrokerId, BrokerLoad> {
+    let mut loads: BTreeMap<BrokerId, BrokerLoad> = topology
+        .brokers
+        .keys()
+        .map(|broker| (*broker, BrokerLoad::default()))
+        .collect();
+    for (_, partition, topic) in topology.partitions_with_topics() {
+        if let Some(leader) = partition.leader {
+            let load = loads.entry(leader).or_default();
+            load.partitions_led += 1;
+            load.internal_partitions_led += u32::from(topic.is_some_and(|topic| topic.internal));
+        }
+
+        for replica in &partition.replicas {
+            loads.entry(*replica).or_default().replicas += 1;
+        }
+
+        if partition.isr.len() > 1 {
+            for member in &partition.isr {
+                loads.entry(*member).or_default().shared_isrs += 1;
+            }
+        }
+    }
+
+    loads
+}

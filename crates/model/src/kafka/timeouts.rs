@@ -92,3 +92,7 @@ pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Kafka's default for `broker.session.timeout.ms`.
 pub const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(9);
+
+/// How much later than the controller a broker may show that a reassignment has ended. If it still
+/// shows old and new replicas after this time, somebody wants all of them.
+pub const METADATA_DELAY_MAX: Duration = Duration::from_secs(30);

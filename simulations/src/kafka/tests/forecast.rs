@@ -9,9 +9,9 @@ use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{Acks, ReplicaAssignment};
 use crate::kafka::spec::{ClusterSpec, TopicSpec, Version, WriteRate};
 use crate::sim_rng::SimRng;
-use tanist_core::decide::partition_health::FreshFailures;
 use tanist_model::answer::impact::Availability;
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_observe::partition_health::FreshFailures;
 
 const CLUSTERS: u64 = 150;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::injected_bug::InjectedBug;
-use tanist_core::control::event::{Event, NodeRole};
+use tanist_controller::event::{Event, NodeRole};
 use tanist_model::basics::ids::{LeaderEpoch, NodeId, Offset};
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::clock::WALL_START_MS;
 use crate::injected_bug::InjectedBug;
-use tanist_core::decide::plan::plan_digest;
+use tanist_failover::plan::plan_digest;
 use tanist_model::audit::change::ChangeRecord;
 use tanist_model::audit::chunk::{Assembler, to_entries};
 use tanist_model::audit::record::{Body, Record, Resolution};

@@ -17,8 +17,8 @@ use super::probe::describe_cluster;
 use crate::adapters::kafka::wire::fake_broker::{FakeBroker, ReceivedRequest};
 use crate::adapters::kafka::wire::{Api, Endpoint, Options, Rights};
 use crate::adapters::kafka::{KafkaOptions, TcpNetwork};
-use tanist_core::kafka::timing::PollIntervals;
-use tanist_core::kafka::{ApplyError, Client, StepSender};
+use tanist_kafka::timing::PollIntervals;
+use tanist_kafka::{ApplyError, Client, StepSender};
 use tanist_model::basics::ids::{
     BrokerId, LeaderEpoch, Listener, NodeRole, PartitionId, Term, TopicId,
 };

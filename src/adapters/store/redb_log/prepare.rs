@@ -14,7 +14,7 @@ use super::{
     CUT, DATABASE_FILE, FORMAT_VERSION, HARD_STATE, IDENTITY, LOG, NOTES, SNAPSHOT, STATE,
     StoreOwner, WRITE_COUNTER_FILE, WRITES,
 };
-use tanist_core::consensus::{RecoveredState, snapshot_to_wire, wire};
+use tanist_consensus::{RecoveredState, snapshot_to_wire, wire};
 
 /// New files get this extension and are renamed at the end, so that an interrupted preparation does
 /// not look like a store.

@@ -9,8 +9,8 @@ use redb::{ReadableTable, Table};
 use super::checksum::{append_checksum, verify_checksum};
 use super::error::StoreError;
 use super::{CUT, HARD_STATE, SNAPSHOT};
-use tanist_core::consensus::wire::{self, EntryKind};
-use tanist_core::consensus::{
+use tanist_consensus::wire::{self, EntryKind};
+use tanist_consensus::{
     HardState, LogEntry, LogPosition, Persist, SnapshotWrite, snapshot_to_wire,
 };
 use tanist_model::basics::ids::{NodeId, RaftIndex, Term};

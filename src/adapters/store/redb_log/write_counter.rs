@@ -5,7 +5,7 @@
 //! sync per write.
 //!
 //! The counter cannot detect that the whole directory was restored from a copy. The Raft leader
-//! detects that: see [`tanist_core::consensus::PeerFault`].
+//! detects that: see [`tanist_consensus::PeerFault`].
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;

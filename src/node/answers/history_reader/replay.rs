@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::HistoryReader;
 use super::scan_back::ScanUntil;
 use crate::adapters::store::audit::AuditError;
-use tanist_core::decide::replay;
+use tanist_dry_run::replay;
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::record::Body;

@@ -8,7 +8,7 @@ use crate::command_language::exit::ExitStatus;
 use crate::node::test_parts::{
     chained, cluster, links, record, start_ledger, start_ledger_from, store,
 };
-use tanist_core::consensus::RecoveredState;
+use tanist_consensus::RecoveredState;
 
 use tanist_model::audit::gap::{AuditGap, AuditGapReason};
 

@@ -2,7 +2,7 @@
 
 use super::History;
 use crate::adapters::store::audit::AuditError;
-use tanist_core::control::event::AuditReport;
+use tanist_controller::event::AuditReport;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::NodeId;
 

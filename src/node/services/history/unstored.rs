@@ -5,10 +5,10 @@
 
 use crate::adapters::store::redb_log::RaftStore;
 use crate::driver::HistoryUpdate;
-use tanist_core::consensus::wire::EntryKind;
-use tanist_core::consensus::{LogEntry, SnapshotData};
-use tanist_core::control::event::CommittedRecord;
-use tanist_core::control::state::State;
+use tanist_consensus::wire::EntryKind;
+use tanist_consensus::{LogEntry, SnapshotData};
+use tanist_controller::event::CommittedRecord;
+use tanist_controller::state::State;
 use tanist_model::audit::chunk::Assembler;
 use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;

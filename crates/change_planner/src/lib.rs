@@ -1,0 +1,260 @@
+//! Plans the changes that people request, and says what a running change does next.
+//!
+//! Each kind of request has a file that finds the wanted state: replicas for each partition, or
+//! values of settings. [`copy`] turns new replicas into steps and calculates what they cost.
+
+mod advice;
+mod cluster;
+mod copy;
+mod demotion;
+mod effect;
+mod ownership;
+mod progress;
+mod queue;
+mod reassignment_file;
+mod recovery;
+mod replicas;
+mod retention;
+mod settings;
+pub mod tanist_settings;
+#[cfg(test)]
+mod tests;
+mod throttle;
+mod topics;
+mod undo;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+pub use self::advice::advise;
+use self::cluster::Cluster;
+pub use self::effect::{change_effect, may_undo_itself, measure};
+pub use self::progress::{NextStep, next_step};
+pub use self::queue::{expected_replicas, out_of_date, readings_after};
+pub use self::reassignment_file::{ReassignmentFileError, read_reassignment, write_reassignment};
+pub use self::recovery::recovery_stop;
+pub(crate) use self::settings::{invalid_value, unknown_setting};
+pub use self::throttle::{ThrottleWatch, foreign_throttles, set_throttle};
+pub use self::undo::{check_undo, drains};
+use tanist_balance::{Balance, Placement, PlacementRefusal, place_replicas};
+use tanist_failover::policy::Policy;
+use tanist_model::basics::exact::count;
+use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId, TopicId};
+use tanist_model::change::demotion::ReplicaOrders;
+use tanist_model::change::plan::{
+    ChangePlan, ChangePreview, ChangeStep, ChangeWarning, ReplicaChange, Risk, SettingChange,
+};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::kafka::topology::{NamedPartitions, PartitionSet, Topic};
+use tanist_observe::applications::TopicsByGroup;
+use tanist_observe::readings::Readings;
+
+/// Above this share of used space, a disk is too full for more replicas.
+const DISK_PERCENT_MAX: u8 = 85;
+
+/// A plan for this many partitions has 3 MB. Every node keeps the plans of the last changes in its
+/// replicated state, which must fit into a Raft snapshot of 16 MiB.
+const MOVED_PARTITIONS_MAX: usize = 20_000;
+
+/// This much may still be copied to a disk that is too full, if it has ten times as much free
+/// space.
+const SMALL_COPY_BYTES: u64 = 100_000_000;
+
+/// What plans must spare: brokers that are out of service for a while, and applications.
+#[derive(Debug, Clone, Default)]
+pub struct PlannedWork {
+    /// They get no replicas unless the request names them.
+    pub maintenance: BTreeSet<BrokerId>,
+    /// They get no leadership unless the request names them.
+    pub demoted: BTreeSet<BrokerId>,
+    /// They get none either, because they have failed (`BrokerRecord::may_lead`).
+    pub recovering: BTreeSet<BrokerId>,
+    /// They are down and may never return. Tanist advises to drain them.
+    pub dead: BTreeSet<BrokerId>,
+    /// They answer, although Kafka has fenced them. No recovery discards their copies.
+    pub fenced_but_running: BTreeSet<BrokerId>,
+    /// What a promotion restores.
+    pub orders_before_demotion: ReplicaOrders,
+    /// For each broker, the partitions that have lost their replica on it during an open incident.
+    pub lost_replicas: BTreeMap<BrokerId, PartitionSet>,
+    /// Only the leader knows the groups, and only those that it may describe.
+    pub topics_by_group: Arc<TopicsByGroup>,
+}
+
+/// Plans a request, or returns why that is not possible.
+///
+/// `past` are the changes that were carried out. Only `Return` and `Undo` need them, and to know
+/// which brokers are drained.
+pub fn plan_change(
+    request: &ChangeRequest,
+    readings: &Readings,
+    past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
+    work: &PlannedWork,
+    policy: &Policy,
+) -> Result<ChangePlan, ChangeRefusal> {
+    let planner = Planner {
+        request,
+        cluster: Cluster::new(readings, past)?.during(work),
+        past,
+        policy,
+    };
+
+    match request {
+        ChangeRequest::Replicas {
+            topic,
+            count,
+            internal,
+        } => planner.set_replication_factor(topic, *count, *internal),
+        ChangeRequest::Partitions { topic, count } => planner.add_partitions(topic, *count),
+        ChangeRequest::Setting {
+            topic,
+            name,
+            value,
+            internal,
+        } => planner.change_setting(topic, name, value.as_deref(), *internal),
+        ChangeRequest::Drain { broker } => planner.drain(*broker),
+        ChangeRequest::Return { broker } => planner.return_replicas(*broker),
+        ChangeRequest::Demote { brokers, .. } => planner.demote(brokers),
+        ChangeRequest::Promote { brokers } => planner.promote(brokers),
+        ChangeRequest::Balance { what, bytes_max } => planner.balance(*what, *bytes_max),
+        ChangeRequest::Create {
+            topic,
+            partitions,
+            profile,
+        } => planner.create_topic(topic, *partitions, *profile),
+        ChangeRequest::Reassign { replicas } => planner.reassign(replicas),
+        ChangeRequest::Undo { change } => planner.undo(*change),
+        ChangeRequest::Recover { scope } => planner.recover(scope),
+        ChangeRequest::BrokerSetting {
+            broker,
+            name,
+            value,
+        } => planner.change_broker_setting(*broker, name, value.as_deref()),
+        // `plan_tanist_change` plans these.
+        ChangeRequest::TanistSetting { .. } => Err(ChangeRefusal::NothingToChange),
+    }
+}
+
+/// What is needed to plan a request.
+struct Planner<'a> {
+    request: &'a ChangeRequest,
+    cluster: Cluster<'a>,
+    past: &'a BTreeMap<ChangeId, Arc<ChangePlan>>,
+    policy: &'a Policy,
+}
+
+impl Planner<'_> {
+    /// Returns a plan for steps that copy nothing.
+    fn plan(&self, risk: Risk, steps: Vec<ChangeStep>, warnings: Vec<ChangeWarning>) -> ChangePlan {
+        ChangePlan {
+            request: self.request.clone(),
+            risk,
+            steps,
+            finally: None,
+            preview: ChangePreview::default(),
+            warnings,
+        }
+    }
+
+    /// Chooses brokers for replicas.
+    fn place(&self, placement: &Placement) -> Result<Balance, PlacementRefusal> {
+        place_replicas(
+            &self.cluster.balance_input(self.policy),
+            placement,
+            &Cluster::limits(u64::MAX),
+        )
+    }
+
+    /// Returns why no brokers were found for the replicas. `nearest` gets the topic with too many
+    /// replicas, and the highest possible replication factor.
+    fn no_place(
+        &self,
+        why: PlacementRefusal,
+        nearest: impl FnOnce(TopicId, u16) -> Option<ChangeRequest>,
+    ) -> ChangeRefusal {
+        let excluded = self.cluster.excluded.clone();
+        match why {
+            PlacementRefusal::TooFewBrokers {
+                partition: PartitionId { topic, .. },
+                replication_factor,
+                brokers,
+            } => {
+                let available = factor(brokers);
+                ChangeRefusal::TooFewBrokers {
+                    topic: self.topic_name(topic),
+                    needed: factor(replication_factor),
+                    available,
+                    excluded,
+                    nearest: nearest(topic, available).map(Box::new),
+                }
+            }
+            PlacementRefusal::TooLittleDisk(partitions) => ChangeRefusal::TooLittleDisk {
+                partitions: self.named(partitions),
+                excluded,
+            },
+            PlacementRefusal::FewerRacks(partitions) => ChangeRefusal::FewerRacks {
+                partitions: self.named(partitions),
+                excluded,
+            },
+            PlacementRefusal::NotMovable(partitions) => ChangeRefusal::Unhealthy {
+                partitions: self.named(partitions),
+            },
+        }
+    }
+
+    /// Returns the partitions by the names of their topics.
+    fn named(&self, partitions: impl IntoIterator<Item = PartitionId>) -> NamedPartitions {
+        let mut named = NamedPartitions::new();
+        for partition in partitions {
+            named
+                .entry(self.topic_name(partition.topic))
+                .or_default()
+                .insert(partition.number);
+        }
+        named
+    }
+
+    fn topic_name(&self, id: TopicId) -> String {
+        match self.request {
+            // Kafka does not know this topic yet.
+            ChangeRequest::Create { topic, .. } => topic.text().to_owned(),
+            _ => self
+                .cluster
+                .topology
+                .topics
+                .get(&id)
+                .map_or_else(|| id.to_string(), |topic| topic.name.clone()),
+        }
+    }
+}
+
+/// Returns the settings that these steps change.
+fn setting_changes<'a>(
+    steps: impl IntoIterator<Item = &'a ChangeStep>,
+) -> impl Iterator<Item = &'a SettingChange> {
+    steps.into_iter().flat_map(|step| match step {
+        ChangeStep::ChangeSettings { settings } => settings.as_slice(),
+        _ => &[],
+    })
+}
+
+/// Returns the new replicas and leaders of all partitions. A partition can be in two steps.
+pub fn moved_partitions(plan: &ChangePlan) -> impl Iterator<Item = &ReplicaChange> {
+    plan.steps.iter().flat_map(|step| match step {
+        ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
+            partitions.as_slice()
+        }
+        _ => &[],
+    })
+}
+
+/// Returns `min.insync.replicas` of a topic, or 1 if it is unknown.
+fn min_isr(topic: &Topic) -> u16 {
+    topic.min_isr.unwrap_or(1).max(1)
+}
+
+/// Converts a number of replicas.
+fn factor(replicas: usize) -> u16 {
+    u16::try_from(replicas).unwrap_or(u16::MAX)
+}

@@ -1,0 +1,325 @@
+//! Requests that change replicas: the replication factor, and which brokers have which partitions.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::ownership::OwnedField;
+use super::{Cluster, MOVED_PARTITIONS_MAX, Planner, count, min_isr};
+use tanist_balance::{Balance, Placement, ReplicaMove, balance_leaders, balance_replicas};
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::input::TopicName;
+use tanist_model::change::plan::{ChangePlan, ChangeWarning, ReplicaChange};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::{BalanceGoal, ChangeRequest};
+use tanist_model::kafka::topology::Partition;
+
+impl Planner<'_> {
+    pub(super) fn set_replication_factor(
+        &self,
+        topic: &TopicName,
+        factor: u16,
+        internal: bool,
+    ) -> Result<ChangePlan, ChangeRefusal> {
+        let (id, found) = self.cluster.topic(topic)?;
+        let intended = replicas_request(topic, factor, true);
+        Self::check_internal(topic, found, internal, intended)?;
+
+        let min_isr = min_isr(found);
+        let wanted = usize::from(factor);
+        let partitions: Vec<(PartitionId, &Partition)> = self
+            .cluster
+            .partitions_of(id)
+            .filter(|(_, partition)| partition.replicas.len() != wanted)
+            .collect();
+        if partitions.is_empty() {
+            return Err(ChangeRefusal::NothingToChange);
+        }
+
+        if factor < min_isr {
+            let differs = partitions
+                .iter()
+                .any(|(_, partition)| partition.replicas.len() != usize::from(min_isr));
+            let nearest = differs.then(|| Box::new(replicas_request(topic, min_isr, internal)));
+            return Err(ChangeRefusal::FactorTooLow {
+                lowest: min_isr,
+                nearest,
+            });
+        }
+
+        self.check_owner(topic, &[OwnedField::ReplicationFactor(factor)])?;
+
+        let (growing, shrinking): (Vec<_>, Vec<_>) = partitions
+            .into_iter()
+            .partition(|(_, partition)| partition.replicas.len() < wanted);
+        let growing: BTreeSet<PartitionId> = growing.into_iter().map(|(id, _)| id).collect();
+        let mut changes: Vec<ReplicaChange> = Vec::new();
+        if !growing.is_empty() {
+            let placement = Placement::ReplicationFactor {
+                partitions: growing,
+                replication_factor: wanted,
+            };
+            let current = self
+                .cluster
+                .partitions_of(id)
+                .map(|(_, partition)| partition.replicas.len())
+                .max()
+                .unwrap_or(0);
+
+            let placed = self.place(&placement).map_err(|why| {
+                self.no_place(why, |_, available| {
+                    let has_more = available >= min_isr && usize::from(available) > current;
+                    has_more.then(|| replicas_request(topic, available, internal))
+                })
+            })?;
+            changes.extend(replica_changes(placed));
+            changes.sort_by_key(|change| change.partition);
+        }
+
+        for (id, partition) in shrinking {
+            changes.push(self.without_followers(id, partition, wanted));
+        }
+
+        let mut plan = self.change_replicas(changes)?;
+        if found.internal {
+            plan.warnings.push(ChangeWarning::InternalTopic);
+        }
+
+        Ok(plan)
+    }
+
+    /// Removes followers until the partition has `wanted` replicas: first those that are out of
+    /// sync, then those that share their rack, then those on brokers with many replicas.
+    fn without_followers(
+        &self,
+        id: PartitionId,
+        partition: &Partition,
+        wanted: usize,
+    ) -> ReplicaChange {
+        let mut to = partition.replicas.clone();
+        while to.len() > wanted {
+            let least_useful = to
+                .iter()
+                .copied()
+                .filter(|broker| partition.leader != Some(*broker))
+                .min_by_key(|broker| {
+                    (
+                        partition.isr.contains(broker),
+                        !self.is_rack_covered(*broker, &to, partition),
+                        Reverse((self.replicas_on(*broker), *broker)),
+                    )
+                });
+            let Some(removed) = least_useful else {
+                break;
+            };
+
+            to.retain(|broker| *broker != removed);
+        }
+
+        ReplicaChange {
+            partition: id,
+            from: partition.replicas.clone(),
+            to,
+        }
+    }
+
+    /// Returns whether another of these replicas is in sync and in the broker's rack.
+    fn is_rack_covered(
+        &self,
+        broker: BrokerId,
+        replicas: &[BrokerId],
+        partition: &Partition,
+    ) -> bool {
+        let others = replicas
+            .iter()
+            .copied()
+            .filter(|other| *other != broker && partition.isr.contains(other));
+        self.cluster.racks(others.clone()) == self.cluster.racks(others.chain([broker]))
+    }
+
+    fn replicas_on(&self, broker: BrokerId) -> u32 {
+        let Some(known) = &self.cluster.readings.topology else {
+            return 0;
+        };
+        known.loads.get(&broker).map_or(0, |load| load.replicas)
+    }
+
+    pub(super) fn drain(&self, broker: BrokerId) -> Result<ChangePlan, ChangeRefusal> {
+        self.cluster.check_broker(broker)?;
+        self.check_leaders_for_drain(broker)?;
+
+        let placement = Placement::Drain { broker };
+        let placed = self.place(&placement).map_err(|why| {
+            self.no_place(why, |topic, available| {
+                self.fewer_replicas(topic, available)
+            })
+        })?;
+        self.change_replicas(replica_changes(placed))
+    }
+
+    /// Refuses if a partition of this broker has no leader. It must be recovered before a drain.
+    pub(super) fn check_leaders_for_drain(&self, broker: BrokerId) -> Result<(), ChangeRefusal> {
+        let topology = self.cluster.topology;
+        let mut offline = Vec::new();
+        let mut awaited: BTreeSet<BrokerId> = BTreeSet::new();
+        for (id, partition) in &topology.partitions {
+            if partition.leader.is_none() && partition.replicas.contains(&broker) {
+                offline.push(*id);
+                awaited.extend(partition.complete_copies());
+            }
+        }
+        if offline.is_empty() {
+            return Ok(());
+        }
+
+        awaited.retain(|copy| !topology.is_active(*copy));
+        Err(ChangeRefusal::NoLeaderToCopyFrom {
+            broker,
+            partitions: self.named(offline),
+            awaited,
+        })
+    }
+
+    /// Returns the request with which a drain leaves enough brokers for a topic.
+    fn fewer_replicas(&self, topic: TopicId, count: u16) -> Option<ChangeRequest> {
+        let found = self.cluster.topology.topics.get(&topic)?;
+        if count < min_isr(found) {
+            return None;
+        }
+
+        Some(ChangeRequest::Replicas {
+            topic: found.name.parse().ok()?,
+            count,
+            internal: found.internal,
+        })
+    }
+
+    pub(super) fn balance(
+        &self,
+        what: BalanceGoal,
+        bytes_max: Option<u64>,
+    ) -> Result<ChangePlan, ChangeRefusal> {
+        let input = self.cluster.balance_input(self.policy);
+        let limits = Cluster::limits(bytes_max.unwrap_or(u64::MAX));
+        let balance = match what {
+            BalanceGoal::Leaders => balance_leaders(&input, &limits),
+            BalanceGoal::Replicas => balance_replicas(&input, &limits),
+        };
+        self.plan_moves(balance)
+    }
+
+    /// Plans what the optimiser has found.
+    pub(super) fn plan_moves(&self, mut balance: Balance) -> Result<ChangePlan, ChangeRefusal> {
+        let found = balance.moves.len();
+        // A partition that must wait for a broker would stop the others too.
+        if balance.moves.iter().any(|moved| !self.waits(moved)) {
+            balance.moves.retain(|moved| !self.waits(moved));
+        }
+
+        // The first moves are a valid plan too.
+        balance.moves.truncate(MOVED_PARTITIONS_MAX);
+        let left_out = found - balance.moves.len();
+
+        let hot: BTreeSet<PartitionId> = balance
+            .oversized
+            .iter()
+            .map(|found| found.partition)
+            .collect();
+        let mut plan = self.change_replicas(replica_changes(balance))?;
+        if !hot.is_empty() {
+            plan.warnings.push(ChangeWarning::HotPartitions {
+                partitions: hot.into_iter().collect(),
+            });
+        }
+
+        if left_out > 0 {
+            plan.warnings.push(ChangeWarning::MoreMoves {
+                partitions: count(left_out),
+            });
+        }
+
+        Ok(plan)
+    }
+
+    fn waits(&self, moved: &ReplicaMove) -> bool {
+        self.awaited_broker(&replica_change(moved)).is_some()
+    }
+
+    /// Moves partitions to brokers that somebody has chosen.
+    pub(super) fn reassign(
+        &self,
+        replicas: &BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>>,
+    ) -> Result<ChangePlan, ChangeRefusal> {
+        let mut changes = Vec::new();
+        let mut warnings = BTreeSet::new();
+        for (topic, partitions) in replicas {
+            let (id, found) = self.cluster.topic(topic)?;
+            if found.internal {
+                warnings.insert(ChangeWarning::InternalTopic);
+            }
+
+            for (number, to) in partitions {
+                let partition = PartitionId {
+                    topic: id,
+                    number: *number,
+                };
+                let Some(current) = self.cluster.topology.partitions.get(&partition) else {
+                    return Err(ChangeRefusal::UnknownPartition {
+                        topic: topic.clone(),
+                        number: *number,
+                    });
+                };
+
+                let distinct: BTreeSet<BrokerId> = to.iter().copied().collect();
+                if to.is_empty() || distinct.len() < to.len() {
+                    return Err(ChangeRefusal::InvalidReplicas {
+                        topic: topic.clone(),
+                        number: *number,
+                    });
+                }
+
+                for broker in to {
+                    self.cluster.check_broker(*broker)?;
+                }
+                if to.len() != current.replicas.len() {
+                    self.check_owner(
+                        topic,
+                        &[OwnedField::ReplicationFactor(super::factor(to.len()))],
+                    )?;
+                }
+
+                changes.push(ReplicaChange {
+                    partition,
+                    from: current.replicas.clone(),
+                    to: to.clone(),
+                });
+            }
+        }
+
+        let mut plan = self.change_replicas(changes)?;
+        plan.warnings.extend(warnings);
+        Ok(plan)
+    }
+}
+
+fn replica_changes(balance: Balance) -> impl Iterator<Item = ReplicaChange> {
+    balance
+        .moves
+        .into_iter()
+        .map(|moved| replica_change(&moved))
+}
+
+fn replica_change(moved: &ReplicaMove) -> ReplicaChange {
+    ReplicaChange {
+        partition: moved.partition,
+        from: moved.old.clone(),
+        to: moved.new.clone(),
+    }
+}
+
+pub(super) fn replicas_request(topic: &TopicName, count: u16, internal: bool) -> ChangeRequest {
+    ChangeRequest::Replicas {
+        topic: topic.clone(),
+        count,
+        internal,
+    }
+}

@@ -1,0 +1,498 @@
+//! Requests that change settings of topics and brokers.
+
+use std::collections::BTreeSet;
+
+use super::ownership::OwnedField;
+use super::{Planner, factor};
+use tanist_model::basics::ids::{BrokerId, TopicId};
+use tanist_model::basics::input::TopicName;
+use tanist_model::basics::similar::similar;
+use tanist_model::change::plan::{
+    ChangePlan, ChangeStep, ChangeWarning, Risk, SettingChange, SettingOwner,
+};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::kafka::topology::{NamedPartitions, Partition, Topic};
+use tanist_model::settings::broker::{
+    BROKER_SETTINGS, BrokerSetting, SettingScope, broker_setting,
+};
+use tanist_model::settings::topic::{
+    Harm, KafkaSetting, MAX_MESSAGE_BYTES, MIN_ISR, SEGMENT_BYTES, TOPIC_SETTINGS,
+    UNCLEAN_ELECTIONS, topic_setting,
+};
+
+const SIMILAR_MAX: usize = 3;
+
+impl Planner<'_> {
+    pub(super) fn change_setting(
+        &self,
+        topic: &TopicName,
+        name: &str,
+        value: Option<&str>,
+        internal: bool,
+    ) -> Result<ChangePlan, ChangeRefusal> {
+        let (id, found) = self.cluster.topic(topic)?;
+        let Some(setting) = topic_setting(name) else {
+            return Err(unknown_setting(
+                name,
+                TOPIC_SETTINGS.iter().map(|setting| setting.name),
+            ));
+        };
+
+        let invalid = |allowed| invalid_value(name, value.unwrap_or("default"), allowed);
+        let to = value
+            .map(|value| setting.parse(value).map_err(invalid))
+            .transpose()?;
+
+        let intended = ChangeRequest::Setting {
+            topic: topic.clone(),
+            name: name.to_owned(),
+            value: value.map(str::to_owned),
+            internal: true,
+        };
+        Self::check_internal(topic, found, internal, intended)?;
+
+        let own = self.own_value(SettingOwner::Topic(id), name);
+        let is_same = to.is_some() && to == self.effective_value(id, name);
+        if is_same || own.as_ref() == Some(&to) {
+            return Err(ChangeRefusal::NothingToChange);
+        }
+
+        self.check_owner(
+            topic,
+            &[OwnedField::Setting {
+                name,
+                value: to.as_deref(),
+            }],
+        )?;
+        if name == MIN_ISR {
+            // After a reset, the default of the brokers counts, and that can be higher.
+            let after = to.clone().or_else(|| self.default_value(name));
+            self.check_min_isr(SettingOwner::Topic(id), after.as_deref())
+                .map_err(|allowed| {
+                    invalid_value(name, after.as_deref().unwrap_or_default(), allowed)
+                })?;
+        }
+
+        self.check_segment_size(id, name, to.as_deref())
+            .map_err(invalid)?;
+        self.check_tiered_storage(id, name, to.as_deref())
+            .map_err(invalid)?;
+
+        let mut warnings = Vec::new();
+        if found.internal {
+            warnings.push(ChangeWarning::InternalTopic);
+        }
+        if own.is_none() {
+            warnings.push(ChangeWarning::OldValueUnknown);
+        }
+
+        let change = SettingChange {
+            owner: SettingOwner::Topic(id),
+            name: name.to_owned(),
+            from: own.flatten(),
+            to,
+        };
+
+        let forecast = self.retention_forecast(id, name, change.to.as_deref());
+        let mut plan = self.change_settings(vec![change], warnings);
+        if let Some((retention, disk, warning)) = forecast {
+            plan.preview.retention = Some(retention);
+            plan.preview.fullest_disk = disk;
+            plan.warnings.extend(warning);
+        }
+
+        Ok(plan)
+    }
+
+    /// Changes a setting of one broker, or of all brokers.
+    pub(super) fn change_broker_setting(
+        &self,
+        broker: Option<BrokerId>,
+        name: &str,
+        value: Option<&str>,
+    ) -> Result<ChangePlan, ChangeRefusal> {
+        let Some(found) = broker_setting(name) else {
+            return Err(unknown_setting(
+                name,
+                BROKER_SETTINGS.iter().map(|known| known.setting.name),
+            ));
+        };
+
+        if let Some(broker) = broker {
+            self.cluster.check_broker(broker)?;
+            if found.scope == SettingScope::Cluster {
+                let name = name.to_owned();
+                let value = value.map(str::to_owned);
+                let nearest = ChangeRequest::BrokerSetting {
+                    broker: None,
+                    name: name.clone(),
+                    value,
+                };
+                return Err(ChangeRefusal::OnlyForAllBrokers {
+                    name,
+                    nearest: Box::new(nearest),
+                });
+            }
+        }
+
+        let invalid = |allowed| invalid_value(name, value.unwrap_or("default"), allowed);
+        let to = value
+            .map(|value| found.setting.parse(value).map_err(invalid))
+            .transpose()?;
+        self.check_amount(found, broker, to.as_deref())
+            .map_err(invalid)?;
+
+        let owner = broker.map_or(SettingOwner::AllBrokers, SettingOwner::Broker);
+        let own = self.own_value(owner, name);
+        let mut changes = vec![SettingChange {
+            owner,
+            name: name.to_owned(),
+            from: own.clone().flatten(),
+            to: to.clone(),
+        }];
+        if broker.is_none() {
+            // A broker's own value would hide the new one.
+            for id in self.cluster.topology.brokers.keys() {
+                let owner = SettingOwner::Broker(*id);
+                if let Some(value) = self.own_value(owner, name).flatten() {
+                    changes.push(SettingChange {
+                        owner,
+                        name: name.to_owned(),
+                        from: Some(value),
+                        to: None,
+                    });
+                }
+            }
+        }
+
+        if own.as_ref() == Some(&to) && changes.len() == 1 {
+            return Err(ChangeRefusal::NothingToChange);
+        }
+
+        let warnings = if own.is_none() {
+            vec![ChangeWarning::OldValueUnknown]
+        } else {
+            Vec::new()
+        };
+        Ok(self.change_settings(changes, warnings))
+    }
+
+    /// Checks what Kafka and the topics allow now. Errors: the values that are allowed.
+    fn check_amount(
+        &self,
+        found: &BrokerSetting,
+        broker: Option<BrokerId>,
+        to: Option<&str>,
+    ) -> Result<(), String> {
+        let Some(new) = to.and_then(|value| value.parse::<usize>().ok()) else {
+            return Ok(());
+        };
+
+        let name = found.setting.name;
+        if found.scope == SettingScope::Threads {
+            for (id, settings) in &self.cluster.readings.broker_settings {
+                if broker.is_some_and(|broker| broker != *id) {
+                    continue;
+                }
+                let Some(now) = settings
+                    .effective
+                    .get(name)
+                    .and_then(|value| value.parse::<usize>().ok())
+                else {
+                    continue;
+                };
+
+                let min = (now / 2).max(1);
+                let max = now.saturating_mul(2);
+                if !(min..=max).contains(&new) {
+                    return Err(format!(
+                        "{min} to {max}, because {id} has {now}, and Kafka at most halves or \
+                         doubles it"
+                    ));
+                }
+            }
+        }
+
+        if name == "message.max.bytes" {
+            for (topic, values) in self.cluster.readings.own_topic_settings.iter() {
+                if !values.contains_key(MAX_MESSAGE_BYTES) {
+                    self.check_segment_size(*topic, MAX_MESSAGE_BYTES, to)?;
+                }
+            }
+        }
+
+        if name == MIN_ISR {
+            self.check_min_isr(SettingOwner::AllBrokers, to)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns the plan for new values. The risk follows from what they do.
+    pub(super) fn change_settings(
+        &self,
+        settings: Vec<SettingChange>,
+        mut warnings: Vec<ChangeWarning>,
+    ) -> ChangePlan {
+        let mut risk = Risk::Reversible;
+        for change in &settings {
+            let Some(harm) = self.harm(change) else {
+                continue;
+            };
+            let (harm_risk, warning) = match harm {
+                Harm::Deletion => (Risk::DataLoss, self.deletion_warning(change)),
+                Harm::UncleanElection => (Risk::DataLoss, ChangeWarning::UncleanElections),
+                Harm::RefusedBatches => (Risk::Reversible, ChangeWarning::RefusesLargeBatches),
+                Harm::FewerCopies => (Risk::Reversible, ChangeWarning::FewerCopies),
+                Harm::ManyFiles => (Risk::Reversible, ChangeWarning::ManyFiles),
+                Harm::RefusedTimestamps => (Risk::Reversible, ChangeWarning::RefusesTimestamps),
+            };
+            risk = risk.max(harm_risk);
+            warnings.push(warning);
+        }
+
+        for change in &settings {
+            warnings.extend(self.no_copy_to_spare(change));
+        }
+        for change in &settings {
+            warnings.extend(self.forgotten_copies(change));
+        }
+
+        let step = ChangeStep::ChangeSettings { settings };
+        self.plan(risk, vec![step], warnings)
+    }
+
+    /// Refuses a value of `min.insync.replicas` with which Kafka would refuse writes that it
+    /// accepts now. Errors: the values that are allowed.
+    fn check_min_isr(&self, owner: SettingOwner, to: Option<&str>) -> Result<(), String> {
+        let wanted: Option<usize> = to.and_then(|value| value.parse().ok());
+        let in_sync = self
+            .partitions_of(owner)
+            .filter(|(partition, topic)| accepts_writes(partition, *topic))
+            .map(|(partition, _)| partition.isr.len())
+            .min();
+
+        match in_sync {
+            Some(in_sync) if wanted.is_some_and(|wanted| wanted > in_sync) => Err(format!(
+                "at most {in_sync}, because a partition has only this many replicas in sync"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses batches that fit into no segment, because Kafka would refuse them although
+    /// `max.message.bytes` allows them. Errors: the values that are allowed.
+    fn check_segment_size(
+        &self,
+        topic: TopicId,
+        name: &str,
+        to: Option<&str>,
+    ) -> Result<(), String> {
+        let batch = self.number_after(topic, MAX_MESSAGE_BYTES, name, to);
+        let segment = self.number_after(topic, SEGMENT_BYTES, name, to);
+
+        match (batch, segment) {
+            (Some(batch), Some(segment)) if batch > segment && name == MAX_MESSAGE_BYTES => {
+                Err(format!(
+                    "at most {segment} bytes, because a batch must fit into a segment \
+                     (segment.bytes)"
+                ))
+            }
+            (Some(batch), Some(segment)) if segment < batch && name == SEGMENT_BYTES => {
+                Err(format!(
+                    "at least {batch} bytes, because a batch must fit into a segment \
+                     (max.message.bytes)"
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the topic's value of `name`, after the setting `changed` is set to `to`.
+    pub(super) fn number_after(
+        &self,
+        topic: TopicId,
+        name: &str,
+        changed: &str,
+        to: Option<&str>,
+    ) -> Option<i64> {
+        let value = if name == changed {
+            to.map(str::to_owned)
+        } else {
+            self.effective_value(topic, name)
+        };
+        value.or_else(|| self.default_value(name))?.parse().ok()
+    }
+
+    /// Warns that Kafka forgets which copies of partitions without a leader are complete when
+    /// `min.insync.replicas` changes (KIP-966).
+    fn forgotten_copies(&self, change: &SettingChange) -> Option<ChangeWarning> {
+        let mut partitions = NamedPartitions::new();
+        let mut brokers = BTreeSet::new();
+        for (id, partition) in &self.cluster.topology.partitions {
+            let topic = self.cluster.topology.topics.get(&id.topic)?;
+            if partition.leader.is_none() && self.counts(change.owner, id.topic) {
+                partitions
+                    .entry(topic.name.clone())
+                    .or_default()
+                    .insert(id.number);
+                brokers.extend(partition.complete_copies());
+            }
+        }
+
+        let applies = change.name == MIN_ISR && !brokers.is_empty();
+        applies.then_some(ChangeWarning::ForgetsCompleteCopies {
+            partitions,
+            brokers,
+        })
+    }
+
+    fn no_copy_to_spare(&self, change: &SettingChange) -> Option<ChangeWarning> {
+        if change.name != MIN_ISR {
+            return None;
+        }
+
+        let min_isr: u16 = change.to.as_ref()?.parse().ok()?;
+        let replicas = factor(
+            self.partitions_of(change.owner)
+                .map(|(partition, _)| partition.replicas.len())
+                .min()?,
+        );
+
+        // A partition with one replica has no copy to spare with any value.
+        (min_isr > 1 && replicas <= min_isr)
+            .then_some(ChangeWarning::NoCopyToSpare { replicas, min_isr })
+    }
+
+    /// Returns the partitions for which this owner's `min.insync.replicas` counts.
+    fn partitions_of(
+        &self,
+        owner: SettingOwner,
+    ) -> impl Iterator<Item = (&Partition, Option<&Topic>)> {
+        self.cluster
+            .topology
+            .partitions_with_topics()
+            .filter(move |(id, ..)| self.counts(owner, id.topic))
+            .map(|(_, partition, topic)| (partition, topic))
+    }
+
+    fn counts(&self, owner: SettingOwner, topic: TopicId) -> bool {
+        match owner {
+            SettingOwner::Topic(owner) => owner == topic,
+            SettingOwner::Broker(_) | SettingOwner::AllBrokers => {
+                let own = self.cluster.readings.own_topic_settings.get(&topic);
+                own.is_none_or(|values| !values.contains_key(MIN_ISR))
+            }
+        }
+    }
+
+    /// Returns how a new value can harm clients.
+    fn harm(&self, change: &SettingChange) -> Option<Harm> {
+        let SettingOwner::Topic(topic) = change.owner else {
+            return self.harm_on_brokers(change);
+        };
+
+        let from = self.effective_value(topic, &change.name);
+        let default = self.default_value(&change.name);
+        let to = change.to.as_deref().or(default.as_deref());
+        topic_setting(&change.name)?.harm(from.as_deref(), to)
+    }
+
+    /// Returns how a new value for brokers can harm clients.
+    fn harm_on_brokers(&self, change: &SettingChange) -> Option<Harm> {
+        let setting = &broker_setting(&change.name)?.setting;
+        // Kafka's default is the only one that no broker changes in practice.
+        let default = (change.name == UNCLEAN_ELECTIONS).then_some("false");
+        let to = change.to.as_deref().or(default);
+
+        let known = &self.cluster.readings.broker_settings;
+        if known.is_empty() {
+            return setting.harm(None, to);
+        }
+
+        // The old values can differ from broker to broker.
+        known.values().find_map(|own| {
+            let from = own.effective.get(&change.name).map(String::as_str);
+            setting.harm(from, to)
+        })
+    }
+
+    /// Returns the value that a topic or broker itself has. The outer `None` means that it is
+    /// unknown.
+    pub(super) fn own_value(&self, owner: SettingOwner, name: &str) -> Option<Option<String>> {
+        let readings = self.cluster.readings;
+        let (own, setting) = match owner {
+            SettingOwner::Topic(topic) => (
+                readings.own_topic_settings.get(&topic)?,
+                topic_setting(name),
+            ),
+            SettingOwner::Broker(broker) => (
+                &readings.broker_settings.get(&broker)?.own,
+                broker_setting_values(name),
+            ),
+            SettingOwner::AllBrokers => (
+                &readings.broker_settings.values().next()?.shared,
+                broker_setting_values(name),
+            ),
+        };
+
+        Some(own.get(name).map(|value| comparable(setting, value)))
+    }
+
+    pub(super) fn effective_value(&self, topic: TopicId, name: &str) -> Option<String> {
+        if let Some(own) = self.own_value(SettingOwner::Topic(topic), name).flatten() {
+            return Some(own);
+        }
+
+        let monitored = self.cluster.readings.topic_settings.get(&topic)?;
+        Some(comparable(topic_setting(name), monitored.get(name)?))
+    }
+
+    /// Returns the default of the brokers, which any topic without a value of its own shows.
+    pub(super) fn default_value(&self, name: &str) -> Option<String> {
+        self.cluster
+            .readings
+            .own_topic_settings
+            .iter()
+            .filter(|(_, values)| !values.contains_key(name))
+            .find_map(|(topic, _)| self.effective_value(*topic, name))
+    }
+}
+
+pub(crate) fn unknown_setting<'a>(
+    name: &str,
+    known: impl Iterator<Item = &'a str>,
+) -> ChangeRefusal {
+    let similar = similar(name, known, SIMILAR_MAX)
+        .into_iter()
+        .map(str::to_owned)
+        .collect();
+    ChangeRefusal::UnknownSetting {
+        name: name.to_owned(),
+        similar,
+    }
+}
+
+pub(crate) fn invalid_value(name: &str, value: &str, allowed: String) -> ChangeRefusal {
+    ChangeRefusal::InvalidValue {
+        name: name.to_owned(),
+        value: value.to_owned(),
+        allowed,
+    }
+}
+
+fn broker_setting_values(name: &str) -> Option<&'static KafkaSetting> {
+    broker_setting(name).map(|found| &found.setting)
+}
+
+/// Returns the value in the form that plans contain, so that equal values are equal texts.
+fn comparable(setting: Option<&KafkaSetting>, value: &str) -> String {
+    setting
+        .and_then(|setting| setting.parse(value).ok())
+        .unwrap_or_else(|| value.to_owned())
+}
+
+fn accepts_writes(partition: &Partition, topic: Option<&Topic>) -> bool {
+    partition.leader.is_some() && partition.isr.len() >= partition.min_isr(topic).unwrap_or(1)
+}

@@ -1,0 +1,221 @@
+//! Collects the problems of all families. This is a pure function of the snapshot and the
+//! replicated state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::brokers::{
+    connection_problem, is_still_slow_follower, outage_problem, pause_problems, recovered_problems,
+    slow_answer_problem,
+};
+use super::changes::{
+    broken_rules, harmful_changes, held_changes, stopped_changes, throttle_problem,
+};
+use super::log_dirs::{FailedLogDirs, full_disk_problems};
+use super::partitions::{
+    broker_lost_replicas_problem, cluster_problem, lacks_only, lost_records_problem,
+    lost_replicas_problem, responsible_alert, spare_copy_problem,
+};
+use super::problem::{AlertProblem, LOGIN, Outages, Situation, has_login_failures};
+use super::tanist::{login_problems, tanist_problems};
+use crate::state::Incident;
+use tanist_failover::timing::PERSISTENT_AFTER;
+use tanist_model::answer::impact::Availability;
+use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId, PartitionId};
+use tanist_model::change::restart::RestartStatus;
+use tanist_model::failover::observation::ProbeError;
+use tanist_model::kafka::topology::Topology;
+use tanist_model::settings::alert_level::AlertLevel;
+use tanist_observe::partition_health::{FreshFailures, UnhealthyPartition};
+use tanist_text::render::alerts::{
+    empty_nodes_wait, no_majority, nothing_recorded, stopped_restart,
+};
+
+/// How long a rolling restart may stay stopped before that is a ticket. A person who watches it
+/// reacts sooner.
+const RESTART_STOPPED_MAX: Duration = Duration::from_mins(5);
+
+/// Returns all problems that people should know if they last.
+pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec<AlertProblem> {
+    let JudgedTopology {
+        failures,
+        unhealthy,
+        lost_replicas,
+        ..
+    } = judged;
+    let Situation {
+        snapshot,
+        state,
+        minority,
+        ..
+    } = situation;
+
+    let slow_followers = slow_followers(situation);
+    let failed_dirs = FailedLogDirs::new(situation.readings, &snapshot.topology, failures);
+    let mut problems = failed_dirs.problems(unhealthy);
+    let mut unexplained = Vec::new();
+    let mut affected: BTreeMap<IncidentId, Vec<&UnhealthyPartition>> = BTreeMap::new();
+    let maintenance = &snapshot.constraints.maintenance;
+    for partition in unhealthy
+        .iter()
+        .filter(|partition| !lacks_only(partition, maintenance) && !failed_dirs.explain(partition))
+    {
+        match responsible_alert(partition, &slow_followers, situation) {
+            Some(alert) => affected.entry(alert).or_default().push(partition),
+            None => unexplained.push(partition),
+        }
+    }
+
+    let without_leaders: BTreeSet<BrokerId> = unhealthy
+        .iter()
+        .filter(|partition| partition.availability == Availability::NoLeader)
+        .flat_map(|partition| &partition.missing)
+        .copied()
+        .collect();
+
+    let connections = connection_problem(situation);
+    let outages = outages_outside_maintenance(situation);
+    for (alert, incidents) in &outages {
+        let affected = affected.get(alert).map(Vec::as_slice).unwrap_or_default();
+        // The alert about logins says what to do.
+        if affected.is_empty()
+            && incidents
+                .iter()
+                .all(|(_, incident)| is_explained_by_logins(incident, situation))
+        {
+            continue;
+        }
+
+        problems.push(outage_problem(
+            situation,
+            *alert,
+            incidents,
+            affected,
+            &without_leaders,
+        ));
+    }
+
+    problems.extend(recovered_problems(state, &snapshot.topology, &outages));
+    problems.extend(cluster_problem(situation, &unexplained, failures, &outages));
+
+    // If a partition has lost replicas, the settings of its topic are not the reason.
+    let lost_by_broker = state.lost_replicas(&snapshot.topology);
+    unexplained.retain(|partition| {
+        !lost_replicas.contains_key(&partition.id)
+            && !lost_by_broker
+                .values()
+                .any(|lost| lost.contains(&partition.id))
+    });
+    problems.extend(spare_copy_problem(&unexplained, &snapshot.topology));
+    problems.extend(lost_replicas_problem(lost_replicas, &snapshot.topology));
+    problems.extend(
+        lost_by_broker
+            .iter()
+            .map(|(broker, lost)| broker_lost_replicas_problem(situation, *broker, lost)),
+    );
+
+    problems.extend(lost_records_problem(situation));
+    problems.extend(full_disk_problems(situation));
+    problems.extend(pause_problems(situation));
+    problems.extend(slow_answer_problem(situation));
+    problems.extend(tanist_problems(situation));
+
+    // If clients cannot connect either, that alert contains the reasons.
+    problems.extend(
+        login_problems(situation).filter(|problem| connections.is_none() || problem.key != LOGIN),
+    );
+    problems.extend(connections);
+
+    problems.extend(harmful_changes(situation));
+    problems.extend(stopped_changes(situation));
+    problems.extend(held_changes(situation));
+    problems.extend(broken_rules(situation));
+    if let Some(RestartStatus::Stopped(why)) = state.restart.as_ref().map(|restart| &restart.status)
+    {
+        problems.push(AlertProblem::ticket(
+            "restart",
+            stopped_restart(why),
+            RESTART_STOPPED_MAX,
+        ));
+    }
+
+    problems.extend(throttle_problem(situation));
+    problems.extend(
+        situation
+            .group_alerts
+            .iter()
+            .map(|(key, text)| AlertProblem::ticket(*key, text.clone(), Duration::ZERO)),
+    );
+    if let Some(reachable) = minority {
+        problems.push(no_majority_problem(situation, reachable));
+    }
+
+    problems
+}
+
+fn slow_followers(situation: Situation<'_>) -> BTreeSet<BrokerId> {
+    situation
+        .state
+        .outages()
+        .map(|(broker, _)| broker)
+        .filter(|broker| is_still_slow_follower(*broker, situation.snapshot))
+        .collect()
+}
+
+fn outages_outside_maintenance(situation: Situation<'_>) -> Outages<'_> {
+    let maintenance = &situation.snapshot.constraints.maintenance;
+    let mut outages = Outages::new();
+    for (id, incident) in &situation.state.incidents {
+        if !maintenance.contains(&incident.broker) {
+            outages
+                .entry(incident.alert)
+                .or_default()
+                .push((*id, incident));
+        }
+    }
+    outages
+}
+
+/// Returns whether the alert about logins covers all errors of an incident.
+fn is_explained_by_logins(incident: &Incident, situation: Situation<'_>) -> bool {
+    let errors = &incident.symptoms.probe_errors;
+    !errors.is_empty()
+        && errors
+            .iter()
+            .all(|error| matches!(error, ProbeError::LoginFailed(_)))
+        && has_login_failures(situation)
+}
+
+/// Describes that the trio has no leader, from the view of the nodes that reach each other.
+fn no_majority_problem(situation: Situation<'_>, reachable: &BTreeSet<NodeId>) -> AlertProblem {
+    let empty: BTreeSet<NodeId> = situation
+        .reports
+        .iter()
+        .filter(|(node, (_, report))| reachable.contains(*node) && report.head.index.0 == 0)
+        .map(|(node, _)| *node)
+        .collect();
+    if !empty.is_empty() {
+        let text = empty_nodes_wait(&empty);
+        return AlertProblem::new("no-majority", text, AlertLevel::Page, PERSISTENT_AFTER);
+    }
+
+    let snapshot = situation.snapshot;
+    let reaches_majority = reachable.len() > snapshot.voters.len() / 2;
+    let text = if reaches_majority {
+        nothing_recorded(snapshot.taken_by)
+    } else {
+        no_majority(reachable)
+    };
+    AlertProblem::ticket("no-majority", text, PERSISTENT_AFTER)
+}
+
+/// The health of the newest topology. It stays valid until the topology or the failures change.
+#[derive(Debug)]
+pub(super) struct JudgedTopology {
+    pub(super) topology: Arc<Topology>,
+    pub(super) failures: FreshFailures,
+    pub(super) unhealthy: Vec<UnhealthyPartition>,
+    /// The partitions that have lost replicas, with the number that they should have.
+    pub(super) lost_replicas: BTreeMap<PartitionId, usize>,
+}

@@ -1,0 +1,912 @@
+//! Alerts about brokers: outages, pauses, slow answers and new connections, and about Kafka's
+//! controllers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::log_dirs::full_disk;
+use super::partitions::{affected_partitions, stopped_in_other_alerts};
+use super::problem::{
+    AlertProblem, KAFKA_CONTROLLERS, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation,
+};
+use crate::broker_views::fenced_but_running;
+use crate::state::{Incident, State};
+use tanist_failover::detect::{ClusterHealth, Contact, current_kind, led_alone};
+use tanist_failover::plan::is_all_restored;
+use tanist_failover::policy::{Mode, Policy};
+use tanist_failover::timing::{DOWN_MAX, FENCED_WITHIN, PERSISTENT_AFTER, SHUT_DOWN_MAX};
+use tanist_model::basics::exact::Minus;
+use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
+use tanist_model::basics::time::millis;
+use tanist_model::failover::broker_record::{Phase, Suspicion};
+use tanist_model::failover::copying::CopyObstacle;
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::finding::{Ballot, Finding};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{ProbeError, Reachability};
+use tanist_model::failover::plan::Origin;
+use tanist_model::failover::ruling::Objection;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::lost_records::brokers_with_lost_records;
+use tanist_model::kafka::topology::{OngoingReassignment, PartitionSet, Topology};
+use tanist_model::settings::alert_level::AlertLevel;
+use tanist_observe::disk_growth::NEARLY_FULL_PERCENT;
+use tanist_observe::partition_health::{UnhealthyPartition, is_in_sync};
+use tanist_observe::readings::Readings;
+use tanist_text::render::alerts::{
+    AffectedPartitions, BrokerData, DrainOffer, FailedBroker, Outage, Recovery, Response,
+    controllers_down, new_connections_fail, outage, pauses, recovered, slow_brokers,
+};
+
+/// A failover by Tanist takes less than this.
+const FAILOVER_TIME: Duration = Duration::from_secs(2);
+
+/// How long a broker that was shut down may leave partitions without a leader before somebody is
+/// paged. A planned restart takes less.
+const PLANNED_OFFLINE_MAX: Duration = Duration::from_secs(25);
+
+/// How often a broker may fail before that is a ticket, even if it returns each time.
+const FAILURES_MAX: u16 = 2;
+
+/// How long brokers may answer slowly. A burst of requests ends sooner.
+const SLOW_MAX: Duration = Duration::from_mins(1);
+
+/// How long a reassignment may wait for a broker that is down.
+const STUCK_MAX: Duration = Duration::from_secs(40);
+
+/// How many stable periods a failback may wait. One is normal, and a second one means that the
+/// broker failed again for a moment.
+const FAILBACK_PERIODS_MAX: u32 = 3;
+
+/// Describes brokers whose incidents have ended. Their alerts end soon.
+pub(super) fn recovered_problems(
+    state: &State,
+    topology: &Topology,
+    outages: &Outages<'_>,
+) -> Vec<AlertProblem> {
+    let mut brokers: BTreeMap<IncidentId, Vec<BrokerId>> = BTreeMap::new();
+    for (broker, alert) in &state.alerts_of_recovered {
+        if topology.brokers.contains_key(broker) && !outages.contains_key(alert) {
+            brokers.entry(*alert).or_default().push(*broker);
+        }
+    }
+
+    brokers
+        .into_iter()
+        .map(|(alert, brokers)| AlertProblem {
+            key: alert.to_string(),
+            incident: None,
+            text: recovered(&brokers),
+            since_wall_ms: None,
+            levels: Vec::new(),
+        })
+        .collect()
+}
+
+/// Describes failures that began together. `without_leaders` are the brokers with outdated replicas
+/// of partitions that have no leader.
+pub(super) fn outage_problem(
+    situation: Situation<'_>,
+    alert: IncidentId,
+    incidents: &[(IncidentId, &Incident)],
+    unhealthy: &[&UnhealthyPartition],
+    without_leaders: &BTreeSet<BrokerId>,
+) -> AlertProblem {
+    let snapshot = situation.snapshot;
+    let mut incidents = incidents.to_vec();
+    incidents.sort_by_key(|(id, incident)| (incident.broker, *id));
+    let incidents = incidents.as_slice();
+
+    let mut brokers: Vec<FailedBroker> = incidents
+        .iter()
+        .map(|(id, incident)| failed_broker(*id, incident, situation))
+        .collect();
+    for failed in &mut brokers {
+        // The brokers that had taken over have failed since.
+        if matches!(failed.response, Response::FailedOver { .. })
+            && (without_leaders.contains(&failed.broker) || failed.data != BrokerData::Copied)
+        {
+            failed.response = Response::None;
+        }
+    }
+
+    let also_needed = stopped_in_other_alerts(Some(alert), unhealthy, situation);
+    let mut with_lost_records = brokers_with_lost_records(&situation.readings.lost_records);
+    with_lost_records.retain(|broker| {
+        let is_own = brokers.iter().any(|failed| failed.broker == *broker);
+        (is_own || also_needed.contains(broker)) && !snapshot.topology.is_active(*broker)
+    });
+
+    let partitions = AffectedPartitions {
+        also_needed,
+        with_lost_records,
+        reassigning: stuck_reassignments(&brokers, situation),
+        fenced_but_running: fenced_but_running(snapshot),
+        ..affected_partitions(unhealthy)
+    };
+    let levels = outage_levels(situation, incidents, &brokers, &partitions);
+
+    // What is over does not make a new failure older.
+    let since_wall_ms = incidents
+        .iter()
+        .zip(&brokers)
+        .filter(|(_, failed)| failed.recovery == Recovery::Down)
+        .map(|((_, incident), _)| incident.began_wall_ms)
+        .min();
+    let errors = incidents
+        .iter()
+        .flat_map(|(_, incident)| incident.symptoms.probe_errors.iter().copied())
+        .collect();
+
+    let report = Outage {
+        drains: drain_offers(&brokers, unhealthy, situation),
+        brokers,
+        partitions,
+        errors,
+        topology: &snapshot.topology,
+    };
+    AlertProblem {
+        key: alert.to_string(),
+        // The key outlasts its incident, so that a broker that keeps failing has one alert.
+        incident: incidents.iter().map(|(id, _)| *id).min(),
+        text: outage(&report),
+        since_wall_ms,
+        levels,
+    }
+}
+
+/// Returns the drains that help in an outage: those of its own brokers, and those of brokers that
+/// failed earlier and keep its partitions from accepting writes.
+fn drain_offers(
+    brokers: &[FailedBroker],
+    unhealthy: &[&UnhealthyPartition],
+    situation: Situation<'_>,
+) -> Vec<DrainOffer> {
+    let Situation {
+        snapshot, state, ..
+    } = situation;
+
+    let mut offers = Vec::new();
+    for broker in state.dead_brokers(snapshot.taken_at, &snapshot.topology) {
+        let is_own = brokers.iter().any(|failed| failed.broker == broker);
+        let stops_writes = unhealthy.iter().any(|partition| {
+            !partition.availability.accepts_writes() && partition.blame.down.contains(&broker)
+        });
+        if (is_own || stops_writes)
+            && broker_data(broker, situation.health, snapshot) == BrokerData::Copied
+        {
+            offers.extend(drain_offer(broker, &snapshot.topology, situation.readings));
+        }
+    }
+    offers
+}
+
+/// Returns `None` if the broker has no replicas, or if Kafka could not move them now. A whole plan
+/// would take too long for an alert, so the planner may still refuse, for example for full disks.
+fn drain_offer(broker: BrokerId, topology: &Topology, readings: &Readings) -> Option<DrainOffer> {
+    let is_active = |other: &&BrokerId| topology.is_active(**other);
+    let active_brokers = topology.brokers.keys().filter(is_active).count();
+    let waits_for_all = !readings.moves_end_without_other_replicas();
+    let mut offer = DrainOffer {
+        broker,
+        replicas: 0,
+        bytes_min: 0,
+        needs_new_broker: false,
+    };
+
+    for (id, partition) in &topology.partitions {
+        if !partition.replicas.contains(&broker) {
+            continue;
+        }
+
+        let leader = partition.leader?;
+        let active_replicas = partition.replicas.iter().filter(is_active).count();
+        let is_another_down = active_replicas + 1 < partition.replicas.len();
+        if partition.reassigning || (waits_for_all && is_another_down) {
+            return None;
+        }
+
+        let dirs = readings.log_dirs.get(&leader);
+        let bytes = dirs.and_then(|dirs| dirs.replica_bytes(id));
+        offer.replicas += 1;
+        offer.bytes_min = offer.bytes_min.saturating_add(bytes.unwrap_or(0));
+        offer.needs_new_broker |= active_replicas == active_brokers;
+    }
+
+    (offer.replicas > 0).then_some(offer)
+}
+
+/// Returns how the broker of an incident has failed, and how far it has recovered.
+fn failed_broker<'a>(
+    id: IncidentId,
+    incident: &'a Incident,
+    situation: Situation<'a>,
+) -> FailedBroker<'a> {
+    let Situation {
+        snapshot,
+        state,
+        policy,
+        ..
+    } = situation;
+    let broker = incident.broker;
+    let cause = state.cause_of(incident);
+    let health = situation.health.of(broker);
+    let keeps_pausing = health.keeps_pausing();
+    let found = health.finding.as_ref();
+
+    // Tanist waits until the broker is stable, but people should know at once that it answers.
+    let has_returned = cause.has_stopped()
+        && (health.answers()
+            || found.is_some_and(|finding| is_still_back(finding, snapshot, policy)));
+    let kind = current_kind(broker, cause, health, snapshot);
+    let unreplicated_records = health
+        .has_lost_followers
+        .then(|| unreplicated_records(broker, situation));
+
+    // What is not known must not count as repaired. A trial that has failed after a crash has a
+    // text of its own.
+    let record = state.brokers.get(&broker);
+    let has_only_failed_trial =
+        !cause.is_gray() && record.is_some_and(|record| record.failed_trial().is_some());
+    let awaits_proof =
+        found.is_none() && snapshot.may_lead(broker).is_suspected() && !has_only_failed_trial;
+    let still_lags = is_still_slow_follower(broker, snapshot);
+    let is_on_trial = snapshot
+        .outage(broker)
+        .is_some_and(|outage| matches!(outage.phase, Phase::OnTrial(_)));
+
+    let lasting = found.filter(|finding| !has_returned || can_last_while_answering(finding.kind));
+    let recovery = match lasting {
+        _ if snapshot.reaches_other_cluster() => Recovery::Down,
+        // If it has paused again, it will answer soon.
+        Some(finding) if !keeps_pausing || finding.unreachable_for > FENCED_WITHIN => {
+            Recovery::Down
+        }
+        _ if keeps_pausing => Recovery::Pausing,
+        _ if awaits_proof || still_lags || unreplicated_records.is_some() => Recovery::Down,
+        _ if is_on_trial => Recovery::OnTrial,
+        _ if is_in_sync(broker, &snapshot.topology)
+            && !state.lacks_replicas(broker, &snapshot.topology) =>
+        {
+            Recovery::InSync
+        }
+        _ => Recovery::CatchingUp,
+    };
+
+    FailedBroker {
+        broker,
+        kind,
+        incident: id,
+        response: response(id, incident, recovery, situation),
+        failures: record
+            .and_then(|record| record.failures().get(&kind).copied())
+            .unwrap_or(1),
+        deadline_wall_ms: approval_deadline_wall_ms(id, incident, situation),
+        gets_another_trial: policy.mode == Mode::Auto
+            && record
+                .is_some_and(|record| record.next_trial_at(policy.act.failback_after).is_some()),
+        awaits_proof: awaits_proof && unreplicated_records.is_none(),
+        recovery,
+        isolation: record.and_then(|record| record.isolation),
+        trial_loss: record.and_then(|record| record.failed_trial()?.loss.as_ref()),
+        unreplicated_records,
+        full_disk: match kind {
+            FindingKind::BrokerCrashed
+            | FindingKind::BrokerUnresponsive
+            | FindingKind::LeaderUnreachable => {
+                full_disk(situation.readings, broker, NEARLY_FULL_PERCENT)
+            }
+            _ => None,
+        },
+        data: if kind.has_stopped() || kind.hangs() {
+            broker_data(broker, situation.health, snapshot)
+        } else {
+            BrokerData::Copied
+        },
+    }
+}
+
+/// See [`FailedBroker::deadline_wall_ms`].
+fn approval_deadline_wall_ms(
+    id: IncidentId,
+    incident: &Incident,
+    situation: Situation<'_>,
+) -> Option<u64> {
+    let (_, pending) = situation.state.pending_plan_for(id)?;
+    let Origin::Finding { kind, broker } = pending.plan.origin else {
+        return None;
+    };
+
+    // A later plan is for partitions that have stopped at another time.
+    let is_first_plan = !situation.state.outage(broker)?.has_had_plan();
+    let drops_followers = kind.lacks_followers() || kind == FindingKind::DiskStalled;
+    let lag_time_max_ms = millis(situation.readings.replica_lag_time_max());
+    (is_first_plan && drops_followers)
+        .then_some(incident.began_wall_ms.saturating_add(lag_time_max_ms))
+}
+
+/// Returns whether a broker has recovered, and neither a node nor Kafka sees a new failure. Late
+/// answers or missing votes are enough to bring back the finding of its old one.
+fn is_still_back(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let has_recovered = snapshot
+        .outage(finding.broker)
+        .is_some_and(|outage| outage.phase == Phase::Recovering)
+        || answers_most_nodes(finding.broker, snapshot, policy);
+    let is_any_probe_failing = finding
+        .votes
+        .values()
+        .any(|vote| matches!(vote.ballot, Ballot::Unreachable | Ballot::Unavailable(_)));
+
+    has_recovered && !is_any_probe_failing && snapshot.topology.is_active(finding.broker)
+}
+
+/// Like `BrokerHealth::answers`, but nodes that abstain count too. An overloaded node can miss an
+/// answer, but does not invent one.
+fn answers_most_nodes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let answered = snapshot
+        .reports
+        .values()
+        .filter(|received| received.age <= policy.limits.report_age_max)
+        .filter_map(|received| received.report.brokers.get(&broker))
+        .filter(|seen| {
+            matches!(
+                seen.reachability,
+                Reachability::Reachable | Reachability::Recovering
+            )
+        })
+        .count();
+
+    answered > snapshot.voters.len() / 2
+}
+
+/// Returns whether the broker of an incident has stopped copying, and has not caught up since. Its
+/// finding ends earlier, as soon as fewer than two leaders wait for it.
+pub(super) fn is_still_slow_follower(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    snapshot
+        .outage(broker)
+        .is_some_and(|outage| outage.cause == FindingKind::SlowFollower)
+        && !is_in_sync(broker, &snapshot.topology)
+}
+
+/// Returns whether a broker that has returned after a stop can still have this kind of problem.
+fn can_last_while_answering(kind: FindingKind) -> bool {
+    kind.is_gray()
+        || matches!(
+            kind,
+            FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning
+        )
+}
+
+/// Returns whether a broker's disks may be needed.
+///
+/// If the last broker dies, no metadata shows it any more. So a copy counts only if its broker
+/// answers.
+fn broker_data(broker: BrokerId, health: &ClusterHealth, snapshot: &Snapshot) -> BrokerData {
+    let topology = &snapshot.topology;
+    let working: BTreeSet<BrokerId> = topology
+        .brokers
+        .keys()
+        .copied()
+        .filter(|other| *other != broker && health.of(*other).answers())
+        .collect();
+
+    let mut data = BrokerData::Copied;
+    for partition in topology
+        .partitions
+        .values()
+        .filter(|partition| partition.replicas.contains(&broker))
+    {
+        let copies = partition.complete_copies();
+        if copies.iter().eq([&broker]) {
+            return BrokerData::LastCopy;
+        }
+        if partition.leader.is_none() || copies.is_disjoint(&working) {
+            data = BrokerData::MayBeNeeded;
+        }
+    }
+
+    data
+}
+
+/// Returns how many records no other replica has, at least, in the partitions that a broker leads
+/// alone.
+fn unreplicated_records(leader: BrokerId, situation: Situation<'_>) -> u64 {
+    let mut records: u64 = 0;
+    for (id, partition) in led_alone(leader, &situation.snapshot.topology) {
+        let copied = partition
+            .replicas
+            .iter()
+            .filter(|replica| **replica != leader)
+            .filter_map(|replica| log_end(situation.readings, *replica, id))
+            .max();
+        if let Some(copied) = copied
+            && let Some(written) = log_end(situation.readings, leader, id)
+        {
+            records = records.saturating_add(written.saturating_sub(copied));
+        }
+    }
+    records
+}
+
+fn log_end(readings: &Readings, broker: BrokerId, id: &PartitionId) -> Option<u64> {
+    Some(readings.log_ends.get(&broker)?.get(id)?.0.offset.0)
+}
+
+/// Returns the partitions whose move cannot end until a broker that is down returns. A move that
+/// replaces the replica on that broker repairs the partition.
+fn stuck_reassignments(brokers: &[FailedBroker], situation: Situation<'_>) -> PartitionSet {
+    let Situation {
+        snapshot, readings, ..
+    } = situation;
+    readings
+        .reassigning
+        .iter()
+        .flat_map(|(_, ongoing)| ongoing)
+        .filter(|(id, _)| snapshot.reassigning.contains(*id))
+        .filter(|(id, ongoing)| {
+            brokers.iter().any(|failed| {
+                failed.recovery == Recovery::Down
+                    && move_waits_for(failed.broker, id, ongoing, situation)
+            })
+        })
+        .map(|(id, _)| *id)
+        .collect()
+}
+
+/// Returns whether the move of a partition cannot end before this broker is in its ISR.
+fn move_waits_for(
+    broker: BrokerId,
+    id: &PartitionId,
+    ongoing: &OngoingReassignment,
+    situation: Situation<'_>,
+) -> bool {
+    let Some(partition) = situation.snapshot.topology.partitions.get(id) else {
+        return false;
+    };
+
+    let stays = ongoing.replicas.contains(&broker) && !ongoing.removing.contains(&broker);
+    stays
+        && (ongoing.adding.contains(&broker)
+            || !situation.readings.moves_end_without_other_replicas())
+        && !partition.isr.contains(&broker)
+}
+
+/// Returns what Tanist does about one broker. What needs a person comes first.
+fn response<'a>(
+    id: IncidentId,
+    incident: &'a Incident,
+    recovery: Recovery,
+    situation: Situation<'a>,
+) -> Response<'a> {
+    let Situation {
+        state,
+        snapshot,
+        policy,
+        ..
+    } = situation;
+    let broker = incident.broker;
+    let is_down = recovery == Recovery::Down;
+    let record = state.brokers.get(&broker);
+    let has_open_requests = record.is_some_and(|record| !record.open_requests.is_empty());
+
+    if let Some((plan, pending)) = state.pending_plan_for(id) {
+        let is_failover = matches!(
+            pending.plan.origin,
+            Origin::Finding { kind, .. } if kind.lacks_followers()
+        );
+        let acks_one_records = if is_failover {
+            incident.symptoms.acks_one_records
+        } else {
+            0
+        };
+
+        if let Some(outage) = state.outage(broker)
+            && let Some(doubt) = outage.reviews.failover_doubt()
+            && is_down
+            && !outage.has_had_plan()
+            && acks_one_records == 0
+        {
+            return Response::Doubted { plan: *plan, doubt };
+        }
+        if let Some(followers) = &pending.blocking_followers {
+            return Response::WouldBlockWrites(*plan, followers);
+        }
+        let has_acks_one = record.is_some_and(|record| {
+            record
+                .suspicions
+                .contains_key(&Suspicion::FollowersCutOffWithAcksOne)
+        });
+        if has_acks_one && matches!(pending.plan.origin, Origin::Failback { .. }) {
+            return Response::TrialMayDeleteRecords(*plan);
+        }
+        return Response::AwaitsApproval(*plan, acks_one_records);
+    }
+
+    if let Some(why) = &incident.inaction
+        && (is_down || (has_open_requests && holds_back_plan(why)) || waits_for_throttle(why))
+        && why.needs_alert()
+    {
+        return Response::DoesNotAct(why);
+    }
+
+    if record.is_some_and(|record| record.failed_trial().is_some()) {
+        return Response::FailbackFailed;
+    }
+
+    // Once the broker is back, only a failback that has just failed matters. Every later decision
+    // sets `inaction`.
+    if incident.has_plan_failed && (is_down || incident.inaction.is_none()) {
+        return Response::PlanFailed;
+    }
+
+    // If partitions have lost replicas, the failback waits for those, and they have an alert of
+    // their own. It also waits for open requests and for a leader, and so would an undo.
+    if !is_down
+        && !has_open_requests
+        && !is_all_restored(&state.original_orders_of(broker), snapshot)
+        && !state.has_lost_replicas_with(broker, &snapshot.topology)
+        && !state.failback_lacks_leader(broker, &snapshot.topology)
+    {
+        return Response::WillFailBack {
+            stable_time: policy.act.failback_after,
+        };
+    }
+
+    if !incident.has_failed_over {
+        return Response::None;
+    }
+
+    Response::FailedOver {
+        writes: incident.cost.writes(),
+        approval: incident.cost.approval(),
+    }
+}
+
+/// A follower that does not copy for another cause has an alert of its own.
+fn waits_for_throttle(why: &Inaction) -> bool {
+    why.blocking_followers()
+        .is_some_and(|followers| followers.cause == CopyObstacle::Throttle)
+}
+
+/// Returns when people must know what Tanist does about a broker.
+fn response_level(response: Response<'_>, state: &State) -> Option<(AlertLevel, Duration)> {
+    Some(match response {
+        Response::AwaitsApproval(plan, _)
+        | Response::WouldBlockWrites(plan, _)
+        | Response::TrialMayDeleteRecords(plan)
+        | Response::Doubted { plan, .. } => {
+            let origin = state
+                .pending_approvals
+                .get(&plan)
+                .map(|pending| &pending.plan.origin);
+            match origin {
+                Some(Origin::Finding { .. }) => (AlertLevel::Page, Duration::ZERO),
+                _ => (AlertLevel::Ticket, Duration::ZERO),
+            }
+        }
+        Response::FailbackFailed => (AlertLevel::Ticket, Duration::ZERO),
+        Response::DoesNotAct(_) | Response::PlanFailed => (AlertLevel::Ticket, PERSISTENT_AFTER),
+        Response::WillFailBack { stable_time } => (
+            AlertLevel::Ticket,
+            stable_time.saturating_mul(FAILBACK_PERIODS_MAX),
+        ),
+        Response::None | Response::FailedOver { .. } => return None,
+    })
+}
+
+/// Returns whether the guard holds back a plan for a broker that is back. Missing votes on its
+/// failure do not count, because it needs no failover.
+fn holds_back_plan(why: &Inaction) -> bool {
+    let Inaction::Held(objections) = why else {
+        return false;
+    };
+
+    !matches!(objections.as_slice(), [Objection::NoMajority { .. }])
+}
+
+/// Returns whether a broker leads partitions although its clients may be cut off. No reading shows
+/// that they refuse writes.
+fn leads_without_clients(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    let record = snapshot.constraints.brokers.get(&broker);
+    let is_suspected =
+        record.is_some_and(|record| record.suspicions.contains_key(&Suspicion::ClientsCutOff));
+
+    // Nodes that have never reached the broker cannot judge it, but clients meet the same error.
+    let closed_early = snapshot
+        .reports
+        .values()
+        .filter_map(|received| received.report.brokers.get(&broker))
+        .filter(|seen| seen.reachability == Reachability::Unknown(ProbeError::ClosedEarly))
+        .count();
+
+    (is_suspected || closed_early > snapshot.voters.len() / 2)
+        && snapshot
+            .loads
+            .get(&broker)
+            .is_some_and(|load| load.partitions_led > 0)
+}
+
+/// Returns the levels of an outage's alert, each with the time after which it applies.
+fn outage_levels(
+    situation: Situation<'_>,
+    incidents: &[(IncidentId, &Incident)],
+    brokers: &[FailedBroker],
+    partitions: &AffectedPartitions,
+) -> Vec<(AlertLevel, Duration)> {
+    let Situation {
+        snapshot, state, ..
+    } = situation;
+    let is_planned = brokers.iter().all(was_shut_down);
+    let mut levels = partition_levels(brokers, partitions);
+
+    let is_any_down = brokers
+        .iter()
+        .any(|failed| failed.recovery == Recovery::Down);
+    for failed in brokers {
+        // A failback may wait for the replicas of the broker that is down.
+        if !(is_any_down && matches!(failed.response, Response::WillFailBack { .. })) {
+            levels.extend(response_level(failed.response, state));
+        }
+    }
+
+    if brokers
+        .iter()
+        .any(|failed| leads_without_clients(failed.broker, snapshot))
+    {
+        levels.push((AlertLevel::Page, PERSISTENT_AFTER));
+    }
+
+    let down_for = incidents
+        .iter()
+        .zip(brokers)
+        .filter(|(_, broker)| broker.recovery == Recovery::Down)
+        .map(|((_, incident), _)| state.failed_at(incident.broker))
+        .map(|failed_at| snapshot.taken_at.since(failed_at))
+        .max();
+    if let Some(down_for) = down_for {
+        let down_max = if is_planned { SHUT_DOWN_MAX } else { DOWN_MAX };
+        if down_for >= down_max {
+            levels.push((AlertLevel::Ticket, Duration::ZERO));
+        }
+
+        if brokers.iter().any(|broker| broker.kind.is_failure())
+            || !partitions.at_min_isr.is_empty()
+        {
+            levels.push((AlertLevel::Information, REPORTED_AFTER));
+        }
+
+        // Nothing restarts such a broker by itself, because it looks healthy to all other tools.
+        if brokers
+            .iter()
+            .any(|broker| broker.kind.is_gray() && broker.recovery == Recovery::Down)
+        {
+            levels.push((AlertLevel::Ticket, REPORTED_AFTER));
+        }
+    }
+
+    if !partitions.reassigning.is_empty() {
+        levels.push((AlertLevel::Ticket, STUCK_MAX));
+    }
+
+    if brokers.iter().any(|broker| fails_often(broker, state)) {
+        levels.push((AlertLevel::Ticket, Duration::ZERO));
+    }
+
+    // After its alert has ended, another failure may be the reason why a replica leaves the ISR.
+    let is_known = incidents
+        .iter()
+        .any(|(_, incident)| state.alerts.contains_key(&incident.alert.to_string()));
+    if is_known
+        && brokers
+            .iter()
+            .any(|broker| broker.recovery == Recovery::CatchingUp)
+    {
+        let after = if is_planned {
+            PERSISTENT_AFTER
+        } else {
+            Duration::ZERO
+        };
+        levels.push((AlertLevel::Information, after));
+    }
+
+    levels
+}
+
+/// Returns the levels for the partitions that clients cannot use during an outage.
+fn partition_levels(
+    brokers: &[FailedBroker],
+    partitions: &AffectedPartitions,
+) -> Vec<(AlertLevel, Duration)> {
+    let is_planned = brokers.iter().all(was_shut_down);
+    let mut levels = Vec::new();
+
+    if !partitions.offline.is_empty() {
+        let after = if is_planned {
+            PLANNED_OFFLINE_MAX
+        } else {
+            FAILOVER_TIME
+        };
+        levels.push((AlertLevel::Page, after));
+    }
+
+    if !partitions.under_min_isr.is_empty() {
+        if is_planned {
+            levels.push((AlertLevel::Page, PLANNED_UNDER_MIN_ISR_MAX));
+            // Somebody must prevent that the next restart interrupts clients too.
+            levels.push((AlertLevel::Ticket, PERSISTENT_AFTER));
+        } else {
+            levels.push((AlertLevel::Page, FENCED_WITHIN));
+        }
+    }
+
+    if partitions.leader_unreachable > 0 {
+        let no_other_can_lead = brokers.iter().any(|failed| {
+            matches!(
+                failed.response,
+                Response::DoesNotAct(Inaction::NoPlan(NoPlan::NoEligibleReplica(_)))
+            )
+        });
+        let after = if is_planned {
+            PLANNED_OFFLINE_MAX
+        } else if no_other_can_lead {
+            FAILOVER_TIME
+        } else {
+            // Kafka may still elect other leaders.
+            FENCED_WITHIN
+        };
+        levels.push((AlertLevel::Page, after));
+    }
+
+    levels
+}
+
+fn was_shut_down(broker: &FailedBroker) -> bool {
+    matches!(
+        broker.kind,
+        FindingKind::BrokerShutDown | FindingKind::BrokerRecovering
+    )
+}
+
+fn fails_often(broker: &FailedBroker, state: &State) -> bool {
+    match broker.recovery {
+        Recovery::Down | Recovery::CatchingUp => state.failure_count(broker.broker) > FAILURES_MAX,
+        Recovery::Pausing => true,
+        Recovery::OnTrial | Recovery::InSync => false,
+    }
+}
+
+/// Describes brokers that keep pausing, but never for long enough to open an incident.
+pub(super) fn pause_problems(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
+    let Situation {
+        snapshot,
+        state,
+        health,
+        ..
+    } = situation;
+    brokers_without_incident(snapshot).filter_map(move |broker| {
+        let key = format!("pauses-{broker}");
+        // The alert lasts until the broker has not paused for a while.
+        let lasts = state.alerts.contains_key(&key) && health.of(broker).long_pauses > 0;
+        let is_shown = lasts || health.of(broker).keeps_pausing();
+        is_shown.then(|| AlertProblem::ticket(key, pauses([broker]), Duration::ZERO))
+    })
+}
+
+/// Describes brokers that answer so slowly that clients notice it.
+pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+    let Situation {
+        snapshot, health, ..
+    } = situation;
+    let slow = brokers_without_incident(snapshot)
+        .filter_map(|broker| Some((broker, health.of(broker).slow_answers?)))
+        .collect::<BTreeMap<BrokerId, Duration>>();
+    let slowest = slow.values().max()?;
+
+    // If most brokers are slow, the others could not take their load.
+    let has_fast_peers = 2 * slow.len() < snapshot.topology.brokers.len();
+    let leading = slow.keys().filter(|broker| {
+        snapshot
+            .loads
+            .get(broker)
+            .is_some_and(|load| load.partitions_led > 0)
+    });
+    let to_demote = if has_fast_peers {
+        leading.copied().collect()
+    } else {
+        BTreeSet::new()
+    };
+
+    let text = slow_brokers(slow.keys(), *slowest, to_demote);
+    Some(AlertProblem::ticket("slow-answers", text, SLOW_MAX))
+}
+
+/// Returns the brokers that have no alert of their own and are not in maintenance.
+fn brokers_without_incident(snapshot: &Snapshot) -> impl Iterator<Item = BrokerId> {
+    let maintenance = &snapshot.constraints.maintenance;
+    snapshot
+        .topology
+        .brokers
+        .keys()
+        .copied()
+        .filter(|broker| !maintenance.contains(broker) && snapshot.outage(*broker).is_none())
+}
+
+/// Describes brokers to which new connections fail, although the ones that are open work.
+pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+    let Situation {
+        snapshot,
+        health,
+        reports,
+        ..
+    } = situation;
+    let brokers = snapshot
+        .topology
+        .brokers
+        .keys()
+        .copied()
+        .filter(|broker| !snapshot.constraints.maintenance.contains(broker));
+
+    let failing: BTreeMap<BrokerId, ProbeError> = brokers
+        .clone()
+        .filter_map(|broker| Some((broker, health.of(broker).new_connection_error?)))
+        .collect();
+    if failing.is_empty() {
+        return None;
+    }
+
+    let concerns_all = failing.len() > 1
+        && brokers
+            .filter(|broker| !failing.contains_key(broker))
+            .all(|broker| health.of(broker).contact == Contact::Unreachable);
+    let login_failures = reports
+        .values()
+        .flat_map(|(_, report)| report.login_problems.failures.iter().cloned());
+    let text = new_connections_fail(&failing, concerns_all, login_failures.collect());
+    let level = if concerns_all {
+        AlertLevel::Page
+    } else {
+        AlertLevel::Ticket
+    };
+
+    Some(AlertProblem::new(
+        "connections",
+        text,
+        level,
+        PERSISTENT_AFTER,
+    ))
+}
+
+/// Describes controllers that are down while the others still have a majority.
+pub(super) fn controller_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+    let Situation {
+        snapshot,
+        state,
+        readings,
+        ..
+    } = situation;
+
+    let silent = readings.silent_controllers();
+    let working = readings.voters.len().minus(silent.len());
+    let has_spare = working > readings.voters.len() / 2 + 1;
+
+    // A broker that is also a controller has an alert of its own, or is in maintenance.
+    let down: Vec<ControllerId> = silent
+        .into_iter()
+        .filter(|controller| {
+            let broker = BrokerId(controller.0);
+            !snapshot.constraints.maintenance.contains(&broker) && snapshot.outage(broker).is_none()
+        })
+        .collect();
+    if down.is_empty() {
+        return None;
+    }
+
+    // After a loss of the majority, the alert stays until all controllers are back.
+    let after = if state.alerts.contains_key(KAFKA_CONTROLLERS) {
+        Duration::ZERO
+    } else {
+        DOWN_MAX
+    };
+    let text = controllers_down(&down, has_spare);
+    Some(AlertProblem::ticket(KAFKA_CONTROLLERS, text, after))
+}

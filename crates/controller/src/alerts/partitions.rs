@@ -1,0 +1,508 @@
+//! Alerts about partitions: those that do not work, have no copy to spare, or have lost replicas or
+//! records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::problem::{
+    AlertProblem, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation, has_login_failures,
+};
+use crate::broker_views::fenced_but_running;
+use crate::changes::lost_replicas::replica_requests;
+use tanist_failover::timing::{FENCED_WITHIN, PERSISTENT_AFTER};
+use tanist_model::answer::impact::Availability;
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{ProbeError, ProbeKind};
+use tanist_model::failover::snapshot::MissingData;
+use tanist_model::kafka::topology::{PartitionSet, Topology};
+use tanist_model::operator::notification::Notification;
+use tanist_model::settings::alert_level::AlertLevel;
+use tanist_observe::forecast::topic_counts;
+use tanist_observe::partition_health::{FreshFailures, UnhealthyPartition};
+use tanist_text::render::alerts::{
+    AffectedPartitions, LOST_RECORDS, ReplicaLoss, StuckFollowers, cluster, lost_records,
+    lost_replicas, no_copy_to_spare, other_cluster, replica_loss, wrong_advertised_address,
+};
+
+/// The key of the alert about partitions that do not work although no broker has an incident.
+const CLUSTER: &str = "cluster";
+
+/// By then, Tanist has read the metadata again. If somebody has created the topic anew, nothing is
+/// lost.
+const LOST_RECORDS_CONFIRMED_AFTER: Duration = Duration::from_secs(10);
+
+/// How long partitions may lack a copy to spare. A broker that returns after a failure needs time
+/// to copy records.
+const AT_MIN_ISR_MAX: Duration = Duration::from_mins(15);
+
+/// How long a partition may have only one replica although the others of its topic have more.
+/// Another tool may be changing the topic.
+const ONE_REPLICA_LEFT_MAX: Duration = Duration::from_mins(1);
+
+/// By then, a second reading of the metadata has confirmed that a failed broker has lost replicas.
+const LOSS_CONFIRMED_AFTER: Duration = Duration::from_secs(2);
+
+/// How long partitions may lack replicas before that is a ticket. Tanist usually adds them before.
+const LOST_REPLICAS_MAX: Duration = Duration::from_mins(20);
+
+/// Returns the brokers that keep a partition from being healthy.
+fn lacking(partition: &UnhealthyPartition) -> impl Iterator<Item = &BrokerId> {
+    partition.missing.iter().chain(&partition.blame.down)
+}
+
+/// Returns whether planned work is the only reason why a partition is unhealthy.
+pub(super) fn lacks_only(partition: &UnhealthyPartition, maintenance: &BTreeSet<BrokerId>) -> bool {
+    // If all replicas are in sync, the settings are the reason.
+    let mut lacking = lacking(partition).peekable();
+    lacking.peek().is_some() && lacking.all(|broker| maintenance.contains(broker))
+}
+
+/// Returns the alert that covers an unhealthy partition: that of the newest failure among its
+/// missing replicas. If it has no leader, the brokers that Kafka waits for come first.
+///
+/// `slow_followers` are the brokers whose own alert says that they do not copy.
+pub(super) fn responsible_alert(
+    partition: &UnhealthyPartition,
+    slow_followers: &BTreeSet<BrokerId>,
+    situation: Situation<'_>,
+) -> Option<IncidentId> {
+    let Situation {
+        state, snapshot, ..
+    } = situation;
+
+    // If people already know about the partition, the alert does not change. An alert whose cause
+    // is gone only informs.
+    let is_known = state
+        .alerts
+        .get(CLUSTER)
+        .is_some_and(Notification::needs_person);
+    if is_known
+        && matches!(
+            partition.availability,
+            Availability::NoLeader | Availability::RefusesWrites
+        )
+    {
+        return None;
+    }
+
+    // If no follower copies, the leader is the reason.
+    if let Some((_, incident)) = partition
+        .blame
+        .leader
+        .and_then(|leader| state.incident_of(leader))
+        && state.cause_of(incident).lacks_followers()
+    {
+        return Some(incident.alert);
+    }
+
+    // If a broker works but does not copy from the leader, the failures of others are not the
+    // reason. Leaders drop a slow follower one after the other, and its own alert covers that time.
+    let isr = &snapshot.topology.partitions.get(&partition.id)?.isr;
+    if partition.availability == Availability::RefusesWrites
+        && stuck_followers_of(partition, situation)
+            .filter(|broker| !(slow_followers.contains(broker) && isr.contains(broker)))
+            .any(|broker| snapshot.topology.is_active(broker))
+    {
+        return None;
+    }
+
+    let maintenance = &snapshot.constraints.maintenance;
+    let failed: BTreeSet<&BrokerId> = lacking(partition)
+        .filter(|broker| !maintenance.contains(broker))
+        .collect();
+    state
+        .incidents
+        .iter()
+        .filter(|(_, incident)| failed.contains(&incident.broker))
+        .max_by_key(|(id, incident)| {
+            let is_awaited = partition.availability == Availability::NoLeader
+                && partition.blame.down.contains(&incident.broker);
+            (is_awaited, **id)
+        })
+        .map(|(_, incident)| incident.alert)
+}
+
+pub(super) fn affected_partitions(unhealthy: &[&UnhealthyPartition]) -> AffectedPartitions {
+    let offline = unhealthy
+        .iter()
+        .filter(|partition| partition.availability == Availability::NoLeader);
+
+    AffectedPartitions {
+        offline: ids_with(unhealthy, Availability::NoLeader).collect(),
+        last_copies: offline
+            .flat_map(|partition| partition.copies.iter().copied())
+            .collect(),
+        under_min_isr: ids_with(unhealthy, Availability::RefusesWrites).collect(),
+        at_min_isr: ids_with(unhealthy, Availability::AtMinIsr).collect(),
+        leader_unreachable: ids_with(unhealthy, Availability::LeaderUnreachable).count(),
+        ..AffectedPartitions::default()
+    }
+}
+
+/// Returns the stopped brokers that have another alert, and without which these partitions refuse
+/// writes. `status` tells people to start them, so this alert does too.
+pub(super) fn stopped_in_other_alerts(
+    alert: Option<IncidentId>,
+    unhealthy: &[&UnhealthyPartition],
+    situation: Situation<'_>,
+) -> BTreeSet<BrokerId> {
+    let mut needed: BTreeSet<BrokerId> = unhealthy
+        .iter()
+        .filter(|partition| partition.availability == Availability::RefusesWrites)
+        .flat_map(|partition| partition.blame.down.iter().copied())
+        .collect();
+
+    needed.retain(|broker| {
+        let Some((_, incident)) = situation.state.incident_of(*broker) else {
+            return false;
+        };
+        Some(incident.alert) != alert
+            && matches!(
+                situation.state.cause_of(incident),
+                FindingKind::BrokerCrashed | FindingKind::BrokerShutDown
+            )
+            && !situation.health.of(*broker).answers()
+    });
+    needed
+}
+
+fn ids_with(
+    unhealthy: &[&UnhealthyPartition],
+    availability: Availability,
+) -> impl Iterator<Item = PartitionId> {
+    unhealthy
+        .iter()
+        .filter(move |partition| partition.availability == availability)
+        .map(|partition| partition.id)
+}
+
+/// Describes partitions that do not work although no broker has an incident.
+///
+/// If no broker has answered since Tanist started, it does not know their addresses, so there are
+/// no incidents.
+pub(super) fn cluster_problem(
+    situation: Situation<'_>,
+    unexplained: &[&UnhealthyPartition],
+    failures: &FreshFailures,
+    outages: &Outages<'_>,
+) -> Option<AlertProblem> {
+    let snapshot = situation.snapshot;
+    let error = metadata_error(situation);
+    let wrong_address = situation
+        .reports
+        .values()
+        .find_map(|(_, report)| report.login_problems.wrong_address.as_ref());
+
+    if error.is_some()
+        && let Some(problem) = wrong_address
+    {
+        return Some(AlertProblem::new(
+            CLUSTER,
+            wrong_advertised_address(problem),
+            AlertLevel::Page,
+            Duration::ZERO,
+        ));
+    }
+
+    let mut partitions = affected_partitions(unexplained);
+    partitions.also_needed = stopped_in_other_alerts(None, unexplained, situation);
+    let stuck = stuck_followers(unexplained, failures, situation);
+    let mut levels = Vec::new();
+    if !partitions.offline.is_empty() {
+        partitions.fenced_but_running = fenced_but_running(snapshot);
+        levels.push((AlertLevel::Page, FENCED_WITHIN));
+    }
+
+    if !partitions.under_min_isr.is_empty() {
+        // A broker that shuts down has no incident yet.
+        let is_planned = !stuck
+            .followers
+            .iter()
+            .all(|broker| snapshot.topology.is_active(*broker));
+
+        let after = if is_planned {
+            PLANNED_UNDER_MIN_ISR_MAX
+        } else if unexplained.iter().any(|partition| {
+            failures.not_copying.contains_key(&partition.id)
+                || has_missing_replica_in_isr(partition, &snapshot.topology)
+        }) {
+            // If the leader still waits for the followers, writes have waited for seconds already.
+            REPORTED_AFTER
+        } else {
+            FENCED_WITHIN
+        };
+        levels.push((AlertLevel::Page, after));
+    }
+
+    // The incidents of a deleted cluster never end, and must not hide that there is a new one.
+    let is_other_cluster = error == Some(ProbeError::WrongCluster);
+    if (outages.is_empty() || is_other_cluster)
+        && let Some(error) = error
+    {
+        let level = if error == ProbeError::NoAnswer {
+            AlertLevel::Page
+        } else {
+            AlertLevel::Ticket
+        };
+        levels.push((level, FENCED_WITHIN));
+    }
+
+    if levels.is_empty() {
+        return None;
+    }
+
+    let text = if is_other_cluster {
+        other_cluster()
+    } else {
+        cluster(&partitions, &stuck, error, &snapshot.topology)
+    };
+    Some(AlertProblem {
+        key: CLUSTER.to_owned(),
+        incident: None,
+        text,
+        since_wall_ms: None,
+        levels,
+    })
+}
+
+/// Returns why this node cannot read the metadata, if the cluster's alert should say so.
+fn metadata_error(situation: Situation<'_>) -> Option<ProbeError> {
+    let missing = &situation.snapshot.missing;
+    let error = missing.iter().find_map(|missing| match missing {
+        MissingData::Probe(ProbeKind::Metadata, error) => Some(*error),
+        _ => None,
+    })?;
+
+    // While the last topology is recent enough, a failed request matters only if no broker has
+    // answered.
+    if !missing.contains(&MissingData::Topology) && error != ProbeError::NoAnswer {
+        return None;
+    }
+    if matches!(error, ProbeError::LoginFailed(_)) && has_login_failures(situation) {
+        return None;
+    }
+
+    Some(error)
+}
+
+fn has_missing_replica_in_isr(partition: &UnhealthyPartition, topology: &Topology) -> bool {
+    let Some(known) = topology.partitions.get(&partition.id) else {
+        return false;
+    };
+    partition
+        .missing
+        .iter()
+        .any(|broker| known.isr.contains(broker))
+}
+
+/// Returns the followers that run but do not copy, so that partitions refuse writes, and their
+/// leaders. If either are the reason, returns only these.
+fn stuck_followers(
+    unexplained: &[&UnhealthyPartition],
+    failures: &FreshFailures,
+    situation: Situation<'_>,
+) -> StuckFollowers {
+    let mut stuck = StuckFollowers::default();
+    let mut all_leaders: BTreeSet<BrokerId> = BTreeSet::new();
+    for partition in unexplained
+        .iter()
+        .filter(|partition| partition.availability == Availability::RefusesWrites)
+    {
+        let known = situation.snapshot.topology.partitions.get(&partition.id);
+        let leader = known.and_then(|known| known.leader);
+        all_leaders.extend(leader);
+
+        // A partition that waits only for a failed broker says nothing about its leader.
+        for follower in stuck_followers_of(partition, situation) {
+            stuck.followers.insert(follower);
+            stuck.leaders.extend(leader);
+        }
+    }
+
+    let culprits = failures.culprits.clone();
+    if !all_leaders.is_disjoint(&culprits.leaders) {
+        StuckFollowers {
+            followers: BTreeSet::new(),
+            leaders: culprits.leaders,
+        }
+    } else if !stuck.followers.is_disjoint(&culprits.followers) {
+        StuckFollowers {
+            followers: culprits.followers,
+            leaders: BTreeSet::new(),
+        }
+    } else {
+        stuck
+    }
+}
+
+/// Returns the missing followers that run, except those whose own incident is the reason.
+fn stuck_followers_of<'a>(
+    partition: &'a UnhealthyPartition,
+    situation: Situation<'a>,
+) -> impl Iterator<Item = BrokerId> + 'a {
+    let Situation {
+        snapshot,
+        health,
+        readings,
+        ..
+    } = situation;
+    let maintenance = &snapshot.constraints.maintenance;
+
+    partition.missing.iter().copied().filter(move |broker| {
+        if maintenance.contains(broker) {
+            return false;
+        }
+        if snapshot.outage(*broker).is_none() {
+            return true;
+        }
+
+        // The incident stays open for minutes after the broker has recovered.
+        readings.is_stuck(&partition.id, *broker) && health.of(*broker).finding.is_none()
+    })
+}
+
+/// Describes partitions without a copy to spare for which no broker's failure is the reason.
+pub(super) fn spare_copy_problem(
+    unexplained: &[&UnhealthyPartition],
+    topology: &Topology,
+) -> Option<AlertProblem> {
+    let at_min_isr: Vec<&UnhealthyPartition> = unexplained
+        .iter()
+        .copied()
+        .filter(|partition| partition.availability == Availability::AtMinIsr)
+        .collect();
+    if at_min_isr.is_empty() {
+        return None;
+    }
+
+    // If all replicas are in sync, the settings are the reason, and waiting does not help.
+    let by_setting: Vec<PartitionId> = at_min_isr
+        .iter()
+        .filter(|partition| partition.missing.is_empty())
+        .map(|partition| partition.id)
+        .collect();
+    let after = if by_setting.is_empty() {
+        AT_MIN_ISR_MAX
+    } else {
+        PERSISTENT_AFTER
+    };
+
+    let all: Vec<PartitionId> = at_min_isr.iter().map(|partition| partition.id).collect();
+    let out_of_sync = at_min_isr
+        .iter()
+        .flat_map(|partition| &partition.missing)
+        .copied()
+        .collect();
+    let topics = topic_counts(topology, &all);
+    let by_setting = topic_counts(topology, &by_setting);
+    let text = no_copy_to_spare(
+        &all.iter().copied().collect(),
+        &topics,
+        &out_of_sync,
+        &by_setting,
+        topology,
+    );
+
+    Some(AlertProblem::ticket("no-copy-to-spare", text, after))
+}
+
+/// Describes partitions that have lost replicas. Tanist adds them again after a while, so there is
+/// only an alert if that fails, or if a single replica is left.
+pub(super) fn lost_replicas_problem(
+    lost: &BTreeMap<PartitionId, usize>,
+    topology: &Topology,
+) -> Option<AlertProblem> {
+    if lost.is_empty() {
+        return None;
+    }
+
+    let last: PartitionSet = lost
+        .keys()
+        .filter(|id| has_one_replica(id, topology))
+        .copied()
+        .collect();
+
+    let all: PartitionSet = lost.keys().copied().collect();
+    let requests = replica_requests(lost, topology);
+    let text = lost_replicas(
+        &all,
+        &last,
+        requests.only_lost.values(),
+        requests.more_than_lost.values(),
+        topology,
+    );
+
+    let mut problem = AlertProblem::ticket("lost-replicas", text, LOST_REPLICAS_MAX);
+    if !last.is_empty() {
+        problem
+            .levels
+            .push((AlertLevel::Page, ONE_REPLICA_LEFT_MAX));
+    }
+
+    Some(problem)
+}
+
+fn has_one_replica(id: &PartitionId, topology: &Topology) -> bool {
+    topology
+        .partitions
+        .get(id)
+        .is_some_and(|partition| partition.replicas.len() == 1)
+}
+
+/// Describes partitions that have lost their replica on a broker during an incident.
+pub(super) fn broker_lost_replicas_problem(
+    situation: Situation<'_>,
+    broker: BrokerId,
+    lost: &PartitionSet,
+) -> AlertProblem {
+    let Situation {
+        snapshot,
+        state,
+        policy,
+        ..
+    } = situation;
+
+    let incident = state.incident_of(broker);
+    let loss = ReplicaLoss {
+        broker,
+        partitions: lost,
+        with_one_replica: lost
+            .iter()
+            .filter(|id| has_one_replica(id, &snapshot.topology))
+            .count(),
+        switched_off: state
+            .repair(broker)
+            .is_some_and(|repair| repair.removed_replicas_at_once),
+        mode: policy.mode,
+    };
+
+    // If the broker has not failed, another tool may be changing the topics.
+    let (ticket_after, page_after) = match incident {
+        Some(_) => (LOSS_CONFIRMED_AFTER, LOSS_CONFIRMED_AFTER),
+        None => (LOST_REPLICAS_MAX, ONE_REPLICA_LEFT_MAX),
+    };
+    let text = replica_loss(&loss, &snapshot.topology);
+    let mut problem = AlertProblem::ticket(format!("lost-replicas-{broker}"), text, ticket_after);
+    if loss.switched_off || loss.with_one_replica > 0 {
+        problem.levels.push((AlertLevel::Page, page_after));
+    }
+
+    problem
+}
+
+/// Describes partitions whose leader lacks acknowledged records.
+pub(super) fn lost_records_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+    let lost = &situation.readings.lost_records;
+    if lost.is_empty() {
+        return None;
+    }
+
+    let text = lost_records(lost, &situation.snapshot.topology);
+    Some(AlertProblem::new(
+        LOST_RECORDS,
+        text,
+        AlertLevel::Page,
+        LOST_RECORDS_CONFIRMED_AFTER,
+    ))
+}

@@ -1,0 +1,123 @@
+//! A problem with the time after which people must know it, and what problems are derived from.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::context::StepContext;
+use crate::event::PeerReport;
+use crate::state::{Incident, State};
+use tanist_failover::detect::ClusterHealth;
+use tanist_failover::policy::Policy;
+use tanist_model::basics::ids::{IncidentId, NodeId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::settings::alert_level::AlertLevel;
+use tanist_observe::readings::Readings;
+use tanist_text::render::alerts::AlertText;
+use tanist_text::render::groups::GroupAlerts;
+
+/// The key of the alert about nodes that cannot log in to Kafka.
+pub(super) const LOGIN: &str = "login";
+
+/// The key of the alerts about Kafka's controllers. If more of them fail, the alert changes.
+pub(super) const KAFKA_CONTROLLERS: &str = "kafka-controllers";
+
+/// After this time, the result of a failover is known.
+pub(super) const REPORTED_AFTER: Duration = Duration::from_secs(5);
+
+/// How long a broker that was shut down may leave partitions below `min.insync.replicas` before
+/// somebody is paged.
+pub(super) const PLANNED_UNDER_MIN_ISR_MAX: Duration = Duration::from_secs(50);
+
+/// How long a problem must be over before its alert ends. If it returns earlier, it is the same
+/// alert.
+pub(super) const END_AFTER: Duration = Duration::from_mins(1);
+
+/// A problem, and when people have to know it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct AlertProblem {
+    pub(crate) key: String,
+    pub(crate) incident: Option<IncidentId>,
+    pub(super) text: AlertText,
+    /// When it began, if that is known.
+    pub(super) since_wall_ms: Option<u64>,
+    /// The alert has the highest of these levels whose time has passed. If there is none, the
+    /// problem is over or has just begun.
+    pub(super) levels: Vec<(AlertLevel, Duration)>,
+}
+
+impl AlertProblem {
+    pub(crate) fn new(
+        key: impl Into<String>,
+        text: AlertText,
+        level: AlertLevel,
+        after: Duration,
+    ) -> Self {
+        Self {
+            key: key.into(),
+            incident: None,
+            text,
+            since_wall_ms: None,
+            levels: vec![(level, after)],
+        }
+    }
+
+    pub(crate) fn ticket(key: impl Into<String>, text: AlertText, after: Duration) -> Self {
+        Self::new(key, text, AlertLevel::Ticket, after)
+    }
+}
+
+/// What the problems are derived from.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Situation<'a> {
+    pub(crate) snapshot: &'a Snapshot,
+    pub(super) health: &'a ClusterHealth,
+    pub(crate) state: &'a State,
+    pub(crate) policy: &'a Policy,
+    /// The nodes that reach each other, if they are no majority.
+    pub(super) minority: Option<&'a BTreeSet<NodeId>>,
+    /// The newest report of each node and when it arrived.
+    pub(crate) reports: &'a BTreeMap<NodeId, (Timestamp, PeerReport)>,
+    /// What this node itself has read.
+    pub(super) readings: &'a Readings,
+    pub(super) group_alerts: &'a GroupAlerts,
+    pub(super) in_other_trio: &'a BTreeMap<NodeId, Timestamp>,
+    pub(super) faults: &'a BTreeMap<NodeId, (Timestamp, String)>,
+    pub(super) now: Timestamp,
+}
+
+impl<'a> Situation<'a> {
+    pub(crate) fn new(
+        step: &'a StepContext<'_>,
+        health: &'a ClusterHealth,
+        snapshot: &'a Snapshot,
+        minority: Option<&'a BTreeSet<NodeId>>,
+    ) -> Self {
+        let reports = &step.observations.reports;
+        let readings = step.observations.tracker.readings();
+        let group_alerts = &step.observations.groups.alerts;
+        Self {
+            snapshot,
+            health,
+            state: step.state,
+            policy: &step.options.policy,
+            minority,
+            reports,
+            readings,
+            group_alerts,
+            in_other_trio: &step.observations.in_other_trio,
+            faults: &step.observations.faults,
+            now: step.now.at,
+        }
+    }
+}
+
+/// The open incidents, by the incident whose alert covers them.
+pub(super) type Outages<'a> = BTreeMap<IncidentId, Vec<(IncidentId, &'a Incident)>>;
+
+pub(super) fn has_login_failures(situation: Situation<'_>) -> bool {
+    situation
+        .reports
+        .values()
+        .any(|(_, report)| !report.login_problems.failures.is_empty())
+}

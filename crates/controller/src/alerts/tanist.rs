@@ -1,0 +1,322 @@
+//! Alerts about Tanist itself: what would keep it from handling the next failure.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::brokers::controller_problem;
+use super::problem::{AlertProblem, END_AFTER, KAFKA_CONTROLLERS, LOGIN, Situation};
+use crate::node_records::settings_differences;
+use tanist_failover::policy::Mode;
+use tanist_failover::timing::PERSISTENT_AFTER;
+use tanist_model::audit::record::ChangesDenied;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::failover::observation::{ProbeError, ProbeKind, Reachability, Report};
+use tanist_model::failover::snapshot::MissingData;
+use tanist_model::kafka::login::LoginProblems;
+use tanist_model::settings::alert_level::AlertLevel;
+use tanist_text::render::access::settings_differ;
+use tanist_text::render::alerts::{
+    AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost, certificate_expired,
+    certificate_expires, changes_denied, controller_unreachable, faulted_node, login_failed, over,
+    paused_for_long, silent_node, two_trios,
+};
+
+/// How long Kafka needs to elect a new active controller.
+const CONTROLLER_ELECTION_TIME: Duration = Duration::from_secs(5);
+
+/// On an overloaded machine, several requests in a row can time out although the controller works.
+const SLOW_CONTROLLER_MAX: Duration = Duration::from_secs(30);
+
+const SILENT_NODE_MAX: Duration = Duration::from_mins(10);
+
+/// A refused node tries again every 2 s. After this time, the other trio counts as stopped.
+const OTHER_TRIO_GONE_AFTER: Duration = Duration::from_secs(10);
+
+/// Long enough to restart one node after the other with a new settings file.
+const DIFFERENT_SETTINGS_MAX: Duration = Duration::from_mins(5);
+
+const PAUSED_MAX: Duration = Duration::from_hours(4);
+
+/// A node opens its audit log again after an error, which mostly helps within this time.
+const AUDIT_PROBLEM_MAX: Duration = Duration::from_secs(10);
+
+/// For how long an alert about a damaged audit log stays.
+const AUDIT_LOG_ALERT_TIME: Duration = Duration::from_hours(24);
+
+/// Returns the problems that would keep Tanist or Kafka from handling the next failure.
+pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
+    let Situation {
+        snapshot,
+        policy,
+        minority,
+        reports,
+        ..
+    } = situation;
+    let mut problems = Vec::new();
+
+    let is_controller_lost = snapshot.controller.is_none()
+        && snapshot
+            .missing
+            .contains(&MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer))
+        && !snapshot.missing.contains(&MissingData::Probe(
+            ProbeKind::Metadata,
+            ProbeError::NoAnswer,
+        ))
+        && snapshot
+            .reports
+            .values()
+            .all(|received| !received.report.reaches_controller);
+
+    let controllers = if is_controller_lost {
+        lost_controller(situation).or_else(|| controller_problem(situation))
+    } else if snapshot.controller.is_some() {
+        controller_problem(situation)
+    } else {
+        None
+    };
+    problems.extend(controllers.or_else(|| returning_controller_problem(situation)));
+
+    if minority.is_none() {
+        problems.extend(snapshot.missing.iter().filter_map(|missing| match missing {
+            MissingData::Report(node) => Some(AlertProblem::ticket(
+                format!("node-{node}"),
+                silent_node(*node),
+                SILENT_NODE_MAX,
+            )),
+            _ => None,
+        }));
+    }
+
+    let denied: BTreeSet<NodeId> = reports
+        .iter()
+        .filter(|(_, (_, report))| report.changes_denied == ChangesDenied::Yes)
+        .map(|(node, _)| *node)
+        .collect();
+    if !denied.is_empty() && policy.mode != Mode::Observe {
+        problems.push(AlertProblem::ticket(
+            "rights",
+            changes_denied(&denied),
+            Duration::ZERO,
+        ));
+    }
+
+    let differences = settings_differences(&snapshot.voters, situation.state);
+    if !differences.is_empty() {
+        let text = settings_differ(differences);
+        problems.push(AlertProblem::ticket(
+            "settings",
+            text,
+            DIFFERENT_SETTINGS_MAX,
+        ));
+    }
+
+    if snapshot.constraints.paused {
+        problems.push(AlertProblem::ticket(
+            "paused",
+            paused_for_long(),
+            PAUSED_MAX,
+        ));
+    }
+
+    problems.extend(raft_log_problems(situation));
+    problems.extend(other_trio_problem(situation));
+    problems.extend(audit_problems(situation));
+    problems
+}
+
+/// Returns a page for each node that has stopped with a faulty Raft log, until it reports again.
+fn raft_log_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
+    let key = |node: NodeId| format!("raft-log-{node}");
+    let page = |node, text| AlertProblem::new(key(node), text, AlertLevel::Page, Duration::ZERO);
+    let mut problems = Vec::new();
+    for (node, (_, reason)) in situation.faults {
+        problems.push(page(*node, faulted_node(*node, reason)));
+    }
+
+    // If this node has restarted since the fault, it only knows the recorded page.
+    for missing in &situation.snapshot.missing {
+        if let MissingData::Report(node) = missing
+            && !situation.faults.contains_key(node)
+            && let Some(alert) = situation.state.alerts.get(&key(*node))
+            && alert.level == AlertLevel::Page
+        {
+            problems.push(page(*node, AlertText::of(alert)));
+        }
+    }
+
+    problems
+}
+
+fn other_trio_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+    let others: BTreeSet<NodeId> = situation
+        .in_other_trio
+        .iter()
+        .filter(|(_, at)| situation.now.since(**at) < OTHER_TRIO_GONE_AFTER)
+        .map(|(node, _)| *node)
+        .collect();
+
+    (!others.is_empty()).then(|| {
+        let text = two_trios(situation.snapshot.taken_by, &others);
+        AlertProblem::new("two-trios", text, AlertLevel::Page, Duration::ZERO)
+    })
+}
+
+fn audit_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
+    let Situation {
+        snapshot,
+        state,
+        reports,
+        ..
+    } = situation;
+    let mut problems = Vec::new();
+
+    let texts: BTreeSet<String> = reports
+        .values()
+        .flat_map(|(_, report)| report.audit.problems.iter().cloned())
+        .collect();
+    if !texts.is_empty() {
+        problems.push(AlertProblem::ticket(
+            "audit-log-copies",
+            audit_copies_differ(texts),
+            AUDIT_PROBLEM_MAX,
+        ));
+    }
+
+    if let Some((at, gap)) = state.audit_loss
+        && snapshot.taken_at.since(at) < AUDIT_LOG_ALERT_TIME
+    {
+        problems.push(AlertProblem::ticket(
+            "audit-log-gap",
+            audit_records_lost(gap),
+            Duration::ZERO,
+        ));
+    }
+
+    for (node, at) in &state.rebuilt_audit_logs {
+        if snapshot.taken_at.since(*at) < AUDIT_LOG_ALERT_TIME {
+            problems.push(AlertProblem::ticket(
+                format!("audit-log-{node}"),
+                audit_log_rebuilt(*node),
+                Duration::ZERO,
+            ));
+        }
+    }
+
+    problems
+}
+
+/// Describes that no node reaches Kafka's active controller.
+///
+/// A broker passes the question on, so a slow broker or a slow node looks the same as a missing
+/// controller. So only an unbroken series of failed requests counts. It must be long, unless the
+/// controller has answered before and other answers arrive in time.
+fn lost_controller(situation: Situation<'_>) -> Option<AlertProblem> {
+    let Situation {
+        snapshot,
+        state,
+        readings,
+        now,
+        ..
+    } = situation;
+    let (failing_since, _) = readings.probe_errors.get(&ProbeKind::Quorum)?;
+
+    let is_clear = readings.controller.is_some()
+        && !snapshot.missing.contains(&MissingData::Topology)
+        && snapshot
+            .reports
+            .values()
+            .all(|received| is_timely(&received.report));
+
+    let needed = match state.alerts.get(KAFKA_CONTROLLERS) {
+        Some(alert) if alert.level == AlertLevel::Page => Duration::ZERO,
+        _ if is_clear => CONTROLLER_ELECTION_TIME,
+        _ => SLOW_CONTROLLER_MAX,
+    };
+    (now.since(*failing_since) >= needed).then(|| {
+        AlertProblem::new(
+            KAFKA_CONTROLLERS,
+            controller_unreachable(),
+            AlertLevel::Page,
+            Duration::ZERO,
+        )
+    })
+}
+
+/// Keeps the alert about the controllers from ending while [`lost_controller`] waits for a new
+/// series of failed requests to last. The alert would begin again seconds after its end.
+fn returning_controller_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+    let alert = situation.state.alerts.get(KAFKA_CONTROLLERS)?;
+    let (failing_since, _) = situation.readings.probe_errors.get(&ProbeKind::Quorum)?;
+    if situation.now.since(*failing_since) >= SLOW_CONTROLLER_MAX {
+        return None;
+    }
+
+    // A level that is due within `END_AFTER` delays the end, and changes nothing else.
+    Some(AlertProblem::new(
+        KAFKA_CONTROLLERS,
+        over(alert),
+        AlertLevel::Information,
+        END_AFTER,
+    ))
+}
+
+/// Returns whether a node gets its answers in time.
+fn is_timely(report: &Report) -> bool {
+    let mut seen = report.brokers.values().map(|broker| broker.reachability);
+    if seen.clone().any(|one| one == Reachability::Late) {
+        return false;
+    }
+
+    // Dead brokers also lower the health of a node, and they can be the controllers.
+    report.local_health == 0 || seen.any(Reachability::is_unreachable)
+}
+
+/// Returns the problems with logins to Kafka, one of each kind, because several nodes often have
+/// the same.
+pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
+    let failures = login_problem(
+        situation,
+        LOGIN,
+        |problems| &problems.failures,
+        login_failed,
+    );
+
+    let has_expired = situation
+        .reports
+        .values()
+        .any(|(_, report)| report.login_problems.has_expired_certificate);
+    let certificates = login_problem(
+        situation,
+        "certificates",
+        |problems| &problems.expiring_certificates,
+        if has_expired {
+            certificate_expired
+        } else {
+            certificate_expires
+        },
+    );
+    failures.into_iter().chain(certificates)
+}
+
+/// Joins what all nodes report about one kind of problem with logins.
+fn login_problem(
+    situation: Situation<'_>,
+    key: &str,
+    texts_of: fn(&LoginProblems) -> &Vec<String>,
+    describe: fn(&BTreeSet<NodeId>, BTreeSet<String>) -> AlertText,
+) -> Option<AlertProblem> {
+    let mut nodes = BTreeSet::new();
+    let mut texts = BTreeSet::new();
+    for (node, (_, report)) in situation.reports {
+        for text in texts_of(&report.login_problems) {
+            nodes.insert(*node);
+            texts.insert(text.clone());
+        }
+    }
+    if nodes.is_empty() {
+        return None;
+    }
+
+    let text = describe(&nodes, texts);
+    Some(AlertProblem::ticket(key, text, PERSISTENT_AFTER))
+}

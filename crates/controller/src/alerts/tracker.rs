@@ -1,0 +1,378 @@
+//! Adds how long each problem has lasted, so that people are told when it matters, and once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::all_problems::{JudgedTopology, problems};
+use super::problem::{AlertProblem, END_AFTER, Situation};
+use crate::broker_views::observed_brokers;
+use crate::changes::lost_replicas::unexplained_losses;
+use crate::context::Now;
+use tanist_model::answer::impact::BrokerTrouble;
+use tanist_model::basics::time::{Timestamp, millis};
+use tanist_model::operator::notification::Notification;
+use tanist_model::settings::alert_level::AlertLevel;
+use tanist_observe::partition_health::FreshFailures;
+use tanist_text::render::alerts::over;
+use tanist_text::render::groups::{GROUPS_RETENTION, GROUPS_STOPPED};
+
+/// A problem that was absent for less than this has lasted all the time.
+const GAP_MAX: Duration = Duration::from_secs(5);
+
+/// A new leader must watch consumer groups for up to this long to see that one has stopped. Until
+/// then, it keeps the alerts about groups that it has taken over.
+const GROUPS_JUDGED_WITHIN: Duration = Duration::from_mins(10);
+
+/// If a problem returns after this time, its alert is about a new failure. A failure that changes
+/// its kind can be missing for ten seconds.
+const NEW_FAILURE_AFTER: Duration = Duration::from_secs(15);
+
+/// The shortest time between two changes of an alert. A higher level does not wait.
+const UPDATE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How often the alerts are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Returns the failures that `status` shows, without those that no incident confirms: Tanist's own
+/// network may be the reason.
+fn confirmed_failures(situation: Situation<'_>) -> FreshFailures {
+    let brokers = observed_brokers(situation.snapshot);
+    let confirmed = brokers.iter().filter(|broker| {
+        let outage = situation.snapshot.outage(broker.id);
+        broker.trouble == Some(BrokerTrouble::DiskHangs)
+            || outage.is_some_and(|outage| outage.cause.is_failure())
+    });
+    FreshFailures::of(confirmed, situation.readings)
+}
+
+/// Returns whether a problem will become a page if it lasts, but is not one yet.
+fn is_no_page_yet(
+    problem: &AlertProblem,
+    level: Option<AlertLevel>,
+    known: &BTreeMap<String, Notification>,
+) -> bool {
+    let can_become_page = problem
+        .levels
+        .iter()
+        .any(|(level, _)| *level == AlertLevel::Page);
+    let was_page = known
+        .get(&problem.key)
+        .is_some_and(|alert| alert.level == AlertLevel::Page);
+    can_become_page && level != Some(AlertLevel::Page) && !was_page
+}
+
+/// Remembers how long each problem has lasted.
+#[derive(Debug, Default)]
+pub(crate) struct AlertTracker {
+    first_check_at: Option<Timestamp>,
+    check_due_at: Timestamp,
+    judged: Option<JudgedTopology>,
+    /// Since when writes wait for followers, according to the log ends.
+    writes_wait_since: Option<Timestamp>,
+    /// When each level of each problem was first and last justified.
+    lasting: BTreeMap<LevelKey, LevelTimes>,
+    /// When each alert was last seen to be justified, and when it was changed.
+    alerts: BTreeMap<String, AlertTimes>,
+}
+
+/// Identifies one level of a problem.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct LevelKey {
+    problem: String,
+    level: AlertLevel,
+    /// How long the problem must last to reach the level.
+    after: Duration,
+}
+
+impl LevelKey {
+    fn new(problem: &AlertProblem, level: AlertLevel, after: Duration) -> Self {
+        Self {
+            problem: problem.key.clone(),
+            level,
+            after,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LevelTimes {
+    first_seen_at: Timestamp,
+    last_seen_at: Timestamp,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct AlertTimes {
+    justified_at: Timestamp,
+    changed_at: Timestamp,
+}
+
+impl AlertTracker {
+    pub(crate) fn is_check_due(&self, now: Timestamp) -> bool {
+        now >= self.check_due_at
+    }
+
+    /// Returns the alerts that are active now. `known` are those that were active before.
+    pub(crate) fn check(
+        &mut self,
+        now: Now,
+        situation: Situation<'_>,
+        known: &BTreeMap<String, Notification>,
+    ) -> BTreeMap<String, Notification> {
+        self.check_due_at = now.at.plus(CHECK_INTERVAL);
+        let topology = &situation.snapshot.topology;
+        self.writes_wait_since = situation
+            .readings
+            .partitions_that_wait()
+            .map(|waiting| waiting.since)
+            .min();
+
+        let failures = confirmed_failures(situation);
+        let judged = match self.judged.take() {
+            Some(judged)
+                if Arc::ptr_eq(&judged.topology, topology) && judged.failures == failures =>
+            {
+                judged
+            }
+            _ => JudgedTopology {
+                topology: Arc::clone(topology),
+                unhealthy: failures.unhealthy_partitions(topology),
+                lost_replicas: unexplained_losses(situation.state, topology),
+                failures,
+            },
+        };
+
+        let problems = problems(situation, &judged);
+        self.judged = Some(judged);
+        self.update(now, problems, known)
+    }
+
+    fn update(
+        &mut self,
+        now: Now,
+        problems: Vec<AlertProblem>,
+        known: &BTreeMap<String, Notification>,
+    ) -> BTreeMap<String, Notification> {
+        self.lasting
+            .retain(|_, times| now.at.since(times.last_seen_at) < GAP_MAX);
+        self.alerts.retain(|key, _| known.contains_key(key));
+
+        let mut active = BTreeMap::new();
+        let problems: Vec<_> = problems
+            .into_iter()
+            .map(|problem| (self.level(now.at, &problem), problem))
+            .collect();
+
+        // If the reason for an outage changes, its page stays until the alert about the new reason
+        // has become one.
+        if problems
+            .iter()
+            .any(|(level, problem)| is_no_page_yet(problem, *level, known))
+        {
+            let pages = known.iter().filter(|(_, alert)| alert.is_ongoing_page());
+            active.extend(pages.map(|(key, alert)| (key.clone(), alert.clone())));
+        }
+
+        for (level, problem) in problems {
+            if active.contains_key(&problem.key) && level != Some(AlertLevel::Page) {
+                continue;
+            }
+
+            let alert = match (known.get(&problem.key), level) {
+                (None, None) => None,
+                (None, Some(level)) => Some(self.begin_alert(now, problem, level)),
+                (Some(alert), level) => self.changed(now, alert, problem, level),
+            };
+
+            if let Some(alert) = alert {
+                active.insert(alert.key.clone(), alert);
+            }
+        }
+
+        // A problem that has just disappeared may return.
+        let gone: Vec<&Notification> = known
+            .values()
+            .filter(|alert| !active.contains_key(&alert.key))
+            .collect();
+
+        let first_check_at = *self.first_check_at.get_or_insert(now.at);
+        let is_new_leader = now.at.since(first_check_at) < GROUPS_JUDGED_WITHIN;
+        for alert in gone {
+            let is_inherited = !self.alerts.contains_key(&alert.key);
+            if is_new_leader
+                && is_inherited
+                && [GROUPS_STOPPED, GROUPS_RETENTION].contains(&alert.key.as_str())
+            {
+                active.insert(alert.key.clone(), alert.clone());
+                continue;
+            }
+
+            let over = AlertProblem {
+                key: alert.key.clone(),
+                incident: alert.incident,
+                text: over(alert),
+                since_wall_ms: None,
+                levels: Vec::new(),
+            };
+
+            if let Some(alert) = self.changed(now, alert, over, None) {
+                active.insert(alert.key.clone(), alert);
+            }
+        }
+
+        active
+    }
+
+    fn begin_alert(&mut self, now: Now, problem: AlertProblem, level: AlertLevel) -> Notification {
+        let times = AlertTimes {
+            justified_at: now.at,
+            changed_at: now.at,
+        };
+        self.alerts.insert(problem.key.clone(), times);
+
+        let since_wall_ms = self.began_wall_ms(now, &problem, level);
+        let alert = Notification::new(&problem.key, level, "", since_wall_ms);
+        problem.text.written_into(Notification {
+            incident: problem.incident,
+            ..alert
+        })
+    }
+
+    /// Returns the highest level that is justified for long enough.
+    fn level(&mut self, now: Timestamp, problem: &AlertProblem) -> Option<AlertLevel> {
+        let mut highest: Option<AlertLevel> = None;
+        for &(level, after) in &problem.levels {
+            let key = LevelKey::new(problem, level, after);
+            let times = self.lasting.entry(key).or_insert(LevelTimes {
+                first_seen_at: now,
+                last_seen_at: now,
+            });
+            times.last_seen_at = now;
+
+            let lasted = now.since(times.first_seen_at);
+            if lasted >= after && highest.is_none_or(|highest| level > highest) {
+                highest = Some(level);
+            }
+        }
+        highest
+    }
+
+    fn first_seen_at(&self, key: &LevelKey) -> Option<Timestamp> {
+        self.lasting.get(key).map(|times| times.first_seen_at)
+    }
+
+    /// Returns when a problem began. People hear of it only after it has lasted for a while. A page
+    /// begins when clients notice something, also if its broker has had an incident for much
+    /// longer.
+    fn began_wall_ms(&self, now: Now, problem: &AlertProblem, level: AlertLevel) -> u64 {
+        let is_page = level == AlertLevel::Page;
+        let times = problem
+            .levels
+            .iter()
+            .filter(|(other, _)| !is_page || *other == AlertLevel::Page)
+            .filter_map(|&(level, after)| {
+                self.first_seen_at(&LevelKey::new(problem, level, after))
+            });
+        let writes_wait_since = if is_page {
+            self.writes_wait_since
+        } else {
+            None
+        };
+
+        let first = times.chain(writes_wait_since).min();
+        let lasted = now.at.since(first.unwrap_or(now.at));
+        let noticed = now.wall_ms.saturating_sub(millis(lasted));
+
+        match problem.since_wall_ms {
+            Some(since) if !is_page => since,
+            // The incident began shortly before, so it is the same failure.
+            Some(since) if noticed.saturating_sub(since) < millis(NEW_FAILURE_AFTER) => {
+                since.min(noticed)
+            }
+            _ => noticed,
+        }
+    }
+
+    /// Returns the alert with its new text and level, or `None` if it is over.
+    fn changed(
+        &mut self,
+        time: Now,
+        alert: &Notification,
+        problem: AlertProblem,
+        level: Option<AlertLevel>,
+    ) -> Option<Notification> {
+        let now = time.at;
+        let mut since_wall_ms = problem.since_wall_ms.unwrap_or(alert.since_wall_ms);
+        if alert.level == AlertLevel::Page && level.is_none_or(|level| level == AlertLevel::Page) {
+            since_wall_ms = alert.since_wall_ms;
+        }
+
+        if let Some(level) = level {
+            let becomes_page = level == AlertLevel::Page && alert.level != AlertLevel::Page;
+            if becomes_page
+                || now.since(self.times(now, &alert.key).justified_at) >= NEW_FAILURE_AFTER
+            {
+                since_wall_ms = self.began_wall_ms(time, &problem, level);
+            }
+            self.times(now, &alert.key).justified_at = now;
+        } else if self.is_over(now, &alert.key) && !self.returns_soon(now, &problem) {
+            return None;
+        }
+
+        // If a level may soon be justified again, the alert keeps it.
+        let soon = problem
+            .levels
+            .iter()
+            .filter(|(_, after)| *after <= END_AFTER)
+            .map(|(level, _)| *level)
+            .max();
+        let kept = soon.map_or(AlertLevel::Information, |soon| soon.min(alert.level));
+        let level = level.unwrap_or(AlertLevel::Information).max(kept);
+        let mut new = problem.text.written_into(Notification {
+            level,
+            since_wall_ms,
+            incident: problem.incident.or(alert.incident),
+            ..alert.clone()
+        });
+
+        let times = self.times(now, &alert.key);
+
+        // Writes that wait for a throttled follower get through for a moment, again and again.
+        // Receivers would page a person each time that the level rises.
+        let may_return = !alert.is_over || now.since(times.changed_at) < NEW_FAILURE_AFTER;
+        if alert.level == AlertLevel::Page && alert.is_about_partitions && new.is_over && may_return
+        {
+            new.level = AlertLevel::Page;
+        }
+
+        let must_wait = new.level <= alert.level && now.since(times.changed_at) < UPDATE_INTERVAL;
+        if new == *alert || must_wait {
+            return Some(alert.clone());
+        }
+
+        times.changed_at = now;
+        Some(new)
+    }
+
+    /// Returns whether a level of the problem is about to be justified, even if it is missing at
+    /// this check. The alert would begin again soon after its end.
+    fn returns_soon(&self, now: Timestamp, problem: &AlertProblem) -> bool {
+        self.lasting.iter().any(|(key, times)| {
+            let missing = key.after.saturating_sub(now.since(times.first_seen_at));
+            key.problem == problem.key && missing <= END_AFTER
+        })
+    }
+
+    /// Returns whether an alert has not been justified for long enough to end it.
+    fn is_over(&mut self, now: Timestamp, key: &str) -> bool {
+        now.since(self.times(now, key).justified_at) >= END_AFTER
+    }
+
+    /// A new leader does not know the times of the alerts that it takes over, so they begin now.
+    fn times(&mut self, now: Timestamp, key: &str) -> &mut AlertTimes {
+        self.alerts.entry(key.to_owned()).or_insert(AlertTimes {
+            justified_at: now,
+            changed_at: now,
+        })
+    }
+}

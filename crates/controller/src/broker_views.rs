@@ -1,0 +1,91 @@
+//! Each broker as the nodes see it, for `status` and for the alerts.
+
+use std::collections::BTreeSet;
+
+use tanist_failover::timing::FENCED_WITHIN;
+use tanist_model::answer::impact::BrokerTrouble;
+use tanist_model::answer::status::{BrokerView, ObservationView};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::BrokerState;
+
+/// Returns each broker as the nodes see it.
+pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
+    let mut ids: BTreeSet<BrokerId> = snapshot.topology.brokers.keys().copied().collect();
+    ids.extend(
+        snapshot
+            .reports
+            .values()
+            .flat_map(|received| received.report.brokers.keys().copied()),
+    );
+
+    ids.into_iter()
+        .map(|id| observed_broker(id, snapshot))
+        .collect()
+}
+
+/// Returns the brokers that answer, although Kafka has fenced or unregistered them.
+pub(super) fn fenced_but_running(snapshot: &Snapshot) -> BTreeSet<BrokerId> {
+    observed_brokers(snapshot)
+        .into_iter()
+        .filter(BrokerView::is_fenced_but_running)
+        .map(|broker| broker.id)
+        .collect()
+}
+
+fn observed_broker(id: BrokerId, snapshot: &Snapshot) -> BrokerView {
+    let registration = snapshot.topology.brokers.get(&id);
+    let load = snapshot.loads.get(&id).copied().unwrap_or_default();
+    let observations = snapshot.reports.iter().filter_map(|(node, received)| {
+        let observation = received.report.brokers.get(&id)?;
+        let view = ObservationView {
+            reachability: observation.reachability,
+            unchanged_for: observation.unchanged_for.saturating_add(received.age),
+            metadata_lag: observation.metadata_lag.state,
+        };
+        Some((*node, view))
+    });
+
+    let view = BrokerView {
+        id,
+        rack: registration.and_then(|registration| registration.rack.clone()),
+        state: registration.map_or(BrokerState::Unregistered, |registration| registration.state),
+        partitions_led: load.partitions_led,
+        replicas: load.replicas,
+        trouble: None,
+        observations: observations.collect(),
+        failed_log_dirs: None,
+        detection: None,
+    };
+
+    BrokerView {
+        trouble: trouble(&view, snapshot),
+        ..view
+    }
+}
+
+fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
+    let outage = snapshot.outage(broker.id);
+    let lasts = outage
+        .map(|outage| snapshot.taken_at.since(outage.failed_at))
+        .unwrap_or_default();
+
+    // It answers and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut
+    // off from the controllers, Kafka would have fenced it by now.
+    let hangs = lasts > FENCED_WITHIN && broker.state == BrokerState::Active && broker.is_lagging();
+    match outage.map(|outage| outage.cause) {
+        Some(FindingKind::MetadataLagging) if hangs => Some(BrokerTrouble::DiskHangs),
+        Some(FindingKind::DiskStalled)
+            if broker.state == BrokerState::Active && broker.is_lagging() =>
+        {
+            Some(BrokerTrouble::DiskHangs)
+        }
+        _ if !broker.is_unreachable() => None,
+        Some(FindingKind::ClientListenerUnreachable) => Some(BrokerTrouble::CutOff),
+        Some(FindingKind::BrokerUnresponsive) if broker.state == BrokerState::Active => {
+            Some(BrokerTrouble::Unresponsive)
+        }
+        _ => Some(BrokerTrouble::Down),
+    }
+}

@@ -1,0 +1,111 @@
+//! Promotes brokers whose demotion is over, as a person would with `tanist promote`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::effects::start_own_change;
+use crate::context::cannot_act;
+use crate::failover::decision::DecisionContext;
+use tanist_failover::detect::Contact;
+use tanist_failover::plan::is_stable;
+use tanist_model::audit::change::{Change, ChangeStatus};
+use tanist_model::basics::ids::{BrokerId, RequestId};
+use tanist_model::basics::time::LogTime;
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_observe::partition_health::is_in_sync;
+
+/// How long Tanist waits after a promotion has failed or was rejected, before it requests the next
+/// one.
+const REPEAT_AFTER: Duration = Duration::from_mins(10);
+
+/// Starts the promotion of the brokers that are due. It needs no approval, because the end was a
+/// part of the demotion.
+pub(crate) fn promote_due_brokers(round: &mut DecisionContext<'_, '_>) {
+    end_promotions_in_maintenance(round);
+
+    let state = round.step.state;
+    let brokers: BTreeSet<BrokerId> = state
+        .demotions
+        .keys()
+        .copied()
+        .filter(|id| is_due(round, *id))
+        .collect();
+    if cannot_act(round.step).is_none()
+        && !brokers.is_empty()
+        && state.queue().is_empty()
+        && let Ok(plan) = round.step.plan_now(&ChangeRequest::Promote { brokers })
+    {
+        start_own_change(
+            round.records,
+            round.snapshot.taken_at,
+            plan,
+            RequestId(state.head.index.0),
+        );
+    }
+}
+
+fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
+    let state = round.step.state;
+    let snapshot = round.snapshot;
+    let policy = &round.step.options.policy;
+    let now = snapshot.taken_at;
+    let constraints = &snapshot.constraints;
+    let is_over = state
+        .demotions
+        .get(&broker)
+        .and_then(|demotion| demotion.until)
+        .is_some_and(|until| now >= until);
+
+    let is_worked_on = constraints.maintenance.contains(&broker)
+        || state
+            .restart
+            .as_ref()
+            .is_some_and(|restart| restart.works_on(broker));
+    if !is_over || is_worked_on || round.health.of(broker).contact != Contact::Reachable {
+        return false;
+    }
+
+    // After a failure, the broker has to be healthy for as long as before a failback.
+    if snapshot.outage(broker).is_some() && !is_stable(broker, snapshot, policy) {
+        return false;
+    }
+
+    !snapshot.may_lead(broker).is_suspected()
+        && snapshot.topology.is_active(broker)
+        && !state
+            .changes
+            .values()
+            .any(|change| is_recent_attempt(change, broker, now))
+        && is_in_sync(broker, &snapshot.topology)
+}
+
+/// Returns whether a change is a promotion of this broker that is open or recently came to nothing.
+fn is_recent_attempt(change: &Change, broker: BrokerId, now: LogTime) -> bool {
+    let ChangeRequest::Promote { brokers } = &change.plan.request else {
+        return false;
+    };
+
+    brokers.contains(&broker)
+        && change.status != ChangeStatus::Done
+        && change
+            .ended_at
+            .is_none_or(|at| now.since(at) < REPEAT_AFTER)
+}
+
+/// Ends promotions of brokers whose maintenance has begun meanwhile. They would wait, and other
+/// changes behind them.
+fn end_promotions_in_maintenance(round: &mut DecisionContext<'_, '_>) {
+    for (id, change) in round.step.state.queue() {
+        if let ChangeRequest::Promote { brokers } = &change.plan.request
+            && let Some(broker) = brokers
+                .intersection(&round.snapshot.constraints.maintenance)
+                .next()
+        {
+            let why = ChangeRefusal::InMaintenance { broker: *broker };
+            round
+                .records
+                .write_status(id, ChangeStatus::OutOfDate { why });
+        }
+    }
+}

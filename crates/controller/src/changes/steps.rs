@@ -1,0 +1,882 @@
+//! Carries out requested changes, one after the other.
+//!
+//! Each step becomes a short plan, which takes the same way as a failover. While Kafka copies data,
+//! no plan runs, so a failover never waits. If a broker fails, the copies that stand in the way of
+//! its failover are cancelled, and no new ones begin for a while.
+//!
+//! Only one change moves partitions at a time, and the others wait in a queue. Changes of settings
+//! and new topics do not wait for it, nor do recoveries.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::effects::{measure_after, measure_before};
+use crate::context::LlmReview;
+use crate::failover::decision::{
+    DecisionContext, Proposal, act_verdict, record_waiting, single_step,
+};
+use crate::failover::review::{PlanContext, awaited_outcome, request_review_once};
+use crate::records::IncidentRef;
+use crate::state::State;
+use tanist_change_planner::{
+    NextStep, ThrottleWatch, next_step, out_of_date, recovery_stop, set_throttle,
+};
+use tanist_failover::detect::Contact;
+use tanist_failover::plan::{plan_digest, plan_leader_moves};
+use tanist_failover::policy::Mode;
+use tanist_model::audit::change::{Change, ChangeStatus};
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
+use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep, ReplicaChange};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::copying::CopyObstacle;
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::outcome::StepRefusal;
+use tanist_model::failover::plan::{Origin, OriginalAssignment, Plan};
+use tanist_model::failover::review::{HoldReason, ProceedReason, ReviewOutcome};
+use tanist_model::failover::ruling::{GuardRuling, Objection};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
+use tanist_review::change_checked_as;
+
+/// How long a change waits after a broker has failed. By then, other brokers lead its partitions.
+const WAIT_AFTER_FAILURE: Duration = Duration::from_secs(30);
+
+/// How long a change waits for a broker that should get replicas. Most restarts take less.
+const WAIT_FOR_BROKER: Duration = Duration::from_mins(10);
+
+/// How long a check against the house rules counts, and an approval that follows it. Rules can
+/// depend on the time of day, and people can change them.
+const RULE_CHECK_LASTS: Duration = Duration::from_mins(10);
+
+/// Continues the changes that run, and ends those that too few people approved in time.
+pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
+    let state = round.step.state;
+    let snapshot = round.snapshot;
+    for (id, change) in &state.changes {
+        let ChangeStatus::AwaitingApproval { expires_at, .. } = change.status else {
+            continue;
+        };
+        if snapshot.taken_at >= expires_at {
+            round.records.write_status(*id, ChangeStatus::Expired);
+        } else {
+            review_first_step(round, *id, change);
+        }
+    }
+
+    measure_after(round);
+    if stop_outdated_recovery(round) {
+        return;
+    }
+
+    let may_act = !snapshot.constraints.paused && round.step.options.policy.mode != Mode::Observe;
+    if !may_act || !state.intents.is_empty() || round.predates_last_plan() {
+        return;
+    }
+    if remove_left_rates(round) == NextRequest::Sent {
+        return;
+    }
+
+    let others = state
+        .changes
+        .iter()
+        .filter(|(_, change)| change.is_active() && change.plan.partition_count() == 0)
+        .map(|(id, change)| (*id, change));
+    for (id, change) in others.chain(state.queue().into_iter().take(1)) {
+        if !is_backing_off(round, id) && continue_change(round, id, change) == NextRequest::Sent {
+            return;
+        }
+    }
+}
+
+/// Ends a recovery whose approval no longer holds, or whose election another replica has won.
+/// Returns whether it did.
+///
+/// An election can take effect after its recovery was paused or has ended, for example because the
+/// best copy has failed. So the recovery that has begun last is watched until it is done.
+fn stop_outdated_recovery(round: &mut DecisionContext<'_, '_>) -> bool {
+    let state = round.step.state;
+    let recoveries = state
+        .changes
+        .iter()
+        .filter(|(_, change)| change.plan.request.is_recovery());
+    let begun_last = recoveries
+        .clone()
+        .filter_map(|(id, change)| Some((change.began.as_ref()?.0, *id)))
+        .max()
+        .map(|(_, id)| id);
+
+    for (id, change) in recoveries {
+        let is_running = change.status == ChangeStatus::Running;
+        let is_settled =
+            change.status == ChangeStatus::Done || change.status.has_elected_other_replica();
+        let is_watched = is_running || (begun_last == Some(*id) && !is_settled);
+        if !is_watched || state.has_intent(id.0) {
+            continue;
+        }
+
+        let readings = round.step.observations.tracker.readings();
+        let Some(why) = recovery_stop(&change.plan, steps_finished(change), readings) else {
+            continue;
+        };
+        let status = ChangeStatus::OutOfDate { why };
+        if is_running || status.has_elected_other_replica() {
+            round.records.write_status(*id, status);
+            return true;
+        }
+    }
+
+    false
+}
+
+fn is_backing_off(round: &DecisionContext<'_, '_>, id: ChangeId) -> bool {
+    round
+        .memories
+        .get(&id.0)
+        .is_some_and(|memory| memory.is_backing_off(round.step.now.at))
+}
+
+/// Removes the throttle rates that a change had to leave on brokers, once these are back.
+fn remove_left_rates(round: &mut DecisionContext<'_, '_>) -> NextRequest {
+    let state = round.step.state;
+    // The rates may belong to this change by now.
+    if state.changes.values().any(|change| change.needs_cleanup) {
+        return NextRequest::Waits;
+    }
+
+    for (id, change) in &state.changes {
+        if change.rates_left_on.is_empty() {
+            continue;
+        }
+        let Some(step) = cleanup(change, round) else {
+            continue;
+        };
+
+        if step.is_not_empty()
+            && !is_backing_off(round, *id)
+            && send(round, *id, change, ChangeStage::Cleanup, step) == NextRequest::Sent
+        {
+            return NextRequest::Sent;
+        }
+    }
+
+    NextRequest::Waits
+}
+
+/// Returns the step that removes what is left of a change's throttle, without the settings of
+/// brokers that have failed.
+fn cleanup(change: &Change, round: &DecisionContext<'_, '_>) -> Option<ChangeStep> {
+    let snapshot = round.snapshot;
+    let mut step = change.cleanup()?;
+    if let ChangeStep::ChangeSettings { settings } = &mut step {
+        settings.retain(|setting| match setting.owner.broker() {
+            Some(broker) => {
+                let works = snapshot.topology.is_active(broker)
+                    && round.health.of(broker).contact != Contact::Unreachable;
+                works && (change.needs_cleanup || change.rates_left_on.contains(&broker))
+            }
+            None => change.needs_cleanup,
+        });
+    }
+
+    Some(step)
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum NextRequest {
+    /// A request to Kafka was recorded. No other one may run at the same time.
+    Sent,
+    Waits,
+}
+
+fn continue_change(
+    round: &mut DecisionContext<'_, '_>,
+    id: ChangeId,
+    change: &Change,
+) -> NextRequest {
+    let copies = watch_copies(round, id, change);
+    let stop = if copies.must_stop {
+        StopCopies::All
+    } else if change.plan.request.is_recovery() || just_failed(round).is_empty() {
+        // A failed broker is the reason for a recovery.
+        StopCopies::None
+    } else if would_copies_stall_failover(round) {
+        StopCopies::All
+    } else {
+        StopCopies::OfFailedBrokers
+    };
+
+    match next_part(change, round, stop) {
+        NextPart::Send(ChangeStage::Step(_), ChangeStep::Reassign { .. })
+            if copies.disturb_others =>
+        {
+            record_waiting(round, id.0, Inaction::ReplicasBehind);
+        }
+        NextPart::Send(stage @ ChangeStage::Step(_), ChangeStep::Reassign { partitions }) => {
+            return reassign(round, id, change, stage, partitions);
+        }
+        NextPart::Wait if copies.must_stop => record_waiting(round, id.0, Inaction::ReplicasBehind),
+        NextPart::Send(stage, step) => return send(round, id, change, stage, step),
+        NextPart::Copying => {
+            if let Some(bytes_per_s) = copies.new_rate {
+                let step = set_throttle(&change.plan, bytes_per_s);
+                let stage = ChangeStage::Throttle { bytes_per_s };
+                return send(round, id, change, stage, step);
+            }
+        }
+        NextPart::Wait => {}
+        NextPart::End => {
+            if let Some(status) = final_status(change, round.step.state, round.snapshot) {
+                round.records.write_status(id, status);
+            }
+        }
+    }
+
+    NextRequest::Waits
+}
+
+/// Returns the status of a change that has no step left, or `None` if it is not known yet.
+fn final_status(change: &Change, state: &State, snapshot: &Snapshot) -> Option<ChangeStatus> {
+    let unfinished = ChangeStatus::OutOfDate {
+        why: ChangeRefusal::ClusterChanged,
+    };
+
+    // Tanist forgets the old replica orders when a promotion is done. If partitions are left, the
+    // brokers therefore stay demoted until the next promotion.
+    if let ChangeRequest::Promote { brokers } = &change.plan.request
+        && state.has_partitions_to_promote(brokers, &snapshot.topology)
+    {
+        return Some(unfinished);
+    }
+
+    // People switch a broker off when its drain is done, so no replica may be left there.
+    let Some(left) = partition_left_behind(&change.plan, &snapshot.topology) else {
+        return Some(ChangeStatus::Done);
+    };
+
+    // Only the end of a copy shows whether the replica stays. Late metadata can also show a copy
+    // that has ended.
+    let is_final = !is_being_copied(&left, snapshot);
+    is_final.then_some(unfinished)
+}
+
+/// Returns a partition that has a replica on a broker that it should have left.
+///
+/// Another tool may have assigned it there. For a drain, this includes partitions outside the plan:
+/// Kafka knows nothing of the drain, and still puts new topics on the broker.
+fn partition_left_behind(plan: &ChangePlan, topology: &Topology) -> Option<PartitionId> {
+    if let ChangeRequest::Drain { broker } = &plan.request {
+        return topology
+            .partitions
+            .iter()
+            .find(|(_, partition)| partition.replicas.contains(broker))
+            .map(|(id, _)| *id);
+    }
+
+    plan.replica_changes()
+        .find(|moved| has_replica_on(&moved.partition, &moved.removed().collect(), topology))
+        .map(|moved| moved.partition)
+}
+
+/// Returns the brokers whose failover may not be over. Clients that stop writing are too weak a
+/// sign to throw copies away.
+fn just_failed(round: &DecisionContext<'_, '_>) -> BTreeSet<BrokerId> {
+    round
+        .step
+        .state
+        .outages()
+        .filter(|(_, outage)| {
+            outage.cause.needs_failover() && outage.cause != FindingKind::ClientWritesStopped
+        })
+        .map(|(broker, _)| broker)
+        .filter(|broker| failed_ago(round, *broker) < WAIT_AFTER_FAILURE)
+        .collect()
+}
+
+/// Returns whether all copies must stop, because they use up a throttle that also names followers
+/// of a failover. These would stall for 30 s in their new leader epoch.
+///
+/// A broker that keeps failing does not count, or the change would never end.
+fn would_copies_stall_failover(round: &DecisionContext<'_, '_>) -> bool {
+    let failed = failed_brokers(round.step.state)
+        .filter(|broker| round.step.state.failure_count(*broker) <= 1)
+        .filter(|broker| failed_ago(round, *broker) < WAIT_AFTER_FAILURE)
+        .collect();
+
+    round
+        .step
+        .observations
+        .tracker
+        .readings()
+        .throttles_followers_beside(&failed)
+}
+
+/// Returns whether a copy keeps its partition from getting a failover, or goes to a failed broker.
+fn depends_on(failed: &BTreeSet<BrokerId>, moved: &ReplicaChange, topology: &Topology) -> bool {
+    let partition = topology.partitions.get(&moved.partition);
+    partition.is_some_and(|partition| !partition.isr.is_disjoint(failed))
+        || moved.added().any(|broker| failed.contains(&broker))
+}
+
+fn failed_ago(round: &DecisionContext<'_, '_>, broker: BrokerId) -> Duration {
+    let failed_at = round.step.state.failed_at(broker);
+    round.snapshot.taken_at.since(failed_at)
+}
+
+/// Sends a batch without the partitions whose new brokers are down.
+fn reassign(
+    round: &mut DecisionContext<'_, '_>,
+    id: ChangeId,
+    change: &Change,
+    stage: ChangeStage,
+    partitions: Vec<ReplicaChange>,
+) -> NextRequest {
+    let topology = &round.snapshot.topology;
+    let mut possible = Vec::new();
+    let mut first_down = None;
+    for moved in partitions {
+        let down = moved.added().find(|broker| !topology.is_active(*broker));
+        if down.is_none() {
+            possible.push(moved);
+        } else if first_down.is_none() {
+            first_down = down;
+        }
+    }
+
+    if possible.is_empty()
+        && let Some(broker) = first_down
+    {
+        wait_for_broker(round, id, broker);
+        return NextRequest::Waits;
+    }
+
+    let step = ChangeStep::Reassign {
+        partitions: possible,
+    };
+    send(round, id, change, stage, step)
+}
+
+/// Records that a change waits for a broker, or ends it if the broker has been down for too long.
+fn wait_for_broker(round: &mut DecisionContext<'_, '_>, id: ChangeId, broker: BrokerId) {
+    let has_failed = failed_brokers(round.step.state).any(|failed| failed == broker);
+    if has_failed && failed_ago(round, broker) >= WAIT_FOR_BROKER {
+        let why = ChangeRefusal::BrokerDown { broker };
+        round
+            .records
+            .write_status(id, ChangeStatus::OutOfDate { why });
+    } else {
+        record_waiting(round, id.0, Inaction::BrokerDown(broker));
+    }
+}
+
+fn failed_brokers(state: &State) -> impl Iterator<Item = BrokerId> {
+    state
+        .outages()
+        .filter(|(_, outage)| outage.cause.is_failure())
+        .map(|(broker, _)| broker)
+}
+
+/// Which running copies must stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum StopCopies {
+    None,
+    /// Those of partitions that depend on a broker which has just failed.
+    OfFailedBrokers,
+    All,
+}
+
+/// Returns whether a partition keeps all complete copies that it needs if copying stops, because
+/// Kafka then deletes the new replicas. While others are missing, one of them may be the last spare
+/// one.
+///
+/// Brokers that fail together get their incidents one after the other, and stay in the ISR for
+/// seconds. So a new replica that is in sync is deleted only while all old ones answer. Late
+/// metadata can hide that a new replica is in sync, so one old replica must answer in any case.
+fn keeps_enough_replicas(
+    change: &ReplicaChange,
+    round: &DecisionContext<'_, '_>,
+    dead: &BTreeSet<BrokerId>,
+) -> bool {
+    let snapshot = round.snapshot;
+    let Some(partition) = snapshot.topology.partitions.get(&change.partition) else {
+        return false;
+    };
+
+    let works = |broker: &BrokerId| {
+        partition.isr.contains(broker)
+            && !dead.contains(broker)
+            && round.health.of(*broker).answers()
+    };
+
+    // A new replica counts even if its broker has an incident, which stays open for minutes after
+    // the broker is back.
+    let deletes_complete_copy = partition
+        .isr
+        .iter()
+        .any(|broker| !change.from.contains(broker));
+    if !deletes_complete_copy {
+        return change.from.iter().any(works);
+    }
+
+    change
+        .from
+        .iter()
+        .all(|broker| works(broker) && has_outlived(*broker, dead, round))
+}
+
+/// Returns whether a broker has answered since the last of these brokers failed. If it has failed
+/// at the same moment, its answers are not even late yet.
+fn has_outlived(
+    broker: BrokerId,
+    dead: &BTreeSet<BrokerId>,
+    round: &DecisionContext<'_, '_>,
+) -> bool {
+    let answered_ago = round.health.of(broker).answered_ago;
+    dead.iter()
+        .all(|failed| answered_ago.is_some_and(|ago| ago < failed_ago(round, *failed)))
+}
+
+/// Returns the partitions whose replicas have another order than before the change. Kafka puts them
+/// into the order of the new list and leaves it so when copying stops. Minutes later, it would
+/// elect other leaders.
+fn reordered(change: &Change, state: &State, topology: &Topology) -> Vec<ReplicaChange> {
+    // If Kafka refuses the old order, removing the throttle matters more.
+    if change.failed_attempts > 0 {
+        return Vec::new();
+    }
+
+    let mut restored = Vec::new();
+    for moved in change.plan.replica_changes() {
+        let Some(partition) = topology.partitions.get(&moved.partition) else {
+            continue;
+        };
+
+        let current = &partition.replicas;
+        let is_reordered = *current != moved.from && has_same_brokers(current, &moved.from);
+        // A failback will restore the order from before a failover.
+        let awaits_failback = state.original_orders.contains_key(&moved.partition);
+        if is_reordered && !awaits_failback {
+            restored.push(ReplicaChange {
+                from: current.clone(),
+                to: moved.from.clone(),
+                partition: moved.partition,
+            });
+        }
+    }
+
+    restored
+}
+
+enum NextPart {
+    Send(ChangeStage, ChangeStep),
+    /// Kafka copies data.
+    Copying,
+    Wait,
+    End,
+}
+
+fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies) -> NextPart {
+    if change.status != ChangeStatus::Running || stop != StopCopies::None {
+        return next_part_of_stop(change, round, stop);
+    }
+
+    let snapshot = round.snapshot;
+    let next = next_step(
+        &change.plan,
+        steps_finished(change),
+        &snapshot.topology,
+        &snapshot.reassigning,
+    );
+    match next {
+        NextStep::Send { index, .. } if waits_for_own_throttle(change, index) => {
+            match cleanup(change, round) {
+                Some(step) => NextPart::Send(ChangeStage::Cleanup, step),
+                None => NextPart::Wait,
+            }
+        }
+        NextStep::Send { index, step } => NextPart::Send(
+            ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX)),
+            step,
+        ),
+        NextStep::Copying { .. } => NextPart::Copying,
+        NextStep::Done if !change.needs_cleanup => NextPart::End,
+        NextStep::Done => match cleanup(change, round).filter(ChangeStep::is_not_empty) {
+            Some(step) => NextPart::Send(ChangeStage::Cleanup, step),
+            None => NextPart::End,
+        },
+    }
+}
+
+/// Returns whether the elections after the last copy wait for a throttle, while the change's own
+/// one is still set. It must then go first, or the change would never end.
+fn waits_for_own_throttle(change: &Change, next_step: usize) -> bool {
+    let is_throttled = change
+        .blocking_followers()
+        .is_some_and(|followers| followers.cause == CopyObstacle::Throttle);
+    let mut remaining = change.plan.steps.iter().skip(next_step);
+
+    is_throttled
+        && change.needs_cleanup
+        && change.plan.preview.throttle_bytes_per_s.is_some()
+        && remaining.all(|step| matches!(step, ChangeStep::MoveLeaders { .. }))
+}
+
+/// Returns how many steps need not be sent again.
+///
+/// A step counts as accepted even if its plan ended half way, for example after its first election.
+/// The other leaders would then stay where they are, although the change is reported as done.
+fn steps_finished(change: &Change) -> usize {
+    let accepted = usize::from(change.steps_done);
+    let last = accepted.saturating_sub(1);
+    let moves_leaders = matches!(
+        change.plan.steps.get(last),
+        Some(ChangeStep::MoveLeaders { .. } | ChangeStep::Recover { .. })
+    );
+
+    if moves_leaders && change.failed_attempts > 0 {
+        last
+    } else {
+        accepted
+    }
+}
+
+/// Cancels the copies of a change. If the change no longer runs, then restores the replica orders
+/// and removes the throttle.
+fn next_part_of_stop(
+    change: &Change,
+    round: &DecisionContext<'_, '_>,
+    stop: StopCopies,
+) -> NextPart {
+    let snapshot = round.snapshot;
+    let topology = &snapshot.topology;
+    let just_failed = just_failed(round);
+    let dead: BTreeSet<BrokerId> = failed_brokers(round.step.state)
+        .chain(just_failed.iter().copied())
+        .collect();
+
+    let stops_all = stop != StopCopies::OfFailedBrokers || change.status != ChangeStatus::Running;
+    let partitions: PartitionSet = change
+        .plan
+        .replica_changes()
+        .filter(|moved| is_being_copied(&moved.partition, snapshot))
+        // A removal that Kafka does not list has ended, whatever late metadata shows.
+        .filter(|moved| moved.copies_data() || snapshot.reassigning.contains(&moved.partition))
+        .filter(|moved| stops_all || depends_on(&just_failed, moved, topology))
+        .filter(|moved| keeps_enough_replicas(moved, round, &dead))
+        .map(|moved| moved.partition)
+        .collect();
+    if !partitions.is_empty() {
+        let step = ChangeStep::CancelReassignments { partitions };
+        return NextPart::Send(ChangeStage::StopCopying, step);
+    }
+
+    // While a copy is kept because others are missing, its throttle must stay.
+    let is_copying = change
+        .plan
+        .replica_changes()
+        .any(|moved| is_being_copied(&moved.partition, snapshot));
+    if change.status == ChangeStatus::Running || is_copying {
+        return NextPart::Wait;
+    }
+
+    if dead.is_empty() {
+        let partitions = reordered(change, round.step.state, topology);
+        if !partitions.is_empty() {
+            let step = ChangeStep::Reassign { partitions };
+            return NextPart::Send(ChangeStage::StopCopying, step);
+        }
+    }
+
+    if change.needs_cleanup
+        && let Some(step) = cleanup(change, round)
+    {
+        return NextPart::Send(ChangeStage::Cleanup, step);
+    }
+
+    NextPart::Wait
+}
+
+fn is_being_copied(id: &PartitionId, snapshot: &Snapshot) -> bool {
+    snapshot.reassigning.contains(id)
+        || snapshot
+            .topology
+            .partitions
+            .get(id)
+            .is_some_and(|partition| partition.reassigning)
+}
+
+fn has_replica_on(id: &PartitionId, brokers: &BTreeSet<BrokerId>, topology: &Topology) -> bool {
+    let Some(partition) = topology.partitions.get(id) else {
+        return false;
+    };
+    partition
+        .replicas
+        .iter()
+        .any(|broker| brokers.contains(broker))
+}
+
+/// How the copies of a change affect other replicas.
+#[derive(Debug, Clone, Copy, Default)]
+struct Copies {
+    /// Other replicas have fallen behind, so no new copies may begin.
+    disturb_others: bool,
+    /// Another limit for copies would be better.
+    new_rate: Option<u64>,
+    must_stop: bool,
+}
+
+fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) -> Copies {
+    let now = round.step.now.at;
+    let topology = &round.snapshot.topology;
+    let memory = round.memories.entry(id.0).or_default();
+    let copies_now = change.has_begun() && change.status == ChangeStatus::Running;
+    let planned = match change.plan.preview.throttle_bytes_per_s {
+        Some(planned) if copies_now => planned,
+        _ => {
+            memory.throttle = None;
+            return Copies::default();
+        }
+    };
+
+    // Replicas on a broker that keeps failing are behind for another reason.
+    let unstable: BTreeSet<BrokerId> = round
+        .step
+        .state
+        .outages()
+        .map(|(broker, _)| broker)
+        .filter(|broker| round.step.state.failure_count(*broker) > 1)
+        .collect();
+    let watch = memory
+        .throttle
+        .get_or_insert_with(|| ThrottleWatch::new(now, &change.plan, topology, &unstable));
+
+    let current = change.throttle_bytes_per_s.unwrap_or(planned);
+    let rate = watch.next_rate(now, &change.plan, topology, &unstable, current);
+    Copies {
+        disturb_others: watch.is_worse(),
+        new_rate: rate.filter(|rate| *rate != current),
+        must_stop: rate.is_none(),
+    }
+}
+
+/// Records the intent to carry out a part of a change, if the guard allows it.
+fn send(
+    round: &mut DecisionContext<'_, '_>,
+    id: ChangeId,
+    change: &Change,
+    stage: ChangeStage,
+    step: ChangeStep,
+) -> NextRequest {
+    let snapshot = round.snapshot;
+    let policy = &round.step.options.policy;
+    if !change.has_begun() && change.plan.partition_count() > 0 {
+        let readings = round.step.observations.tracker.readings();
+        if let Some(why) = out_of_date(&change.plan, readings, &round.step.state.past_changes()) {
+            round
+                .records
+                .write_status(id, ChangeStatus::OutOfDate { why });
+            return NextRequest::Waits;
+        }
+    }
+
+    let origin = Origin::Change {
+        change: id,
+        stage,
+        by: change.by.clone(),
+        despite: change.accepted_obstacles.clone(),
+    };
+    let plan = match plan_of(step, origin, round) {
+        Ok(plan) => plan,
+        Err(why) => {
+            record_waiting(round, id.0, Inaction::NoPlan(why));
+            return NextRequest::Waits;
+        }
+    };
+
+    let proposal = Proposal::guarded(plan, snapshot, policy);
+    if proposal
+        .plan()
+        .is_some_and(|(_, digest)| round.has_just_run(id.0, digest))
+    {
+        return NextRequest::Waits;
+    }
+    if let Some(GuardRuling::Held(objections)) = proposal.ruling() {
+        record_objections(round, id, stage, objections);
+        return NextRequest::Waits;
+    }
+
+    if !change.has_begun()
+        && let Some((plan, digest)) = proposal.plan()
+    {
+        let subject = PlanContext {
+            incident: Some(id.0),
+            finding: None,
+            plan,
+            digest,
+            snapshot,
+            change: Some(change),
+        };
+        match review_before_start(round, id, change, subject) {
+            None => return NextRequest::Waits,
+            Some(ReviewOutcome::Hold(doubt)) => {
+                let expires_at = snapshot.taken_at.plus(policy.act.approval_expires);
+                round.records.write_status(
+                    id,
+                    ChangeStatus::AwaitingApproval {
+                        expires_at,
+                        doubt: Some(doubt),
+                    },
+                );
+                return NextRequest::Waits;
+            }
+            Some(ReviewOutcome::Proceed(_)) => {}
+        }
+    }
+
+    let action = act_verdict(policy, snapshot.taken_at);
+    if let ChangeStage::Step(_) = stage {
+        measure_before(round, id, change);
+    }
+
+    let review = Some(ReviewOutcome::Proceed(ProceedReason::RequestedByPerson));
+    let decision = proposal.decision(snapshot, action, review, None);
+    round
+        .records
+        .write(IncidentRef::Open(id.0), Body::Decided(Box::new(decision)));
+    NextRequest::Sent
+}
+
+/// Returns whether the language model lets a change start, or `None` while its answer is awaited.
+///
+/// A change that people have approved is reviewed again only under house rules, and if it starts
+/// much later than its review. A rule that these people have waived does not hold it again.
+fn review_before_start(
+    round: &mut DecisionContext<'_, '_>,
+    id: ChangeId,
+    change: &Change,
+    subject: PlanContext<'_>,
+) -> Option<ReviewOutcome> {
+    let rules_apply =
+        change.began.is_none() && change_checked_as(change, &round.step.options.policy).is_some();
+    if rules_apply && let Some(memory) = round.memories.get_mut(&id.0) {
+        let now = round.step.now.at;
+        memory
+            .reviews
+            .retain(|_, request| now.since(request.requested_at) < RULE_CHECK_LASTS);
+    }
+
+    let Some(approved_at) = change.approved_at else {
+        return awaited_outcome(round.step, round.memories, subject);
+    };
+    let proceed = ReviewOutcome::Proceed(ProceedReason::RequestedByPerson);
+    let checked_at = change.reviewed_at.unwrap_or(approved_at);
+    if !rules_apply || round.snapshot.taken_at.since(checked_at) < RULE_CHECK_LASTS {
+        return Some(proceed);
+    }
+
+    // The approval has answered the doubts of the earlier review.
+    let unreviewed = Change {
+        review: None,
+        ..change.clone()
+    };
+    let subject = PlanContext {
+        change: Some(&unreviewed),
+        ..subject
+    };
+    let outcome = awaited_outcome(round.step, round.memories, subject)?;
+
+    let holds = match outcome {
+        ReviewOutcome::Hold(HoldReason::BreaksRule) => {
+            let request = round.memories.get(&id.0)?.reviews.get(&subject.digest)?;
+            let review = request.review.as_ref()?;
+            review
+                .broken()
+                .any(|(_, rule)| !change.waived_rules.contains(rule))
+        }
+        other => other.holds(),
+    };
+    Some(if holds { outcome } else { proceed })
+}
+
+/// Records that the guard holds a part of a change. The change fails if waiting cannot help.
+fn record_objections(
+    round: &mut DecisionContext<'_, '_>,
+    id: ChangeId,
+    stage: ChangeStage,
+    objections: &[Objection],
+) {
+    let is_final = objections.iter().any(|objection| {
+        matches!(
+            objection,
+            Objection::NamesUnregistered(_) | Objection::NamesCordoned(_) | Objection::MinIsr(_)
+        )
+    });
+
+    match stage {
+        ChangeStage::Step(step) if is_final => {
+            let status = ChangeStatus::Failed {
+                step: step.saturating_add(1),
+                refusal: Some(StepRefusal::InvalidReplicas),
+                kafka_message: None,
+            };
+            round.records.write_status(id, status);
+        }
+        _ => record_waiting(round, id.0, Inaction::Held(objections.to_vec())),
+    }
+}
+
+fn plan_of(
+    step: ChangeStep,
+    origin: Origin,
+    round: &DecisionContext<'_, '_>,
+) -> Result<Plan, NoPlan> {
+    let ChangeStep::MoveLeaders { partitions } = step else {
+        return Ok(single_step(origin, step));
+    };
+
+    let orders: Vec<OriginalAssignment> = partitions
+        .into_iter()
+        .map(|change| OriginalAssignment {
+            partitions: [change.partition].into_iter().collect(),
+            leader: change.to.first().copied(),
+            replicas: change.to,
+        })
+        .collect();
+    plan_leader_moves(origin, &orders, round.snapshot, &round.step.options.policy)
+}
+
+/// Asks the language model about a change, so that people can read its answer before they approve.
+fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) {
+    let snapshot = round.snapshot;
+    if change.review.is_some() || round.step.options.llm_review == LlmReview::Off {
+        return;
+    }
+
+    let next = next_step(&change.plan, 0, &snapshot.topology, &snapshot.reassigning);
+    let NextStep::Send { index, step } = next else {
+        return;
+    };
+
+    let stage = ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX));
+    let origin = Origin::Change {
+        change: id,
+        stage,
+        by: change.by.clone(),
+        despite: change.accepted_obstacles.clone(),
+    };
+    let Ok(plan) = plan_of(step, origin, round) else {
+        return;
+    };
+
+    let subject = PlanContext {
+        incident: Some(id.0),
+        finding: None,
+        plan: &plan,
+        digest: plan_digest(&plan),
+        snapshot,
+        change: Some(change),
+    };
+    request_review_once(round.step, round.memories, subject);
+}

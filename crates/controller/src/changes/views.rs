@@ -1,0 +1,156 @@
+//! What people see of a change: its state, what it waits for, and how far it is.
+
+use crate::context::{LlmReview, StepContext, cannot_act};
+use tanist_model::answer::change::{ChangeSummary, ChangeWait};
+use tanist_model::audit::change::{Change, ChangeStatus};
+use tanist_model::basics::ids::ChangeId;
+use tanist_model::change::plan::{ChangeStep, ReplicaChange};
+use tanist_model::kafka::topology::Topology;
+use tanist_review::change_checked_as;
+
+pub(crate) fn summary(
+    context: &StepContext<'_>,
+    id: Option<ChangeId>,
+    change: &Change,
+) -> ChangeSummary {
+    let state = context.state;
+    let copying = copy_progress(change, context.topology());
+
+    ChangeSummary {
+        id,
+        request: change.plan.request.clone(),
+        by: change.by.clone(),
+        reason: change.reason.clone(),
+        requested_wall_ms: change.requested_wall_ms,
+        status: change.status.clone(),
+        approvals: change.approvals.clone(),
+        approvals_needed: change.approvals_needed,
+        copying,
+        seconds_left: copying.and_then(|(left, all)| change.seconds_left(left, all)),
+        waits: waits_for(context, id, change),
+        throttle_bytes_per_s: change.throttle_bytes_per_s,
+        by_assistant: change.by_assistant,
+        replaced_by: id.and_then(|id| {
+            state
+                .changes
+                .range(id..)
+                .find(|(_, newer)| newer.replaces == Some(id))
+                .map(|(newer, _)| *newer)
+        }),
+    }
+}
+
+/// Returns how many partitions are still to be copied, and how many the change copies in all.
+/// `None` if it has no reassignment.
+fn copy_progress(change: &Change, topology: Option<&Topology>) -> Option<(u32, u32)> {
+    let mut progress: Option<(usize, usize)> = None;
+    for step in &change.plan.steps {
+        if let ChangeStep::Reassign { partitions } = step {
+            let (left, all) = progress.get_or_insert((0, 0));
+            *left += partitions
+                .iter()
+                .filter(|moved| !is_copied(moved, topology))
+                .count();
+            *all += partitions.len();
+        }
+    }
+
+    let (left, all) = progress?;
+    Some((
+        u32::try_from(left).unwrap_or(u32::MAX),
+        u32::try_from(all).unwrap_or(u32::MAX),
+    ))
+}
+
+fn is_copied(moved: &ReplicaChange, topology: Option<&Topology>) -> bool {
+    topology
+        .and_then(|topology| topology.partitions.get(&moved.partition))
+        .is_some_and(|partition| {
+            !partition.reassigning
+                && partition.replicas == moved.to
+                && partition.isr.len() == moved.to.len()
+        })
+}
+
+/// Returns what keeps a change from continuing, apart from missing approvals.
+fn waits_for(
+    context: &StepContext<'_>,
+    id: Option<ChangeId>,
+    change: &Change,
+) -> Option<ChangeWait> {
+    // People can always change Tanist itself.
+    if change.plan.tanist_setting().is_some() {
+        return None;
+    }
+
+    let is_checked = change_checked_as(change, &context.options.policy).is_some()
+        && context.options.llm_review != LlmReview::Off
+        && change.began.is_none();
+    match change.status {
+        ChangeStatus::AwaitingApproval { .. } => {
+            if let Some(wait) = cannot_act(context) {
+                return Some(wait);
+            }
+            (is_checked && change.review.is_none()).then_some(ChangeWait::Review)
+        }
+        ChangeStatus::Running => {
+            if let Some(wait) = cannot_act(context) {
+                return Some(wait);
+            }
+            if let Some(&(first, _)) = context.state.queue().first()
+                && id.is_some_and(|id| id != first)
+                && change.plan.partition_count() > 0
+            {
+                return Some(ChangeWait::OtherChange(first));
+            }
+            if let Some(why) = &change.held {
+                return Some(ChangeWait::Held(why.clone()));
+            }
+
+            let has_passed = change
+                .review
+                .as_ref()
+                .is_some_and(|review| !review.outcome().holds());
+            (is_checked && change.approvals.is_empty() && !has_passed).then_some(ChangeWait::Review)
+        }
+        ChangeStatus::Paused { .. } | ChangeStatus::Rejected { .. }
+            if is_copying(context, change) =>
+        {
+            cannot_act(context)
+        }
+        _ => None,
+    }
+}
+
+/// Returns whether Kafka copies data for a change now.
+fn is_copying(context: &StepContext<'_>, change: &Change) -> bool {
+    if !change.is_active() {
+        return false;
+    }
+
+    let listed = context.observations.tracker.readings().moving_partitions();
+    let topology = context.topology();
+    change.plan.replica_changes().any(|moved| {
+        let partition = topology.and_then(|topology| topology.partitions.get(&moved.partition));
+        listed.contains(&moved.partition)
+            || partition.is_some_and(|partition| partition.reassigning)
+    })
+}
+
+/// Returns the change for which Kafka copies data now. Only one moves partitions at a time.
+pub(crate) fn copying_change(context: &StepContext<'_>) -> Option<ChangeId> {
+    let (id, change) = context.state.queue().into_iter().next()?;
+    is_copying(context, change).then_some(id)
+}
+
+/// Returns the changes that have not ended, the newest first.
+pub(crate) fn open_changes(context: &StepContext<'_>) -> Vec<ChangeSummary> {
+    context
+        .state
+        .changes
+        .iter()
+        .rev()
+        .filter(|(_, change)| !change.has_ended())
+        .map(|(id, change)| summary(context, Some(*id), change))
+        .collect()
+}

@@ -1,0 +1,220 @@
+//! What every phase of a step can use: the time, the settings, the state, the observations and the
+//! list of effects.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::broker_views::fenced_but_running;
+use super::event::{Effect, OperationId, PauseFile};
+use super::observations::Observations;
+use super::planning::{NewPlan, PlanningJob, PlanningSubject, RequestSender};
+use super::state::State;
+use tanist_change_planner::{plan_change, readings_after};
+use tanist_failover::policy::{Mode, Policy};
+use tanist_model::answer::change::ChangeWait;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::basics::ids::{BrokerId, ControllerId, Digest, Listener, NodeId};
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::observation::Report;
+use tanist_model::failover::snapshot::{ActiveConstraints, IsolationLimits, Snapshot};
+use tanist_model::kafka::topology::Topology;
+use tanist_model::operator::request::OperatorRequest;
+use tanist_observe::assemble::{SnapshotInputs, assemble};
+
+/// The time of one step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Now {
+    /// Monotonic time. All decisions use it.
+    pub at: Timestamp,
+    /// Wall-clock time, only for display.
+    pub wall_ms: u64,
+}
+
+/// Whether a language model reviews plans.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LlmReview {
+    /// `llm.url` names a server. Plans that are not urgent wait this long for its answer.
+    On { timeout: Duration },
+    /// Plans get no reviews.
+    Off,
+}
+
+/// The identity and the settings of a node.
+#[derive(Debug, Clone)]
+pub struct ControllerOptions {
+    pub me: NodeId,
+    /// The voters of the trio.
+    pub voters: BTreeSet<NodeId>,
+    /// Every setting that can change a decision.
+    pub policy: Policy,
+    /// How many replicas partitions should have. It matters only for advice.
+    pub replicas_min: u32,
+    /// The listener through which this node observes the brokers.
+    pub listener: Listener,
+    /// Brokers on the same host as this node. It does not vote on them.
+    pub colocated_brokers: BTreeSet<BrokerId>,
+    pub llm_review: LlmReview,
+    /// `isolate.after`, if this node has an `isolate.command`.
+    pub isolate_after: Option<Duration>,
+    /// The state of this node's pause file at startup.
+    pub pause_file: PauseFile,
+}
+
+/// What every phase of a step can read, and the effects that it adds to.
+pub(super) struct StepContext<'a> {
+    pub(super) now: Now,
+    /// Log time at `now`. On a node that does not lead, the time of the newest record.
+    pub(super) log_time: LogTime,
+    /// With the policy that applies now.
+    pub(super) options: &'a ControllerOptions,
+    /// The policy in this node's settings file.
+    pub(super) file_policy: &'a Policy,
+    pub(super) policy_digest: Digest,
+    pub(super) state: &'a State,
+    pub(super) observations: &'a mut Observations,
+    pub(super) effects: &'a mut Vec<Effect>,
+    pub(super) last_operation: &'a mut OperationId,
+}
+
+impl StepContext<'_> {
+    /// Returns a new ID for an effect whose result this node waits for.
+    pub(super) fn next_operation(&mut self) -> OperationId {
+        self.last_operation.0 = self.last_operation.0.saturating_add(1);
+        *self.last_operation
+    }
+
+    pub(super) fn answer(&mut self, sender: RequestSender, answer: OperatorResponse) {
+        self.effects.extend(Effect::answer(sender, answer));
+    }
+
+    /// Returns this node and the nodes whose reports are recent.
+    pub(super) fn reachable_nodes(&self) -> impl Iterator<Item = NodeId> {
+        let max_age = self.options.policy.limits.report_age_max;
+        self.observations
+            .reports
+            .iter()
+            .filter(move |(_, (at, _))| self.now.at.since(*at) <= max_age)
+            .map(|(node, _)| *node)
+            .chain([self.options.me])
+    }
+
+    /// Returns the newest topology that this node has read.
+    pub(super) fn topology(&self) -> Option<&Topology> {
+        self.observations
+            .tracker
+            .readings()
+            .topology
+            .as_ref()
+            .map(|known| &*known.topology)
+    }
+
+    /// Combines everything that is known now into the snapshot for a decision.
+    pub(super) fn assemble(&mut self) -> Snapshot {
+        self.observations
+            .update_own_report(self.now.at, self.state.head, self.policy_digest);
+
+        let is_paused_by_nodes = self.observations.is_paused_by_nodes(self.state);
+        let isolation = self.isolation_limits();
+        let constraints = ActiveConstraints {
+            isolation,
+            ..self
+                .state
+                .active_constraints(is_paused_by_nodes, self.log_time)
+        };
+        let reports: BTreeMap<NodeId, (Timestamp, &Report)> = self
+            .observations
+            .reports
+            .iter()
+            .map(|(node, (at, report))| (*node, (*at, &report.report)))
+            .collect();
+
+        let inputs = SnapshotInputs {
+            now: self.now.at,
+            log_time: self.log_time,
+            taken_by: self.options.me,
+            voters: &self.options.voters,
+            reports: &reports,
+            readings: self.observations.tracker.readings(),
+            constraints: &constraints,
+        };
+
+        let mut snapshot = assemble(&inputs, &self.options.policy);
+        snapshot.fresh_log_ends = self.observations.fresh_log_ends.answers();
+        snapshot
+    }
+
+    /// Returns when and which brokers may be isolated, if this node has an `isolate.command`.
+    fn isolation_limits(&self) -> Option<IsolationLimits> {
+        let after = self.options.isolate_after?;
+
+        // A broker that is also a controller has the same ID in both roles.
+        let readings = self.observations.tracker.readings();
+        let dispensable = readings
+            .topology()
+            .into_iter()
+            .flat_map(|topology| topology.brokers.keys().copied())
+            .filter(|broker| readings.keeps_majority_without(ControllerId(broker.0)))
+            .collect();
+
+        Some(IsolationLimits { after, dispensable })
+    }
+}
+
+/// Returns why Tanist sends nothing to Kafka for any change.
+pub(super) fn cannot_act(context: &StepContext<'_>) -> Option<ChangeWait> {
+    if context.options.policy.mode == Mode::Observe {
+        return Some(ChangeWait::ObserveOnly);
+    }
+
+    let is_paused = context.state.operator_pause.is_some()
+        || context.observations.is_paused_by_nodes(context.state);
+    is_paused.then_some(ChangeWait::TanistPaused)
+}
+
+impl StepContext<'_> {
+    /// Makes a plan in the controller itself. This is only for requests that need no search.
+    pub(super) fn plan_now(&self, request: &ChangeRequest) -> NewPlan {
+        let state = self.state;
+        let readings = self.observations.tracker.readings();
+        let readings = readings_after(&state.queued_plans(), readings.clone());
+        let work = state.planned_work(self.log_time, self.topology());
+
+        plan_change(
+            request,
+            &readings,
+            &state.past_changes(),
+            &work,
+            &self.options.policy,
+        )
+        .map(Arc::new)
+    }
+
+    /// Orders a plan. The request comes back with it.
+    pub(super) fn order_plan(
+        &mut self,
+        sender: RequestSender,
+        request: &OperatorRequest,
+        subject: PlanningSubject,
+    ) {
+        let mut work = self.state.planned_work(self.log_time, self.topology());
+        work.topics_by_group = Arc::clone(&self.observations.groups.topics);
+        if matches!(&subject, PlanningSubject::Change(change) if change.is_recovery()) {
+            work.fenced_but_running = fenced_but_running(&self.assemble());
+        }
+
+        let job = PlanningJob {
+            sender,
+            request: request.clone(),
+            subject,
+            readings: self.observations.tracker.readings().clone(),
+            past: self.state.past_changes(),
+            work,
+            queued: self.state.queued_plans(),
+            policy: self.options.policy.clone(),
+            replicas_min: self.options.replicas_min,
+        };
+        self.effects.push(Effect::Plan(Box::new(job)));
+    }
+}

@@ -1,0 +1,352 @@
+//! The events that the controller takes, and the effects that it returns. Production and the
+//! simulator share them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::planning::{FinishedJob, Planned, PlanningJob, RequestSender};
+use tanist_kafka::{Applied, ApplyError};
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::gap::AuditGap;
+use tanist_model::audit::record::{ChangesDenied, Record};
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{BrokerId, Digest, IncidentId, NodeId, RaftIndex, Term};
+use tanist_model::basics::time::OptionalMillis;
+use tanist_model::failover::fast_failover::OpenRequest;
+use tanist_model::failover::observation::{Observation, ProbeRequest, Report};
+use tanist_model::failover::outcome::{NotSentReason, StepRefusal, StepStatus};
+use tanist_model::failover::plan::{PlanDigest, Step};
+use tanist_model::failover::review::{Review, ReviewBrief};
+use tanist_model::kafka::login::LoginProblems;
+use tanist_model::operator::access::{RefusalBatch, Refusals};
+use tanist_model::operator::notification::Notification;
+use tanist_model::operator::request::OperatorRequest;
+use tanist_model::operator::sent_alert::SentAlerts;
+use tanist_model::settings::node::NodeSettings;
+use tanist_observe::applications::TopicsByGroup;
+use tanist_text::render::groups::GroupAlerts;
+
+pub use tanist_kafka::ReadBackResult;
+pub use tanist_model::audit::record::PauseFile;
+pub use tanist_model::basics::ids::NodeRole;
+
+/// Kafka's policies for topics can answer with any text.
+const KAFKA_MESSAGE_CHARS_MAX: usize = 500;
+
+/// An event for the controller.
+#[derive(Debug, Clone)]
+pub enum Event {
+    /// Time has passed.
+    Tick,
+    /// This node has observed something.
+    Observed(Observation),
+    /// Another node has sent its report.
+    Reported { from: NodeId, report: PeerReport },
+    /// This node's role in the trio has changed.
+    Role(NodeRole),
+    /// The record that the next committed entry completes. See
+    /// [`Controller::large_record`](super::Controller).
+    Decoded(Box<Record>),
+    /// An entry of the Raft log is committed: a record, or a part of a large one. Entries arrive in
+    /// order, each of them once.
+    Committed { index: RaftIndex, entry: Vec<u8> },
+    /// Raft has dropped this node's last proposal.
+    ProposalDropped,
+    /// The step of an [`Effect::Apply`] has ended.
+    StepFinished {
+        operation: OperationId,
+        result: StepResult,
+    },
+    /// The result of an [`Effect::ReadBack`].
+    ReadBack {
+        operation: OperationId,
+        result: ReadBackResult,
+    },
+    /// The language model has reviewed a plan, or failed to.
+    Reviewed {
+        incident: IncidentId,
+        plan: PlanDigest,
+        review: Box<Review>,
+    },
+    /// An operator has sent a request. The ticket identifies the operator's connection.
+    OperatorAsked {
+        ticket: u64,
+        request: OperatorRequest,
+    },
+    /// The result of a [`PlanningJob`], with the operator's request.
+    Planned {
+        sender: RequestSender,
+        request: Box<OperatorRequest>,
+        planned: Box<Planned>,
+    },
+    /// The pause file of this node has changed.
+    PauseFile(PauseFile),
+    /// The servers of this node have refused these requests.
+    Refused(Refusals),
+    /// The audit log of this node was damaged and is being rebuilt.
+    HistoryRebuilt,
+    /// The condition of this node's audit log has changed.
+    AuditReport(Box<AuditReport>),
+    /// The problems of this node with its logins to Kafka have changed.
+    LoginProblems(LoginProblems),
+    /// The data directory of each Raft voter. Only the audit log needs it.
+    MemberStores(BTreeMap<NodeId, String>),
+    /// The number of voters in Raft. A new or recovered trio begins with one.
+    RaftVoters(usize),
+    /// The named node runs with the data of another trio. Each attempt to connect repeats this.
+    OtherTrio(NodeId),
+    /// Another node stops, because its Raft log contradicts that of the leader.
+    PeerFaulted { from: NodeId, reason: String },
+    /// This node has read the consumer groups. No failover depends on them.
+    GroupsRead(GroupSummary),
+}
+
+/// What the controller knows about the consumer groups.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct GroupSummary {
+    pub alerts: GroupAlerts,
+    pub topics: Arc<TopicsByGroup>,
+}
+
+impl From<FinishedJob> for Event {
+    fn from(job: FinishedJob) -> Self {
+        Self::Planned {
+            sender: job.sender,
+            request: Box::new(job.request),
+            planned: Box::new(job.planned),
+        }
+    }
+}
+
+/// What an event has changed. Each variant includes the ones before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Changed {
+    /// Nothing that a phase waits for.
+    Nothing,
+    /// Something that the running plan, an operator or a new leader waits for.
+    RunningPlan,
+    /// Something that can change a decision.
+    Decision,
+    /// This node's own view, which the other nodes need at once.
+    OwnView,
+}
+
+/// What a node regularly sends to the other nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerReport {
+    /// Its view of the brokers.
+    pub report: Report,
+    /// How long ago Kafka's active controller answered on the path that changes take.
+    #[serde(default, with = "OptionalMillis", rename = "controller_ok_ago_ms")]
+    pub controller_ok_ago: Option<Duration>,
+    /// Whether Kafka refuses its changes.
+    #[serde(default)]
+    pub changes_denied: ChangesDenied,
+    /// Its problems with logins to Kafka.
+    #[serde(default)]
+    pub login_problems: LoginProblems,
+    pub pause_file: PauseFile,
+    /// What the leader should record about it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unrecorded: Option<Box<Unrecorded>>,
+    /// Its newest record. A comparison shows whether records were removed.
+    pub head: ChainHead,
+    /// The digest of its own policy. Only the leader's policy applies.
+    pub policy: Digest,
+    /// Whether its audit log is being rebuilt, and no record says so yet.
+    pub history_rebuilt: bool,
+    /// Whether it leads the trio and can commit records. Only alerts depend on this.
+    #[serde(default)]
+    pub leads: bool,
+    #[serde(default)]
+    pub audit: Box<AuditReport>,
+    /// The newest version of records that it can read.
+    #[serde(default)]
+    pub record_version: u16,
+}
+
+/// What a node repeats in its reports until the replicated state shows it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unrecorded {
+    pub settings: Option<NodeSettings>,
+    pub refusals: Option<RefusalBatch>,
+    /// Its fast failovers that Kafka has answered after their step had ended.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub late_answers: BTreeSet<OpenRequest>,
+}
+
+/// The condition of a node's audit log. No decision about Kafka depends on it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditReport {
+    /// The last record that the node has stored. `None` until its audit log is open.
+    pub stored: Option<ChainHead>,
+    /// Whether committed records wait for the disk or for records from another node.
+    pub is_behind: bool,
+    /// The records that the node lacks, or that have expired by its own settings and clock.
+    pub proposed_gap: Option<AuditGap>,
+    /// What is wrong with its own copy or that of another node, as full sentences.
+    pub problems: Vec<String>,
+}
+
+/// A message between nodes, apart from Raft.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PeerMessage {
+    /// The sender's report.
+    Report(Box<PeerReport>),
+    /// The nodes disagree about this broker. The receiver pings it at once.
+    Ping(BrokerId),
+    /// An operator's request, which the sender passes on to the leader. The ticket identifies the
+    /// operator's connection.
+    Request {
+        ticket: u64,
+        request: Box<OperatorRequest>,
+    },
+    /// The leader's answer to the request with this ticket.
+    Answer {
+        ticket: u64,
+        answer: Box<OperatorResponse>,
+    },
+    /// Which alerts the sender knows, and what their receivers know.
+    SentAlerts(SentAlerts),
+    /// The sender stops for this reason, and will not start again with its data directory.
+    Faulted(String),
+}
+
+/// Connects an effect with the event that brings its result. The controller ignores results that it
+/// no longer expects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OperationId(pub u64);
+
+/// The result of a step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StepResult {
+    /// What the step changed.
+    pub status: StepStatus,
+    /// An error message for the log.
+    pub message: Option<String>,
+    /// Kafka's own words, if it refused the step.
+    pub kafka_message: Option<String>,
+    /// The request of a fast failover, if it can still change Kafka.
+    pub open_request: Option<OpenRequest>,
+}
+
+impl StepResult {
+    /// Converts the result of the actuator.
+    pub fn new(step: &Step, applied: Applied) -> Self {
+        let Applied {
+            result,
+            open_request,
+        } = applied;
+
+        let status = match &result {
+            Ok(status) => status.clone(),
+            Err(ApplyError::Stale(_)) => StepStatus::Refused(StepRefusal::Stale),
+            Err(ApplyError::Refused(refusal, _)) => StepStatus::Refused(*refusal),
+            Err(ApplyError::Unreachable(_)) => StepStatus::NotSent(NotSentReason::Unreachable),
+            Err(ApplyError::Unanswered(_)) => StepStatus::Unanswered,
+            Err(ApplyError::Expired) => StepStatus::NotSent(NotSentReason::Expired),
+            Err(ApplyError::Deposed(_)) => StepStatus::NotSent(NotSentReason::TermChanged),
+        };
+
+        let kafka_message = match &result {
+            Err(ApplyError::Refused(_, message)) => {
+                Some(message.chars().take(KAFKA_MESSAGE_CHARS_MAX).collect())
+            }
+            _ => None,
+        };
+        let message = result.err().map(|error| match error {
+            ApplyError::Refused(StepRefusal::CommandFailed, why) => {
+                format!("isolate.command has failed: {why}")
+            }
+            _ => format!("step {} was not applied: {error}", step.action.name()),
+        });
+
+        Self {
+            status,
+            message,
+            kafka_message,
+            open_request,
+        }
+    }
+}
+
+/// Something that the driver does for the controller.
+#[derive(Debug, Clone)]
+pub enum Effect {
+    /// Propose these entries to Raft, in this order.
+    Propose(Vec<Vec<u8>>),
+    /// Store a committed record in the audit log.
+    StoreRecord(Box<CommittedRecord>),
+    /// Start an extra probe at once.
+    Probe(ProbeRequest),
+    /// Send a message to another node.
+    Send { to: NodeId, message: PeerMessage },
+    /// Send a step to Kafka, and return the result as [`Event::StepFinished`].
+    Apply {
+        operation: OperationId,
+        step: Box<Step>,
+        /// The term in which its intent was committed. In a later term, the step is not sent.
+        term: Term,
+        /// After this time, the step is not sent.
+        within: Duration,
+    },
+    /// Read the topology from two brokers that are not excluded, and return it as
+    /// [`Event::ReadBack`].
+    ReadBack {
+        operation: OperationId,
+        excluded: BTreeSet<BrokerId>,
+    },
+    /// Transfer Raft leadership.
+    TransferLeadership { to: NodeId },
+    /// Ask the language model for a review. It learns only the brief.
+    RequestReview {
+        incident: IncidentId,
+        plan: PlanDigest,
+        brief: Box<ReviewBrief>,
+    },
+    /// Make a plan on another thread, and return it as [`Event::Planned`].
+    Plan(Box<PlanningJob>),
+    /// Answer the request of an operator that has this ticket.
+    Answer {
+        ticket: u64,
+        answer: Box<OperatorResponse>,
+    },
+    /// Send these alerts to people. This is the complete list of active alerts, or `None` if
+    /// another node sends them.
+    Notify(Option<Vec<Notification>>),
+    /// Log a warning.
+    Warn(String),
+    /// Log an error that only a bug in Tanist can cause. It fails a simulation.
+    ReportBug(String),
+    /// End the process for this reason, and do nothing else before.
+    Stop(String),
+}
+
+/// A committed record with its place in the audit log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CommittedRecord {
+    /// The Raft index of the entry that completed it.
+    pub raft_index: RaftIndex,
+    /// Its index and hash.
+    pub head: ChainHead,
+    /// Its canonical bytes.
+    pub bytes: Vec<u8>,
+    pub record: Record,
+}
+
+impl Effect {
+    /// Returns the effect that answers a request, unless Tanist has made it itself.
+    pub(super) fn answer(sender: RequestSender, answer: OperatorResponse) -> Option<Self> {
+        match sender {
+            RequestSender::Operator { ticket } => Some(Self::Answer {
+                ticket,
+                answer: Box::new(answer),
+            }),
+            RequestSender::Tanist => None,
+        }
+    }
+}

@@ -1,0 +1,489 @@
+//! What Kafka shows of a plan: whether its steps had their effects, and how the plan ended.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tanist_kafka::preflight::second_order;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::change::recovery::{PartitionRecovery, RecoveryProgress};
+use tanist_model::failover::fast_failover::OpenRequest;
+use tanist_model::failover::outcome::{
+    NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
+};
+use tanist_model::failover::plan::{
+    Action, ExpectedState, Move, Plan, PlanDigest, Step, StepCondition,
+};
+use tanist_model::kafka::topology::{
+    BrokerState, Partition, PartitionSet, Topology, has_same_brokers,
+};
+
+/// The effects of sent steps that a read-back does not show.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct MissingEffects {
+    /// They may still appear. By step; the set is empty for a step that changes a whole broker.
+    pub(super) pending: BTreeMap<u16, PartitionSet>,
+    /// They will not appear, for these reasons.
+    pub(crate) refused: BTreeMap<(u16, StepRefusal), PartitionSet>,
+}
+
+impl MissingEffects {
+    /// Returns whether there is nothing left to wait for.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    pub(super) fn has_lost_replicas(&self) -> bool {
+        self.refused
+            .keys()
+            .any(|(_, why)| *why == StepRefusal::ReplicaLost)
+    }
+
+    /// Combines the views of two brokers. An effect, or a reason why there is none, counts only if
+    /// both show it.
+    pub(super) fn merge(self, other: Self) -> Self {
+        let mut merged = Self::default();
+        for (step, partitions) in self.pending.iter().chain(&other.pending) {
+            add_partitions(&mut merged.pending, *step, partitions.iter());
+        }
+
+        for (first, second) in [
+            (&self.refused, &other.refused),
+            (&other.refused, &self.refused),
+        ] {
+            for ((step, why), partitions) in first {
+                let confirmed = second.get(&(*step, *why));
+                merged.add(*step, partitions.iter(), |id| {
+                    let is_confirmed = confirmed.is_some_and(|set| set.contains(id));
+                    is_confirmed.then_some(*why)
+                });
+            }
+        }
+
+        merged
+    }
+
+    /// Adds partitions that lack the effect of a step. `refusal` returns why it will not appear.
+    fn add(
+        &mut self,
+        step: u16,
+        partitions: impl Iterator<Item = PartitionId>,
+        refusal: impl Fn(&PartitionId) -> Option<StepRefusal>,
+    ) {
+        let mut by_refusal: BTreeMap<Option<StepRefusal>, Vec<PartitionId>> = BTreeMap::new();
+        for id in partitions {
+            by_refusal.entry(refusal(&id)).or_default().push(id);
+        }
+
+        for (refusal, partitions) in by_refusal {
+            match refusal {
+                Some(why) => add_partitions(&mut self.refused, (step, why), partitions),
+                None => add_partitions(&mut self.pending, step, partitions),
+            }
+        }
+    }
+}
+
+fn add_partitions<K: Ord>(
+    to: &mut BTreeMap<K, PartitionSet>,
+    key: K,
+    partitions: impl IntoIterator<Item = PartitionId>,
+) {
+    let set = to.entry(key).or_default();
+    *set = set.iter().chain(partitions).collect();
+}
+
+/// Returns which effects of the sent steps are missing in a topology.
+///
+/// The last step that changes a partition determines its expected state. Partitions that Kafka
+/// refused count only if they have lost a replica: Kafka can accept the first list of a fast
+/// failover, and refuse the others.
+pub(super) fn missing_effects(
+    sent: &[(&Step, &StepStatus)],
+    topology: &Topology,
+) -> MissingEffects {
+    let mut checked: BTreeSet<PartitionId> = BTreeSet::new();
+    let mut missing = MissingEffects::default();
+    for (step, status) in sent.iter().rev() {
+        if let Action::Unregister { broker } = &step.action {
+            if !serves_nothing(*broker, topology) {
+                missing.pending.insert(step.number, PartitionSet::default());
+            }
+            continue;
+        }
+
+        if let Action::Change(change) = &step.action {
+            for recovery in change.recoveries() {
+                let is_sent = refusal_of(&recovery.partition, status).is_none();
+                if is_sent && recovery.progress(topology) != RecoveryProgress::Done {
+                    missing.add(step.number, [recovery.partition].into_iter(), |_| {
+                        lost_election(recovery, topology)
+                    });
+                }
+            }
+        }
+
+        let (_, unchanged) = split_by_effect(step, topology);
+        let lacking = unchanged.iter().filter(|id| match refusal_of(id, status) {
+            None => !checked.contains(id),
+            // It was left out, or its removal was cancelled.
+            Some(StepRefusal::Stale) => false,
+            Some(_) => lasting_difference(step, *id, topology) == Some(StepRefusal::ReplicaLost),
+        });
+        missing.add(step.number, lacking, |id| {
+            lasting_difference(step, *id, topology)
+        });
+
+        for moved in step.action.moves() {
+            checked.extend(moved.partitions.iter());
+        }
+    }
+
+    missing
+}
+
+/// Returns why a partition will not get the planned replicas, if it has other ones since the
+/// decision.
+///
+/// If somebody else has moved it, nothing is wrong. If it has only lost replicas, the step must not
+/// count as done, because Tanist's own request may be the reason.
+fn lasting_difference(step: &Step, id: PartitionId, topology: &Topology) -> Option<StepRefusal> {
+    let partition = topology.partitions.get(&id)?;
+    let planned = step
+        .action
+        .moves()
+        .iter()
+        .find(|moved| moved.partitions.contains(&id))?;
+    if !planned.is_not_newer_than(partition)
+        || has_same_brokers(&partition.replicas, &planned.new_replicas)
+    {
+        return None;
+    }
+
+    let has_unplanned_replica = partition
+        .replicas
+        .iter()
+        .any(|broker| !planned.new_replicas.contains(broker));
+    if has_unplanned_replica {
+        return Some(StepRefusal::Stale);
+    }
+
+    match &step.action {
+        Action::RemoveFromIsr { broker, .. } if !partition.replicas.contains(broker) => {
+            Some(StepRefusal::ReplicaLost)
+        }
+        _ => Some(StepRefusal::NotConfirmed),
+    }
+}
+
+/// Returns a refusal if an election has taken place, although the best copy does not lead.
+fn lost_election(recovery: &PartitionRecovery, topology: &Topology) -> Option<StepRefusal> {
+    let partition = topology.partitions.get(&recovery.partition)?;
+    (partition.leader_epoch > recovery.leader_epoch).then_some(StepRefusal::NotConfirmed)
+}
+
+fn refusal_of(id: &PartitionId, status: &StepStatus) -> Option<StepRefusal> {
+    let StepStatus::Done { refused, .. } = status else {
+        return None;
+    };
+    refused
+        .iter()
+        .find(|(_, set)| set.contains(id))
+        .map(|(why, _)| *why)
+}
+
+/// Returns the partitions of a step with the expected state, and those without it.
+fn split_by_effect(step: &Step, topology: &Topology) -> (PartitionSet, PartitionSet) {
+    let expected = step.action.expected_state();
+    let mut changed = Vec::new();
+    let mut unchanged = Vec::new();
+    for moved in step.action.moves() {
+        for id in moved.partitions.iter() {
+            // The partition may have been deleted.
+            let Some(partition) = topology.partitions.get(&id) else {
+                continue;
+            };
+
+            let is_changed = match expected {
+                ExpectedState::ReplicaOrderAndLeader => {
+                    has_new_order(step, moved, partition) && moved.is_elected_in(partition)
+                }
+                ExpectedState::BrokerOutOfIsrs | ExpectedState::Accepted => true,
+            };
+            if is_changed {
+                changed.push(id)
+            } else {
+                unchanged.push(id)
+            }
+        }
+    }
+
+    (
+        changed.into_iter().collect(),
+        unchanged.into_iter().collect(),
+    )
+}
+
+/// Returns whether a partition has the replicas of a move, as metadata shows it that is newer than
+/// the plan.
+fn has_new_order(step: &Step, moved: &Move, partition: &Partition) -> bool {
+    let is_newer = match &step.action {
+        // The request always raises the leader epoch.
+        Action::RemoveFromIsr { .. } => partition.leader_epoch > moved.leader_epoch,
+        _ => moved.is_not_newer_than(partition),
+    };
+    is_newer && is_in_new_order(step, moved, partition)
+}
+
+fn is_in_new_order(step: &Step, moved: &Move, partition: &Partition) -> bool {
+    if partition.replicas == moved.new_replicas {
+        return true;
+    }
+
+    // If the request was repeated, its second order counts.
+    let Action::RemoveFromIsr { broker, .. } = &step.action else {
+        return false;
+    };
+    partition.replicas == second_order(&moved.new_replicas, *broker)
+}
+
+/// Returns whether a broker leads no partition and is in no ISR with other members.
+fn serves_nothing(broker: BrokerId, topology: &Topology) -> bool {
+    !topology.partitions.values().any(|partition| {
+        partition.leader == Some(broker)
+            || (partition.isr.len() > 1 && partition.isr.contains(&broker))
+    })
+}
+
+/// Returns the outcome of an earlier leader's plan, according to the present topology.
+pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Topology) -> Outcome {
+    let mut steps: Vec<StepOutcome> = Vec::new();
+    for step in &plan.steps {
+        // Before the plan, the order was the one that a later step restores.
+        let follows = if step.when == StepCondition::AfterPreviousStep {
+            steps.last()
+        } else {
+            None
+        };
+        let status = match follows.map(|previous| &previous.status) {
+            Some(StepStatus::NotSent(why)) => StepStatus::NotSent(*why),
+            _ => observed_status(step, topology),
+        };
+
+        steps.push(StepOutcome {
+            step: step.number,
+            status,
+            kafka_message: None,
+        });
+    }
+
+    let open_requests = possible_requests(plan, topology);
+    Outcome {
+        plan: digest,
+        status: outcome_status(&steps),
+        steps,
+        timeline: Vec::new(),
+        open_requests,
+    }
+}
+
+/// Returns the fast failovers that an earlier leader may have sent, one for each failed broker.
+/// Only that leader knew through which broker, and whether Kafka has answered.
+fn possible_requests(plan: &Plan, topology: &Topology) -> Vec<OpenRequest> {
+    let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
+    let held_by: BTreeSet<BrokerId> = topology
+        .brokers
+        .keys()
+        .copied()
+        .filter(|broker| !failed.contains(broker))
+        .collect();
+
+    let mut requests = Vec::new();
+    for removed in failed {
+        let fast = plan.steps.iter().filter(
+            |step| matches!(step.action, Action::RemoveFromIsr { broker, .. } if broker == removed),
+        );
+        let partitions: PartitionSet = fast
+            .flat_map(|step| step.action.moves())
+            .flat_map(|moved| moved.partitions.iter())
+            .collect();
+        if !partitions.is_empty() {
+            requests.push(OpenRequest {
+                partitions,
+                held_by: held_by.clone(),
+            });
+        }
+    }
+
+    requests
+}
+
+/// Returns how a plan ended, according to the results of its steps.
+pub(super) fn outcome_status(steps: &[StepOutcome]) -> OutcomeStatus {
+    let mut has_done = false;
+    let mut has_failed = false;
+    let mut has_unconfirmed = false;
+    for step in steps {
+        match &step.status {
+            StepStatus::Done { applied, refused } => {
+                let unconfirmed = refused
+                    .iter()
+                    .any(|(why, _)| *why == StepRefusal::NotConfirmed);
+                has_unconfirmed |= unconfirmed;
+                has_done |= !unconfirmed || !applied.is_empty();
+                // Partitions that have changed since the decision are left to the next plan.
+                has_failed |= refused.iter().any(|(why, _)| *why != StepRefusal::Stale);
+            }
+            StepStatus::Unanswered | StepStatus::NotConfirmed => return OutcomeStatus::Unknown,
+            StepStatus::NotSent(_) | StepStatus::Refused(_) | StepStatus::DryRun => {
+                has_failed = true
+            }
+        }
+    }
+
+    match (has_done, has_failed) {
+        (true, false) => OutcomeStatus::Done,
+        (true, true) => OutcomeStatus::Partial,
+        // The replica order may have changed although the leader did not.
+        (false, _) if has_unconfirmed => OutcomeStatus::Unknown,
+        (false, _) => OutcomeStatus::NotDone,
+    }
+}
+
+/// Returns the result of a step that may have been sent, according to the topology.
+fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
+    match &step.action {
+        // The change itself finds out how far it got, and only the earlier leader knows whether it
+        // has run a command.
+        Action::Change(_) | Action::Isolate { .. } => StepStatus::Unanswered,
+        // A broker without partitions may only be fenced, so its registration has to show it.
+        Action::Unregister { broker } => {
+            match topology.brokers.get(broker).map(|broker| broker.state) {
+                Some(BrokerState::Unregistered) => done_status(PartitionSet::default()),
+                Some(BrokerState::Active | BrokerState::Fenced | BrokerState::ShuttingDown) => {
+                    StepStatus::NotSent(NotSentReason::TermChanged)
+                }
+                Some(BrokerState::Unknown) | None => StepStatus::Unanswered,
+            }
+        }
+        Action::RemoveFromIsr { .. }
+        | Action::ReorderAndElect { .. }
+        | Action::ElectPreferred { .. } => {
+            let (changed, unchanged) = split_by_effect(step, topology);
+
+            // Only Tanist reorders replicas. Kafka's own failover elects the planned leaders by
+            // chance.
+            let moves = step.action.moves();
+            let reorders = moves
+                .iter()
+                .any(|moved| moved.old_replicas != moved.new_replicas);
+            let is_reordered = moves
+                .iter()
+                .any(|moved| is_reordered(step, moved, topology));
+
+            match (changed.is_empty(), unchanged.is_empty()) {
+                (false, true) if is_reordered || !reorders => done_status(changed),
+                (_, false) if is_reordered => StepStatus::Done {
+                    applied: changed,
+                    refused: vec![(StepRefusal::NotConfirmed, unchanged)],
+                },
+                _ => StepStatus::NotSent(NotSentReason::TermChanged),
+            }
+        }
+    }
+}
+
+fn is_reordered(step: &Step, moved: &Move, topology: &Topology) -> bool {
+    moved
+        .partitions
+        .iter()
+        .filter_map(|id| topology.partitions.get(&id))
+        .any(|partition| {
+            let is_new =
+                partition.replicas != moved.old_replicas && moved.is_not_newer_than(partition);
+            is_new && is_in_new_order(step, moved, partition)
+        })
+}
+
+fn done_status(partitions: PartitionSet) -> StepStatus {
+    StepStatus::Done {
+        applied: partitions,
+        refused: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+    use tanist_model::basics::ids::TopicId;
+
+    #[test]
+    fn outcome_of_a_plan_follows_from_the_results_of_its_steps() {
+        let set = |partitions: &[i32]| -> PartitionSet {
+            partitions
+                .iter()
+                .map(|partition| PartitionId {
+                    topic: TopicId([0; 16]),
+                    number: *partition,
+                })
+                .collect()
+        };
+
+        let done = |applied: &[i32], refused: &[(StepRefusal, i32)]| StepStatus::Done {
+            applied: set(applied),
+            refused: refused
+                .iter()
+                .map(|(why, partition)| (*why, set(&[*partition])))
+                .collect(),
+        };
+        let results = [
+            ("done", done(&[0], &[])),
+            ("partly stale", done(&[0], &[(StepRefusal::Stale, 1)])),
+            (
+                "partly refused",
+                done(&[0], &[(StepRefusal::PreferredNotAvailable, 1)]),
+            ),
+            (
+                "partly unconfirmed",
+                done(&[0], &[(StepRefusal::NotConfirmed, 1)]),
+            ),
+            (
+                "all unconfirmed",
+                done(&[], &[(StepRefusal::NotConfirmed, 1)]),
+            ),
+            ("not sent", StepStatus::NotSent(NotSentReason::Paused)),
+            ("refused", StepStatus::Refused(StepRefusal::Denied)),
+            ("dry run", StepStatus::DryRun),
+            ("unanswered", StepStatus::Unanswered),
+            ("not confirmed", StepStatus::NotConfirmed),
+        ];
+
+        // One row and one column per result. D: done, P: partial, N: not done, U: unknown.
+        let mut table = String::new();
+        for (name, first) in &results {
+            let ends = results.iter().map(|(_, second)| {
+                let steps = [first, second].map(|status| StepOutcome {
+                    step: 1,
+                    status: status.clone(),
+                    kafka_message: None,
+                });
+                format!(" {:.1}", format!("{:?}", outcome_status(&steps)))
+            });
+            table.push_str(&format!("{name:18}{}\n", ends.collect::<String>()));
+        }
+
+        expect![[r#"
+            done               D D P P P P P P U U
+            partly stale       D D P P P P P P U U
+            partly refused     P P P P P P P P U U
+            partly unconfirmed P P P P P P P P U U
+            all unconfirmed    P P P P U U U U U U
+            not sent           P P P P U N N N U U
+            refused            P P P P U N N N U U
+            dry run            P P P P U N N N U U
+            unanswered         U U U U U U U U U U
+            not confirmed      U U U U U U U U U U
+        "#]]
+        .assert_eq(&table);
+    }
+}

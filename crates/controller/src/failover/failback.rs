@@ -1,0 +1,150 @@
+//! Returns leadership to a recovered broker, and closes its incident.
+
+use std::time::Duration;
+
+use super::decision::{DecisionContext, Proposal, record_waiting};
+use crate::records::IncidentRef;
+use tanist_failover::plan::{healthy_for, is_all_restored, is_stable, plan_failback};
+use tanist_failover::policy::Mode;
+use tanist_model::audit::record::Resolution;
+use tanist_model::basics::ids::{BrokerId, IncidentId};
+use tanist_model::failover::broker_record::{BrokerOutage, BrokerRecord, Phase, Restored};
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::ruling::Objection;
+use tanist_observe::partition_health::is_in_sync;
+
+const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
+
+/// Decides about the outages whose broker has no finding any more.
+pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId]) {
+    let state = round.step.state;
+    for (broker, outage) in state.outages() {
+        let still_fails = found.contains(&broker) || round.health.of(broker).has_lost_followers;
+        if !still_fails && !state.has_intent(outage.incident) {
+            restore_or_close(round, broker, outage);
+        }
+    }
+}
+
+fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outage: &BrokerOutage) {
+    let id = outage.incident;
+    let snapshot = round.snapshot;
+    let policy = &round.step.options.policy;
+    let Some(record) = round.step.state.brokers.get(&broker) else {
+        return;
+    };
+
+    let is_next_trial_due = policy.mode == Mode::Auto
+        && record
+            .next_trial_at(policy.act.failback_after)
+            .is_some_and(|at| snapshot.taken_at >= at);
+    match outage.phase {
+        Phase::Confirmed | Phase::Recovering => {}
+        Phase::TrialFailed(_) if is_next_trial_due => {}
+        Phase::TrialFailed(_) => {
+            return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotCopied));
+        }
+        // `trial.rs` records the next phase.
+        Phase::Evacuated | Phase::Isolated | Phase::OnTrial(_) => return,
+    }
+
+    // An open request can last for 30 minutes, and the outage cannot end before it does. A plan
+    // for thousands of partitions in each round would only slow this node down.
+    if are_still_open(&outage.held_by_requests, record) && is_stable(broker, snapshot, policy) {
+        return record_waiting(round, id, Inaction::Held(outage.held_by_requests.clone()));
+    }
+
+    let original = round.step.state.original_orders_of(broker);
+    let restored = record.repair.restored;
+    let resolution = match restored {
+        Restored::No => Resolution::Recovered,
+        Restored::ByFailback => Resolution::FailedBack,
+        Restored::ByOperator => Resolution::Undone,
+    };
+
+    // Until all its replicas are in sync, the loss of another broker can stop partitions.
+    let is_in_sync = is_in_sync(broker, &snapshot.topology);
+    // An operator's undo leaves out the partitions whose order is right already.
+    if original.is_empty()
+        || (restored == Restored::ByOperator && is_all_restored(&original, snapshot))
+    {
+        // A broker that keeps pausing is not healthy yet.
+        if is_in_sync && !round.health.of(broker).keeps_pausing() {
+            close_unless_suspected(round, id, broker, resolution);
+        }
+        return;
+    }
+
+    if !is_stable(broker, snapshot, policy) {
+        return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotStableYet));
+    }
+
+    match plan_failback(broker, id, &original, snapshot, policy) {
+        // A failover waits for new metadata too. A failback that did not would always get the next
+        // turn.
+        Ok(_) if round.predates_last_plan() => {}
+        Ok(plan) => round.decide(
+            IncidentRef::Open(id),
+            &Proposal::guarded(plan, snapshot, policy),
+        ),
+        Err(NoPlan::NothingToRestore | NoPlan::NothingAffected)
+            if !is_in_sync || awaits_lost_replicas(round, broker) => {}
+        Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) => {
+            // Kafka or an operator may have restored the leaders.
+            let exists = original
+                .iter()
+                .flat_map(|original| original.partitions.iter())
+                .any(|id| snapshot.topology.partitions.contains_key(&id));
+            let is_failback =
+                restored == Restored::No && exists && is_all_restored(&original, snapshot);
+            let resolution = if is_failback {
+                Resolution::FailedBack
+            } else {
+                resolution
+            };
+
+            close_unless_suspected(round, id, broker, resolution);
+        }
+        Err(why) => record_waiting(round, id, Inaction::NoPlan(why)),
+    }
+}
+
+/// Returns whether the guard has objected to requests, and all of them are still open.
+fn are_still_open(objections: &[Objection], record: &BrokerRecord) -> bool {
+    if objections.is_empty() {
+        return false;
+    }
+
+    objections.iter().all(|objection| match objection {
+        Objection::OpenRequest { partitions, .. } => record
+            .open_requests
+            .iter()
+            .any(|request| request.partitions == *partitions),
+        _ => false,
+    })
+}
+
+/// A failure that Tanist cannot judge is not over. Its incident and its alert stay until there is a
+/// proof.
+fn close_unless_suspected(
+    round: &mut DecisionContext<'_, '_>,
+    id: IncidentId,
+    broker: BrokerId,
+    resolution: Resolution,
+) {
+    if round.snapshot.may_lead(broker).is_suspected() {
+        record_waiting(round, id, Inaction::NoPlan(NoPlan::NotProven));
+    } else {
+        round.close_incident(id, broker, resolution);
+    }
+}
+
+/// Returns whether partitions lack replicas that they had before the broker's failover. Its outage
+/// then lasts, because Tanist would forget them. After a day without them, people are taken to want
+/// that.
+fn awaits_lost_replicas(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
+    let state = round.step.state;
+    let is_recent = healthy_for(broker, round.snapshot)
+        .is_none_or(|healthy_for| healthy_for < LOST_REPLICAS_REMEMBERED_FOR);
+    is_recent && state.has_lost_replicas_with(broker, &round.snapshot.topology)
+}

@@ -1,0 +1,174 @@
+//! Extra probes that the leader requests because a decision waits for them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::context::StepContext;
+use crate::event::{Effect, PeerMessage};
+use tanist_failover::detect::{ClusterHealth, Contact};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::ProbeRequest;
+use tanist_model::failover::snapshot::Snapshot;
+
+/// How often all nodes ping a broker about which they disagree. The regular pings come four times
+/// as often.
+const CONFLICT_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long the leader waits for requested metadata before it asks other brokers. Except in the
+/// largest clusters, a healthy broker has answered by then.
+const TOPOLOGY_REQUEST_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The extra probes that the leader requested last.
+#[derive(Debug, Default)]
+pub(crate) struct ProbeRequests {
+    /// When all nodes were asked to ping a broker about which they disagree.
+    conflict_probed_at: BTreeMap<BrokerId, Timestamp>,
+    /// When metadata was requested that shows whether a broker has crashed or was shut down.
+    topology_requested_at: BTreeMap<BrokerId, Timestamp>,
+    /// How many requests for that metadata were sent before the last one.
+    topology_retries: usize,
+}
+
+impl ProbeRequests {
+    /// Requests what a decision on this snapshot lacks.
+    pub(crate) fn send(
+        &mut self,
+        context: &mut StepContext<'_>,
+        health: &ClusterHealth,
+        snapshot: &Snapshot,
+    ) {
+        request_log_ends(context, health, snapshot);
+        self.probe_conflicting_views(context, health);
+        self.request_topology(context, health, snapshot);
+    }
+
+    pub(crate) fn awaits_topology(&self) -> bool {
+        !self.topology_requested_at.is_empty()
+    }
+
+    /// Lets all nodes ping the brokers about which they disagree.
+    fn probe_conflicting_views(&mut self, context: &mut StepContext<'_>, health: &ClusterHealth) {
+        let now = context.now.at;
+        let options = context.options;
+        let brokers = health.brokers_where(|broker| broker.is_disputed);
+        self.conflict_probed_at.retain(|broker, at| {
+            brokers.contains(broker) && now.since(*at) < CONFLICT_PROBE_INTERVAL
+        });
+
+        for broker in brokers {
+            if self.conflict_probed_at.contains_key(&broker) {
+                continue;
+            }
+
+            self.conflict_probed_at.insert(broker, now);
+            context
+                .effects
+                .push(Effect::Probe(ProbeRequest::Ping(broker)));
+            for to in options.voters.iter().filter(|node| **node != options.me) {
+                context.effects.push(Effect::Send {
+                    to: *to,
+                    message: PeerMessage::Ping(broker),
+                });
+            }
+        }
+    }
+
+    /// Requests the metadata that shows whether a broker has crashed or was shut down.
+    ///
+    /// A node requests it by itself when a broker refuses its connection. The leader requests it if
+    /// the other nodes saw the failure first, or if the answer was lost. Each request goes to other
+    /// brokers than the last one.
+    fn request_topology(
+        &mut self,
+        context: &mut StepContext<'_>,
+        health: &ClusterHealth,
+        snapshot: &Snapshot,
+    ) {
+        let now = context.now.at;
+        let awaited = health.brokers_where(|broker| broker.awaits_topology);
+        self.topology_requested_at
+            .retain(|broker, _| awaited.contains(broker));
+
+        let is_requested = awaited.iter().all(|broker| {
+            tracker_has_requested(*broker, context, health, snapshot)
+                || self.has_requested_recently(*broker, now)
+        });
+        if is_requested {
+            return;
+        }
+
+        self.topology_retries = if self.topology_requested_at.is_empty() {
+            // The request that this node sent when it saw the failure was the first.
+            let saw_failure = awaited
+                .iter()
+                .any(|broker| unreachable_for_me(*broker, context, snapshot).is_some());
+            usize::from(saw_failure)
+        } else {
+            self.topology_retries.saturating_add(1)
+        };
+
+        let excluded: BTreeSet<BrokerId> = snapshot
+            .topology
+            .brokers
+            .keys()
+            .copied()
+            .filter(|broker| health.of(*broker).contact == Contact::Unreachable)
+            .collect();
+        self.topology_requested_at = awaited.into_iter().map(|broker| (broker, now)).collect();
+        context.effects.push(Effect::Probe(ProbeRequest::Topology {
+            excluded,
+            attempt: self.topology_retries,
+        }));
+    }
+
+    fn has_requested_recently(&self, broker: BrokerId, now: Timestamp) -> bool {
+        self.topology_requested_at
+            .get(&broker)
+            .is_some_and(|at| now.since(*at) < TOPOLOGY_REQUEST_INTERVAL)
+    }
+}
+
+/// Asks the followers of failing leaders for their log ends.
+fn request_log_ends(context: &mut StepContext<'_>, health: &ClusterHealth, snapshot: &Snapshot) {
+    let observations = &mut *context.observations;
+    let probes = observations.fresh_log_ends.probe_missing_log_ends(
+        context.now.at,
+        health,
+        snapshot,
+        &context.options.policy,
+        &observations.tracker,
+    );
+    context
+        .effects
+        .extend(probes.into_iter().map(Effect::Probe));
+}
+
+/// Returns whether this node has just requested metadata by itself, because it saw the broker fail.
+fn tracker_has_requested(
+    broker: BrokerId,
+    context: &StepContext<'_>,
+    health: &ClusterHealth,
+    snapshot: &Snapshot,
+) -> bool {
+    let Some(requested_ago) = unreachable_for_me(broker, context, snapshot) else {
+        return false;
+    };
+
+    // Metadata from before the failure does not help.
+    requested_ago < TOPOLOGY_REQUEST_INTERVAL && requested_ago <= health.of(broker).unreachable_for
+}
+
+/// Returns for how long this node's view of a broker is unchanged, if it calls it unreachable.
+fn unreachable_for_me(
+    broker: BrokerId,
+    context: &StepContext<'_>,
+    snapshot: &Snapshot,
+) -> Option<Duration> {
+    let own_report = &snapshot.reports.get(&context.options.me)?.report;
+    let observation = own_report.brokers.get(&broker)?;
+    observation
+        .reachability
+        .is_unreachable()
+        .then_some(observation.unchanged_for)
+}

@@ -1,0 +1,833 @@
+//! What only the Raft leader does. Everything here is volatile: the next leader starts with an
+//! empty `Leader`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::alerts::problem::Situation;
+use super::alerts::tracker::AlertTracker;
+use super::changes::lost_replicas::{LostReplicas, switch_off_fast_failover};
+use super::changes::promotions::promote_due_brokers;
+use super::changes::steps::run_changes;
+use super::context::StepContext;
+use super::event::{Changed, Effect, OperationId, ReadBackResult, StepResult};
+use super::execution::PlanExecution;
+use super::execution::verification::reconciled_outcome;
+use super::failover::decision::{DecisionContext, TransientFindings, waits_for_running_plan};
+use super::failover::failback::fail_back;
+use super::failover::incident::IncidentMemories;
+use super::failover::open_requests::{OpenRequests, add_answers};
+use super::failover::probe_requests::ProbeRequests;
+use super::failover::review::request_due_reviews;
+use super::failover::trial::{record_transitions, take_back_awaits_metadata};
+use super::leadership_transfer::LeadershipTransfer;
+use super::node_records::missing_records;
+use super::outages::OutageAccounts;
+use super::planning::{NewPlan, RequestSender};
+use super::records::{IncidentRef, RecordWriter};
+use super::requests::changes::answer_repeated;
+use super::requests::operators::{Answered, RequestContext, needs_committed_records};
+use super::requests::restart::watch_restart;
+use super::state::{Intent, State};
+use tanist_failover::detect::ClusterHealth;
+use tanist_failover::evaluate::evaluate_judged;
+use tanist_failover::timing::ROUND_INTERVAL;
+use tanist_failover::together::awaits_neighbour;
+use tanist_model::answer::response::OperatorResponse;
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::audit::cost::time_until_shown;
+use tanist_model::audit::record::{Body, Record, Withdrawal};
+use tanist_model::basics::chain::ChainHead;
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, Term};
+use tanist_model::basics::time::{LogTime, Timestamp};
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::observation::ProbeRequest;
+use tanist_model::failover::outcome::{JointFailover, Outcome, OutcomeStatus};
+use tanist_model::failover::plan::PlanDigest;
+use tanist_model::failover::review::Review;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::Topology;
+use tanist_model::operator::notification::Notification;
+use tanist_model::operator::request::OperatorRequest;
+
+/// How long the leader does not decide after it made a plan, for each partition of the cluster.
+/// Planning takes 0.4 µs per partition, and after a failure in a large cluster, many reports arrive
+/// at once.
+const PLANNING_PAUSE_PER_PARTITION: Duration = Duration::from_nanos(500);
+
+/// Shorter pauses are left out.
+const PLANNING_PAUSE_MIN: Duration = Duration::from_millis(10);
+
+/// How long the leader does not decide while another node takes over. An election takes no longer.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long another node may still report what a record already says.
+const REPORT_REPEATED_MAX: Duration = Duration::from_secs(10);
+
+/// The volatile state of the Raft leader.
+#[derive(Debug)]
+pub(super) struct Leader {
+    pub(super) records: RecordWriter,
+    memories: IncidentMemories,
+    transient_findings: TransientFindings,
+    execution: Option<PlanExecution>,
+    /// When the last plan of this leader ended. An older topology does not show what the plan
+    /// changed.
+    plan_ended_at: Option<Timestamp>,
+    /// Intents of earlier leaders whose results are being read back.
+    reconciling: BTreeMap<OperationId, PlanDigest>,
+    probe_requests: ProbeRequests,
+    transfer: LeadershipTransfer,
+    alerts: AlertTracker,
+    outages: OutageAccounts,
+    lost_replicas: LostReplicas,
+    open_requests: OpenRequests,
+    requests: Vec<WaitingRequest>,
+    decision_due_at: Timestamp,
+    decide_not_before: Timestamp,
+}
+
+/// An operator's request that is not carried out yet.
+#[derive(Debug)]
+struct WaitingRequest {
+    sender: RequestSender,
+    request: OperatorRequest,
+    /// Only requests about changes need a plan.
+    plan: Option<NewPlan>,
+}
+
+/// How much waits at a leader. The simulator checks that nothing grows without limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Backlog {
+    /// Records that wait for the next batch.
+    pub records: usize,
+    /// Operators who wait for an answer.
+    pub operators: usize,
+    /// The most reviews that the leader remembers for one incident.
+    pub reviews: usize,
+}
+
+impl Leader {
+    /// Starts to lead. If all nodes were down, approvals are no longer valid.
+    ///
+    /// `unrecorded` is how long the last leader went on after its last record.
+    pub(super) fn new(
+        context: &mut StepContext<'_>,
+        term: Term,
+        all_nodes_were_down: bool,
+        unrecorded: Duration,
+    ) -> Self {
+        let now = context.now.at;
+        let state = context.state;
+        let mut leader = Self {
+            records: RecordWriter::new(term, now, state.last_record_at),
+            memories: BTreeMap::new(),
+            transient_findings: BTreeMap::new(),
+            execution: None,
+            plan_ended_at: None,
+            reconciling: BTreeMap::new(),
+            probe_requests: ProbeRequests::default(),
+            transfer: LeadershipTransfer::default(),
+            alerts: AlertTracker::default(),
+            outages: OutageAccounts::take_over(state, now, unrecorded),
+            lost_replicas: LostReplicas::default(),
+            open_requests: OpenRequests::default(),
+            requests: Vec::new(),
+            decision_due_at: now,
+            decide_not_before: now,
+        };
+
+        context.observations.tracker.renew_traffic_probes();
+        leader.records.write(IncidentRef::None, Body::LeaderElected);
+        if state.policy != Some(context.policy_digest) {
+            let settings = context.options.policy.settings();
+            leader
+                .records
+                .write(IncidentRef::None, Body::PolicyChanged { settings });
+        }
+
+        if all_nodes_were_down {
+            for (plan, pending) in &state.pending_approvals {
+                let body = Body::Withdrawn {
+                    plan: *plan,
+                    why: Withdrawal::AllNodesDown,
+                };
+                leader
+                    .records
+                    .write(IncidentRef::Open(pending.incident), body);
+            }
+
+            for (id, change) in &state.changes {
+                if matches!(change.status, ChangeStatus::AwaitingApproval { .. }) {
+                    let why = ChangeRefusal::AllNodesDown;
+                    leader
+                        .records
+                        .write_status(*id, ChangeStatus::OutOfDate { why });
+                }
+            }
+        }
+
+        for digest in state.intents.keys() {
+            leader.reconcile(context, *digest);
+        }
+
+        leader
+    }
+
+    /// Returns who still waits for an answer.
+    pub(super) fn into_senders(self) -> impl Iterator<Item = RequestSender> {
+        self.requests
+            .into_iter()
+            .map(|waiting| waiting.sender)
+            .chain(self.records.into_senders())
+    }
+
+    pub(super) fn backlog(&self) -> Backlog {
+        Backlog {
+            records: self.records.queue_len(),
+            operators: self
+                .records
+                .waiting_operator_count()
+                .saturating_add(self.requests.len()),
+            reviews: self
+                .memories
+                .values()
+                .map(|memory| memory.reviews.len())
+                .max()
+                .unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn tick(&mut self, context: &mut StepContext<'_>) -> Changed {
+        if context.now.at >= self.decision_due_at {
+            Changed::Decision
+        } else {
+            Changed::RunningPlan
+        }
+    }
+
+    /// Forgets a dropped batch. The next decision writes its records again if they are still
+    /// needed.
+    ///
+    /// It waits for the next tick, because Raft refuses all proposals while leadership is
+    /// transferred.
+    pub(super) fn proposal_dropped(&mut self, context: &mut StepContext<'_>) -> Changed {
+        self.records.batch_dropped();
+        self.records.answer_unknown(context, |_| true);
+        Changed::Nothing
+    }
+
+    /// Takes over a committed record, if this leader wrote it.
+    pub(super) fn record_committed(
+        &mut self,
+        context: &mut StepContext<'_>,
+        head: ChainHead,
+        record: &Record,
+    ) -> Changed {
+        // Only an intent of this term may start a plan (invariant 2). The leader of an earlier
+        // term, even if it was this node, may have sent the steps of its intent already.
+        // `reconcile` closes such intents instead.
+        if record.written_by != context.options.me || record.term != self.records.term {
+            return Changed::Nothing;
+        }
+
+        self.records.committed();
+        match &record.body {
+            Body::Decided(decision) => self.decision_committed(context, record, decision),
+            Body::IntentExtended {
+                plan, valid_for, ..
+            } => {
+                if let Some(execution) = self.execution.as_mut() {
+                    execution.extended(context.now.at, *plan, *valid_for);
+                }
+            }
+            Body::Outcome(outcome) => {
+                if let Some(ended) = self
+                    .execution
+                    .take_if(|execution| execution.digest == outcome.plan)
+                {
+                    self.plan_ended_at = Some(context.now.at);
+                    let excluded = ended.failed;
+                    context.effects.push(Effect::Probe(ProbeRequest::Topology {
+                        excluded,
+                        attempt: 0,
+                    }));
+                }
+            }
+            Body::LeadershipTransferred { to, .. } => {
+                self.decide_not_before = context.now.at.plus(TRANSFER_TIMEOUT);
+                context.effects.push(Effect::TransferLeadership { to: *to });
+            }
+            _ => {}
+        }
+
+        self.records.answer_committed(context, head.index, record);
+        Changed::Decision
+    }
+
+    /// Starts the plan of a committed intent.
+    fn decision_committed(
+        &mut self,
+        context: &mut StepContext<'_>,
+        record: &Record,
+        decision: &Decision,
+    ) {
+        let (Some(plan), Some(digest), Some(incident)) =
+            (&decision.plan, decision.plan_digest, record.incident)
+        else {
+            return;
+        };
+
+        match decision.verdict {
+            // A part of a dropped batch can still be committed, and so can the one that has
+            // replaced it. Only the first intent may run (invariant 9). Another plan is closed like
+            // that of an earlier leader, and the same plan ends with the first.
+            DecidedAction::Act { .. } if self.execution.is_some() => {
+                if let Some(running) = &self.execution
+                    && running.digest != digest
+                {
+                    self.reconcile(context, digest);
+                }
+            }
+            DecidedAction::Act { valid_for, .. } => {
+                let commit_time = context.log_time.since(record.at);
+                self.execution = Some(PlanExecution::new(
+                    context,
+                    self.records.term,
+                    incident,
+                    digest,
+                    plan.clone(),
+                    valid_for,
+                    decision,
+                    commit_time,
+                ));
+            }
+            DecidedAction::AwaitApproval { .. }
+            | DecidedAction::WouldAct
+            | DecidedAction::DoNothing(_) => {}
+        }
+    }
+
+    /// Continues the running plan as far as the facts allow.
+    pub(super) fn execute(&mut self, context: &mut StepContext<'_>) {
+        let record = self
+            .execution
+            .as_mut()
+            .and_then(|execution| execution.advance(context));
+        self.write_for_plan(context, record);
+    }
+
+    pub(super) fn step_finished(
+        &mut self,
+        context: &mut StepContext<'_>,
+        operation: OperationId,
+        result: StepResult,
+    ) -> Changed {
+        let change = context
+            .observations
+            .note_step(context.now.at, &result.status);
+        let record = self
+            .execution
+            .as_mut()
+            .and_then(|execution| execution.step_finished(context, operation, result));
+        self.write_for_plan(context, record);
+        change
+    }
+
+    pub(super) fn receive_read_back(
+        &mut self,
+        context: &mut StepContext<'_>,
+        operation: OperationId,
+        result: &ReadBackResult,
+    ) -> Changed {
+        if let Some(digest) = self.reconciling.remove(&operation) {
+            self.close_reconciled_intent(context, digest, result);
+        } else if let Some(execution) = self.execution.as_mut() {
+            let record = execution.receive_read_back(context, operation, result);
+            self.write_for_plan(context, record);
+        }
+        Changed::RunningPlan
+    }
+
+    /// Writes the record that the running plan needs before it can continue or end.
+    fn write_for_plan(&mut self, context: &mut StepContext<'_>, body: Option<Body>) {
+        let Some(execution) = &self.execution else {
+            return;
+        };
+        let Some(body) = body else {
+            return;
+        };
+
+        let id = execution.incident;
+        let Body::Outcome(mut outcome) = body else {
+            return self.records.write(IncidentRef::Open(id), body);
+        };
+        add_answers(
+            &mut outcome,
+            context.observations.node_records.late_answers(),
+        );
+
+        let status = outcome.status;
+        if status != OutcomeStatus::Done {
+            let warning = format!("plan {} of {id} ended {status:?}", outcome.plan.short());
+            context.effects.push(Effect::Warn(warning));
+        }
+
+        if let Some(after) = time_until_shown(&execution.plan, &outcome) {
+            self.outages
+                .note_verified(execution.suspected_at.plus(after));
+        }
+
+        let memory = self.memories.entry(id).or_default();
+        memory.back_off_after(context.now.at, &execution.plan, &outcome);
+        self.write_outcome(context, id, outcome);
+    }
+
+    /// Writes the outcome of a plan, and a note into the incident of each other broker that it has
+    /// replaced.
+    fn write_outcome(&mut self, context: &StepContext<'_>, incident: IncidentId, outcome: Outcome) {
+        let notes = self.joint_failovers(context, incident, &outcome);
+
+        self.records
+            .write(IncidentRef::Open(incident), Body::Outcome(outcome));
+        for (id, note) in notes {
+            self.records
+                .write(IncidentRef::Open(id), Body::FailedOverTogether(note));
+        }
+    }
+
+    /// Returns the incidents of the other brokers that a plan has replaced, each with its note.
+    fn joint_failovers(
+        &self,
+        context: &StepContext<'_>,
+        incident: IncidentId,
+        outcome: &Outcome,
+    ) -> Vec<(IncidentId, JointFailover)> {
+        let Some(Intent { plan, .. }) = context.state.intents.get(&outcome.plan) else {
+            return Vec::new();
+        };
+
+        let mut notes = Vec::new();
+        for &broker in plan.also_failed.keys() {
+            let Some(outage) = context.state.outage(broker) else {
+                continue;
+            };
+            let is_replaced = outcome
+                .applied_moves(plan)
+                .any(|moved| moved.old_replicas.contains(&broker));
+            if !is_replaced {
+                continue;
+            }
+
+            let note = JointFailover {
+                incident,
+                new_leaders: outcome.successors_of(broker, plan),
+            };
+            notes.push((outage.incident, note));
+        }
+
+        notes
+    }
+
+    /// Reads back from Kafka what became of an earlier leader's plan. None of its steps is sent
+    /// again (invariant 10).
+    ///
+    /// The log does not show whether the last steps were sent, and a repeated step could undo a
+    /// change that somebody has made since (decision 5). Until the outcome is recorded, the guard
+    /// holds back every other plan, even a failover (invariant 9). If the broker still needs a
+    /// failover then, a new snapshot gives a new plan.
+    fn reconcile(&mut self, context: &mut StepContext<'_>, digest: PlanDigest) {
+        let operation = context.next_operation();
+        self.reconciling.insert(operation, digest);
+        context.effects.push(Effect::ReadBack {
+            operation,
+            excluded: BTreeSet::new(),
+        });
+    }
+
+    fn close_reconciled_intent(
+        &mut self,
+        context: &mut StepContext<'_>,
+        digest: PlanDigest,
+        result: &ReadBackResult,
+    ) {
+        let Some(intent) = context.state.intents.get(&digest) else {
+            return;
+        };
+
+        // A broker that is cut off from the controllers shows old metadata, so the leader repeats
+        // the read-back until two brokers answer (decision 5), if there are two. But no metadata
+        // shows a request that a broker still holds. So the outcome lists a fast failover as an
+        // open request, and `open_requests.rs` watches its partitions.
+        if !result.is_complete() {
+            return self.reconcile(context, digest);
+        }
+        let answers = result.topologies.iter().cloned().map(Arc::new);
+        let Some(topology) = Topology::merge_answers(answers) else {
+            return self.reconcile(context, digest);
+        };
+        let mut outcome = reconciled_outcome(&intent.plan, digest, &topology);
+
+        // A broker that was down already cannot have got the request, and may never return.
+        let state = context.state;
+        let failed_at = state
+            .broker_of(intent.incident)
+            .map(|broker| state.failed_at(broker))
+            .unwrap_or_default();
+        for request in &mut outcome.open_requests {
+            request
+                .held_by
+                .retain(|broker| !was_down_before(*broker, failed_at, state, &topology));
+        }
+
+        self.write_outcome(context, intent.incident, outcome);
+    }
+
+    pub(super) fn awaits_topology(&self) -> bool {
+        self.probe_requests.awaits_topology()
+    }
+
+    /// Records a review, if this leader waits for it.
+    pub(super) fn receive_review(
+        &mut self,
+        incident: IncidentId,
+        plan: PlanDigest,
+        review: Review,
+    ) -> Changed {
+        let request = self
+            .memories
+            .get_mut(&incident)
+            .and_then(|memory| memory.reviews.get_mut(&plan));
+        let Some(request) = request.filter(|request| request.review.is_none()) else {
+            return Changed::Nothing;
+        };
+
+        request.review = Some(review.clone());
+        self.records
+            .write(IncidentRef::Open(incident), Body::Review(Box::new(review)));
+        Changed::Decision
+    }
+
+    pub(super) fn receive_request(
+        &mut self,
+        sender: RequestSender,
+        request: OperatorRequest,
+        plan: Option<NewPlan>,
+    ) -> Changed {
+        self.requests.push(WaitingRequest {
+            sender,
+            request,
+            plan,
+        });
+        Changed::RunningPlan
+    }
+
+    /// Carries out operators' requests, except those that have to wait until all records are
+    /// committed.
+    pub(super) fn answer_operators(&mut self, context: &mut StepContext<'_>) {
+        for waiting in std::mem::take(&mut self.requests) {
+            let sender = waiting.sender;
+            let request = &waiting.request;
+            if context.state.has_seen_request(&request.by, request.id) {
+                context.answer(sender, answer_repeated(context, request));
+                continue;
+            }
+            // Requests must not pile up behind a batch that may wait for hours.
+            if self.records.is_stuck(context.now.at) {
+                context.answer(sender, OperatorResponse::OutcomeUnknown);
+                continue;
+            }
+            if needs_committed_records(&request.body) && !self.records.has_committed_all() {
+                self.requests.push(waiting);
+                continue;
+            }
+
+            let queue_len = self.records.queue_len();
+            let records = &mut self.records;
+            let memories = &self.memories;
+            let answer = RequestContext {
+                step: context,
+                records,
+                memories,
+                sender,
+                request,
+                plan: waiting.plan,
+            }
+            .carry_out();
+            if let Some(login) = &request.login {
+                self.records.add_login(queue_len, login);
+            }
+
+            if let Answered::Now(answer) = answer {
+                context.answer(sender, answer);
+            }
+        }
+    }
+
+    /// Returns whether the leader may decide now, and sets when it decides again.
+    pub(super) fn may_decide(&mut self, now: Timestamp) -> bool {
+        if !self.records.has_committed_all() {
+            return false;
+        }
+
+        let may_decide = now >= self.decide_not_before;
+        self.decision_due_at = if may_decide {
+            now.plus(ROUND_INTERVAL)
+        } else {
+            self.decide_not_before
+        };
+        may_decide
+    }
+
+    /// One decision round.
+    pub(super) fn decide(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
+        if self.transfer.begin(context, &mut self.records) {
+            return; // Another node is about to lead.
+        }
+
+        let health = &ClusterHealth::judge(snapshot, &context.options.policy);
+        self.outages.look(context, health, snapshot);
+        self.write_changes(context, snapshot);
+        self.probe_requests.send(context, health, snapshot);
+        if switch_off_fast_failover(context, &mut self.records) {
+            return; // The next plan needs the new setting.
+        }
+
+        // No other plan may take the turn of the failover that waits. The last answer starts the
+        // next round, and each tick checks the deadline.
+        let fresh_log_ends = &mut context.observations.fresh_log_ends;
+        if fresh_log_ends.awaits_log_ends(context.now.at, snapshot, &context.options.policy) {
+            self.decision_due_at = context.now.at;
+            return;
+        }
+
+        let findings = evaluate_judged(health, snapshot, &context.options.policy);
+        if findings
+            .iter()
+            .any(|evaluated| evaluated.planned.plan().is_some())
+        {
+            self.pause_after_planning(context.now.at, snapshot.topology.partitions.len());
+        }
+
+        let found: Vec<BrokerId> = findings
+            .iter()
+            .map(|evaluated| evaluated.finding.broker)
+            .collect();
+        if let Some(execution) = &mut self.execution {
+            let waiting = findings
+                .iter()
+                .filter(|evaluated| waits_for_running_plan(evaluated, context.state))
+                .map(|evaluated| evaluated.finding.broker);
+            execution.note_waiting_failovers(waiting);
+        }
+
+        let mut round = DecisionContext {
+            step: context,
+            snapshot,
+            health,
+            records: &mut self.records,
+            memories: &mut self.memories,
+            transient_findings: &mut self.transient_findings,
+            plan_ended_at: self.plan_ended_at,
+        };
+
+        // This order chooses the next plan, because only the first intent of a round is recorded
+        // (`records.rs`): failovers, cancels of removals, failed trials, failbacks, and then
+        // requested changes. All of them wait for the same metadata.
+        let mut has_waiting_failover = false;
+        for evaluated in &findings {
+            let awaits_neighbour = evaluated.planned.plan().is_some()
+                && awaits_neighbour(
+                    &evaluated.finding,
+                    health,
+                    snapshot,
+                    &round.step.options.policy,
+                );
+            if !awaits_neighbour {
+                round.handle_finding(evaluated);
+            } else {
+                has_waiting_failover = true;
+            }
+        }
+
+        self.open_requests.watch(&mut round);
+        record_transitions(&mut round, &found);
+        if take_back_awaits_metadata(&round) {
+            // A whole round would cost more acks=1 records, so decide again at the next tick.
+            self.decision_due_at = round.step.now.at;
+        }
+        fail_back(&mut round, &found);
+        run_changes(&mut round);
+        promote_due_brokers(&mut round);
+        watch_restart(&mut round);
+
+        if let Some(request) = self.lost_replicas.request(&round, &found) {
+            self.requests.push(WaitingRequest {
+                sender: RequestSender::Tanist,
+                request,
+                plan: None,
+            });
+        }
+
+        request_due_reviews(context, &mut self.memories, snapshot);
+        self.forget_ended(context, &found);
+        if !has_waiting_failover {
+            self.outages.write(context, &mut self.records);
+        }
+        self.write_alerts(context, health, snapshot);
+        if !has_waiting_failover {
+            self.write_node_records(context);
+        }
+    }
+
+    /// Records what the nodes ask for, unless a plan or another record would have to wait for it.
+    fn write_node_records(&mut self, context: &StepContext<'_>) {
+        if !self.records.has_committed_all() || !context.state.intents.is_empty() {
+            return;
+        }
+
+        for (node, (_, report)) in &context.observations.reports {
+            let Some(reported) = &report.unrecorded else {
+                continue;
+            };
+            for body in missing_records(*node, reported, context.state) {
+                self.records.write(IncidentRef::None, body);
+            }
+        }
+    }
+
+    /// Records which alerts began, changed or ended.
+    fn write_alerts(
+        &mut self,
+        context: &StepContext<'_>,
+        health: &ClusterHealth,
+        snapshot: &Snapshot,
+    ) {
+        if !self.alerts.is_check_due(context.now.at) {
+            return;
+        }
+
+        let state = context.state;
+        let situation = Situation::new(context, health, snapshot, None);
+        let active = self.alerts.check(context.now, situation, &state.alerts);
+
+        for alert in active.values() {
+            if state.alerts.get(&alert.key) != Some(alert) {
+                let body = Body::Alert {
+                    alert: alert.clone(),
+                };
+                self.records.write(incident_of_alert(alert), body);
+            }
+        }
+
+        for (key, alert) in &state.alerts {
+            if !active.contains_key(key) {
+                let body = Body::AlertEnded { key: key.clone() };
+                self.records.write(incident_of_alert(alert), body);
+            }
+        }
+    }
+
+    /// Forgets closed incidents and findings that have passed.
+    fn forget_ended(&mut self, context: &StepContext<'_>, found: &[BrokerId]) {
+        self.transient_findings
+            .retain(|broker, _| found.contains(broker));
+
+        let state = context.state;
+        self.memories.retain(|id, memory| {
+            state.broker_of(*id).is_some()
+                || is_running_change(*id, state)
+                || memory.awaits_review()
+        });
+    }
+
+    /// Records what has changed apart from findings: the cluster ID, pause files, rebuilt audit
+    /// logs and their gaps, expired approvals.
+    fn write_changes(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
+        let state = context.state;
+        let observations = &context.observations;
+        let cluster = &snapshot.topology.cluster;
+        if state.cluster_id.is_none() && !cluster.0.is_empty() {
+            self.records.write(
+                IncidentRef::None,
+                Body::Initialized {
+                    cluster: cluster.clone(),
+                },
+            );
+        }
+
+        for (node, store) in &observations.member_stores {
+            if state.member_stores.get(node) != Some(store) {
+                let body = Body::MemberJoined {
+                    node: *node,
+                    store: store.clone(),
+                };
+                self.records.write(IncidentRef::None, body);
+            }
+        }
+
+        for (node, file) in observations.changed_pause_files(state) {
+            self.records
+                .write(IncidentRef::None, Body::PauseFileChanged { node, file });
+        }
+
+        for (node, (_, report)) in &observations.reports {
+            // The node repeats its report until it has this record.
+            let is_recorded = state
+                .rebuilt_audit_logs
+                .get(node)
+                .is_some_and(|at| snapshot.taken_at.since(*at) < REPORT_REPEATED_MAX);
+            if report.history_rebuilt && !is_recorded {
+                self.records
+                    .write(IncidentRef::None, Body::AuditLogRebuilt { node: *node });
+            }
+        }
+
+        if let Some(gap) = observations.agreed_gap(context.now.at, &state.audit_gaps) {
+            let earlier = state.audit_gaps.clone();
+            self.records
+                .write(IncidentRef::None, Body::AuditGap { gap, earlier });
+        }
+
+        for (plan, pending) in &state.pending_approvals {
+            if snapshot.taken_at >= pending.expires_at {
+                let body = Body::Withdrawn {
+                    plan: *plan,
+                    why: Withdrawal::Expired,
+                };
+                self.records
+                    .write(IncidentRef::Open(pending.incident), body);
+            }
+        }
+    }
+
+    fn pause_after_planning(&mut self, now: Timestamp, partitions: usize) {
+        let pause = PLANNING_PAUSE_PER_PARTITION
+            .saturating_mul(u32::try_from(partitions).unwrap_or(u32::MAX));
+        if pause >= PLANNING_PAUSE_MIN {
+            self.decide_not_before = now.plus(pause);
+        }
+    }
+}
+
+/// Returns whether a broker is not active, and its outage began before this time.
+fn was_down_before(broker: BrokerId, time: LogTime, state: &State, topology: &Topology) -> bool {
+    !topology.is_active(broker)
+        && state
+            .outage(broker)
+            .is_some_and(|outage| outage.failed_at < time)
+}
+
+/// Returns whether this is the ID of a change that is active, or has left throttle rates behind.
+fn is_running_change(id: IncidentId, state: &State) -> bool {
+    state
+        .changes
+        .get(&ChangeId(id))
+        .is_some_and(|change| change.is_active() || !change.rates_left_on.is_empty())
+}
+
+fn incident_of_alert(alert: &Notification) -> IncidentRef {
+    alert.incident.map_or(IncidentRef::None, IncidentRef::Open)
+}

@@ -1,0 +1,51 @@
+//! The controller without I/O. `Controller::step` takes one event and returns what the driver has
+//! to do.
+//!
+//! Each module uses only those in the rows below it, and no files import each other in a circle.
+//! `tests/logic/layers.rs` reads this table and checks both.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | `controller` | the order of the phases of a step |
+//! | `leader` | the order of what only the Raft leader does |
+//! | `requests`, `alerts` | what people ask and request, and what they are told |
+//! | `changes` | changes of topics, replicas and leaders: next steps, effects, lost replicas |
+//! | `failover` | from a finding to a verdict, reviews by the language model, failback |
+//! | `execution`, `leadership_transfer` | the running plan and its verification; the change of the Raft leader |
+//! | `outages` | the account of each time in which partitions took no writes |
+//! | `records` | writes records in batches |
+//! | `context` | what every phase can use |
+//! | `broker_views` | each broker as the nodes see it |
+//! | `observations` | what this node knows without the log |
+//! | `node_records` | what a node asks the leader to record about it |
+//! | `unreviewed` | recorded plans that still lack a review |
+//! | `state` | the replicated state |
+//! | `event` | events and effects |
+//! | `planning`, `timing`, `transfer_target` | plans that another thread makes; the tick; the best next Raft leader |
+
+mod alerts;
+mod broker_views;
+mod changes;
+mod context;
+mod controller;
+pub mod event;
+mod execution;
+mod failover;
+mod leader;
+mod leadership_transfer;
+mod node_records;
+mod observations;
+mod outages;
+pub mod planning;
+mod records;
+pub mod requests;
+pub mod state;
+#[cfg(test)]
+mod tests;
+pub mod timing;
+mod transfer_target;
+mod unreviewed;
+
+pub use context::{ControllerOptions, LlmReview, Now};
+pub use controller::Controller;
+pub use leader::Backlog;

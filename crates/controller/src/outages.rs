@@ -1,0 +1,295 @@
+//! Keeps the account of each outage: when partitions stopped taking writes, and when all took them
+//! again. It looks at the partitions, whatever Tanist has planned or done.
+//!
+//! A failover must not wait for a pass over 200,000 partitions. So the leader only notes what it
+//! sees, and judges and records that when no plan runs.
+
+mod sighting;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use self::sighting::{Blocked, Sighting};
+use super::context::StepContext;
+use super::records::{IncidentRef, RecordWriter};
+use super::state::State;
+use tanist_failover::detect::ClusterHealth;
+use tanist_failover::timing::{PERSISTENT_AFTER, SETTLES_WITHIN};
+use tanist_model::audit::cost::DEFINITE_PARTITIONS_MAX;
+use tanist_model::audit::record::Body;
+use tanist_model::audit::write_outage::{Unseen, WriteOutage};
+use tanist_model::basics::ids::{IncidentId, PartitionId};
+use tanist_model::basics::time::{Timestamp, truncate_to_ms};
+use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::snapshot::{MissingData, Snapshot};
+
+/// The regular metadata shows a change within this time.
+const SHOWN_WITHIN: Duration = Duration::from_secs(1);
+
+/// Each sighting keeps its metadata in memory, so a plan that hangs must not defer more of them.
+const DEFERRED_MAX: usize = 8;
+
+/// The outages that one leader watches, by their incident.
+#[derive(Debug, Default)]
+pub(super) struct OutageAccounts {
+    open: BTreeMap<Option<IncidentId>, Account>,
+    /// Outages whose end is not recorded yet, with the time of that end.
+    ended: Vec<(Option<IncidentId>, Timestamp, WriteOutage)>,
+    /// No time is counted twice for an incident, however old a sign is.
+    counted_until: BTreeMap<Option<IncidentId>, Timestamp>,
+    newest: Option<Sighting>,
+    deferred: Vec<Sighting>,
+    /// When this leader first saw the cluster.
+    watched_since: Option<Timestamp>,
+    /// When brokers confirmed the last plan. The regular metadata is less precise.
+    verified_at: Timestamp,
+}
+
+#[derive(Debug)]
+struct Account {
+    /// `outage.lasted` is the part before this time, which earlier leaders have seen.
+    since: Timestamp,
+    outage: WriteOutage,
+    /// When this leader noticed it, or last recorded it.
+    noted_at: Timestamp,
+    /// Those that the last sighting showed, sorted.
+    partitions: Vec<PartitionId>,
+}
+
+impl OutageAccounts {
+    /// Continues the outages that the last leader has left open. `unrecorded` is how long that
+    /// leader went on after its last record.
+    pub(super) fn take_over(state: &State, now: Timestamp, unrecorded: Duration) -> Self {
+        let mut accounts = Self::default();
+        for (incident, recorded_at, outage) in &state.write_outages {
+            let mut outage = outage.clone();
+            outage.lasted += state.last_record_at.since(*recorded_at) + unrecorded;
+            outage.unseen.insert(Unseen::WithoutLeader);
+            accounts.open.insert(
+                *incident,
+                Account {
+                    since: now,
+                    outage,
+                    noted_at: now,
+                    partitions: Vec::new(),
+                },
+            );
+            accounts.counted_until.insert(*incident, now);
+        }
+        accounts
+    }
+
+    pub(super) fn note_verified(&mut self, at: Timestamp) {
+        self.verified_at = at;
+    }
+
+    /// Notes what the cluster looks like now. Must be called in each decision round.
+    pub(super) fn look(
+        &mut self,
+        context: &StepContext<'_>,
+        health: &ClusterHealth,
+        snapshot: &Snapshot,
+    ) {
+        // A new leader can have metadata from before a failover that has long ended the outage.
+        if self.newest.is_none() && snapshot.missing.contains(&MissingData::Topology) {
+            return;
+        }
+
+        let sighting = Sighting::new(context, health, snapshot, self.newest.as_ref());
+        if self
+            .newest
+            .as_ref()
+            .is_none_or(|newest| !newest.is_like(&sighting))
+        {
+            self.deferred.push(sighting.clone());
+            self.newest = Some(sighting);
+        }
+    }
+
+    /// Records the outages that have begun, clearly changed or ended, unless a plan is under way.
+    pub(super) fn write(&mut self, context: &StepContext<'_>, records: &mut RecordWriter) {
+        let now = context.now.at;
+        let state = context.state;
+        let has_plan = !state.intents.is_empty() || records.has_queued_intent();
+        if !has_plan || self.deferred.len() > DEFERRED_MAX {
+            for sighting in std::mem::take(&mut self.deferred) {
+                self.judge(&sighting, state);
+            }
+        }
+        if has_plan {
+            return;
+        }
+
+        let mut outages = Vec::new();
+        for (incident, ended_at, mut outage) in self.ended.drain(..) {
+            if let Some(newest) = &self.newest
+                && newest.has_lagging_broker_beside(&outage.brokers)
+            {
+                outage.unseen.insert(Unseen::BetweenReadings);
+            }
+            outages.push((
+                incident,
+                WriteOutage {
+                    ended_ago: Some(truncate_to_ms(now.since(ended_at))),
+                    ..outage
+                },
+            ));
+        }
+        for (incident, account) in &mut self.open {
+            // The next metadata probably shows that the last plan has ended the outage.
+            if now.since(self.verified_at) >= SHOWN_WITHIN
+                && account.is_record_due(*incident, state, now)
+            {
+                account.noted_at = now;
+                outages.push((*incident, account.until(now)));
+            }
+        }
+
+        // Raft has dropped the batch with its end.
+        for (incident, _, recorded) in &state.write_outages {
+            if !self.open.contains_key(incident)
+                && outages.iter().all(|(other, _)| other != incident)
+            {
+                let mut outage = WriteOutage {
+                    ended_ago: Some(Duration::ZERO),
+                    ..recorded.clone()
+                };
+                outage.unseen.insert(Unseen::WithoutLeader);
+                outages.push((*incident, outage));
+            }
+        }
+
+        for (incident, outage) in outages {
+            records.write(
+                incident.map_or(IncidentRef::None, IncidentRef::Open),
+                Body::WriteOutage(outage),
+            );
+        }
+        self.counted_until
+            .retain(|incident, _| incident.is_none_or(|id| state.incidents.contains_key(&id)));
+    }
+
+    fn judge(&mut self, sighting: &Sighting, state: &State) {
+        let at = sighting.at;
+        let blocked = sighting.blocked(|incident, id| {
+            self.open
+                .get(&Some(incident))
+                .is_some_and(|account| account.partitions.binary_search(id).is_ok())
+        });
+        let over: Vec<_> = self
+            .open
+            .keys()
+            .copied()
+            .filter(|incident| !blocked.contains_key(incident))
+            .collect();
+        for (incident, blocked) in blocked {
+            self.extend(incident, blocked, at);
+        }
+        self.watched_since.get_or_insert(at);
+
+        let shows_plan = at.since(self.verified_at).max(self.verified_at.since(at)) < SHOWN_WITHIN;
+        let ended_at = if shows_plan { self.verified_at } else { at };
+        for incident in over {
+            let Some(account) = self.open.remove(&incident) else {
+                continue;
+            };
+
+            // Writes often wait for some seconds before there is an incident.
+            let is_taken_over =
+                incident.is_none() && self.open.values().any(|other| other.since <= account.since);
+            // If clients still write, only Tanist had lost the broker. That sign needs care:
+            // after a failover, old metadata credits the new leaders' traffic to the old one.
+            let was_mistaken = self.verified_at < account.since
+                && account.outage.brokers.len() == 1
+                && account
+                    .outage
+                    .brokers
+                    .iter()
+                    .all(|broker| sighting.still_serves_clients(*broker));
+            let is_recorded = state
+                .write_outages
+                .iter()
+                .any(|(recorded, ..)| *recorded == incident);
+            if is_recorded || !(is_taken_over || was_mistaken) {
+                self.counted_until.insert(incident, ended_at);
+                self.ended
+                    .push((incident, ended_at, account.until(ended_at)));
+            }
+        }
+    }
+
+    fn extend(&mut self, incident: Option<IncidentId>, blocked: Blocked, at: Timestamp) {
+        let Blocked {
+            mut since,
+            outage: mut seen,
+            partitions,
+        } = blocked;
+        let is_from_offsets = seen.unseen.contains(&Unseen::BetweenReadings);
+
+        // If writes wait at the first reading after an election, that election has not helped.
+        if is_from_offsets
+            && let Some(&last_end) = self.counted_until.values().max()
+            && since.since(last_end) <= LOG_END_INTERVAL
+        {
+            since = since.min(last_end);
+        }
+        let counted_until = match incident {
+            Some(_) => self.counted_until.get(&incident),
+            None => self.counted_until.values().max(),
+        };
+        let since = since.max(counted_until.copied().unwrap_or_default());
+
+        let may_be_older = self
+            .watched_since
+            .is_none_or(|first| at.since(first) < SETTLES_WITHIN && is_from_offsets);
+        if may_be_older && !self.open.contains_key(&incident) {
+            seen.unseen.insert(Unseen::Beginning);
+        }
+        if seen.partitions > DEFINITE_PARTITIONS_MAX {
+            seen.unseen.insert(Unseen::ManyPartitions);
+        }
+
+        let account = self.open.entry(incident).or_insert_with(|| Account {
+            since,
+            outage: WriteOutage::default(),
+            noted_at: at,
+            partitions: Vec::new(),
+        });
+        account.since = account.since.min(since);
+        account.partitions = partitions;
+        let outage = &mut account.outage;
+        outage.partitions = outage.partitions.max(seen.partitions);
+        outage.beyond_help = outage.beyond_help.max(seen.beyond_help);
+        outage.brokers.extend(seen.brokers);
+        outage.unseen.extend(seen.unseen);
+    }
+}
+
+impl Account {
+    fn until(&self, end: Timestamp) -> WriteOutage {
+        WriteOutage {
+            lasted: truncate_to_ms(self.outage.lasted + end.since(self.since)),
+            ..self.outage.clone()
+        }
+    }
+
+    /// An outage that a failover ends at once gets only the record of its end.
+    fn is_record_due(&self, incident: Option<IncidentId>, state: &State, now: Timestamp) -> bool {
+        let quiet_for = now.since(self.noted_at);
+        match state
+            .write_outages
+            .iter()
+            .find(|(known, ..)| *known == incident)
+        {
+            None if incident.is_some() => quiet_for >= SHOWN_WITHIN,
+            // By then, a stuck partition has an incident.
+            None => quiet_for >= 2 * PERSISTENT_AFTER,
+            Some((_, recorded_at, recorded)) => {
+                let has_changed = recorded.brokers != self.outage.brokers
+                    || (recorded.beyond_help == 0 && self.outage.beyond_help > 0);
+                let is_of_earlier_leader = *recorded_at <= state.leader_elected_at;
+                (has_changed || is_of_earlier_leader) && quiet_for >= SHOWN_WITHIN
+            }
+        }
+    }
+}

@@ -1,0 +1,350 @@
+//! What the leader knows about blocked partitions at one moment.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::broker_views::observed_brokers;
+use crate::context::StepContext;
+use tanist_failover::detect::ClusterHealth;
+use tanist_failover::timing::FENCED_WITHIN;
+use tanist_model::answer::impact::{Availability, BrokerTrouble};
+use tanist_model::answer::status::BrokerView;
+use tanist_model::audit::write_outage::{Unseen, WriteOutage, WriteStop};
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::{PartitionWithTopic, Topology};
+use tanist_observe::partition_health::FreshFailures;
+
+/// The inputs of the judgement. Collecting them takes no pass over the partitions.
+#[derive(Debug, Clone)]
+pub(super) struct Sighting {
+    pub(super) at: Timestamp,
+    topology: Arc<Topology>,
+    failures: FreshFailures,
+    /// The brokers with a trouble, also if their clients still write.
+    troubled: BTreeSet<BrokerId>,
+    /// Those of them that have never answered most nodes, so that their failure can be of any age.
+    never_seen: BTreeSet<BrokerId>,
+    /// The last sign of life of each broker whose trouble is new in this sighting. An older trouble
+    /// has blocked only what earlier sightings show.
+    failed_at: BTreeMap<BrokerId, Timestamp>,
+    /// Since when partitions wait for their followers, according to their offsets.
+    waits_since: BTreeMap<PartitionId, Timestamp>,
+    incidents: BTreeMap<BrokerId, (IncidentId, FindingKind)>,
+    /// Followers can then be seconds late after an election, which no metadata shows.
+    may_be_throttled: bool,
+}
+
+/// The blocked partitions of one incident, or those of none.
+#[derive(Debug)]
+pub(super) struct Blocked {
+    pub(super) since: Timestamp,
+    /// Without times.
+    pub(super) outage: WriteOutage,
+    /// Sorted.
+    pub(super) partitions: Vec<PartitionId>,
+}
+
+impl Sighting {
+    pub(super) fn new(
+        context: &StepContext<'_>,
+        health: &ClusterHealth,
+        snapshot: &Snapshot,
+        previous: Option<&Self>,
+    ) -> Self {
+        let now = context.now.at;
+        let readings = context.observations.tracker.readings();
+        let mut waits_since: BTreeMap<_, _> = readings
+            .partitions_that_wait()
+            .map(|waiting| (waiting.id, waiting.since))
+            .collect();
+        for (broker, record) in &snapshot.constraints.brokers {
+            // A trial fails before the regular readings show its wait.
+            if let Some(trial) = record.failed_trial()
+                && let Some(partition) = snapshot.topology.partitions.get(&trial.partition)
+                && partition.leader == Some(*broker)
+                && !trial.is_taken_back
+            {
+                waits_since.insert(
+                    trial.partition,
+                    now.minus(snapshot.taken_at.since(trial.began_at)),
+                );
+            }
+        }
+
+        // Only incidents count. Old metadata makes each controlled shutdown look like a crash.
+        let mut brokers = Vec::new();
+        let mut troubled = BTreeSet::new();
+        let mut failed_at = BTreeMap::new();
+        let mut incidents = BTreeMap::new();
+        for mut broker in observed_brokers(snapshot) {
+            let Some((id, incident)) = context.state.incident_of(broker.id) else {
+                continue;
+            };
+
+            let kind = context.state.cause_of(incident);
+            let trouble = confirmed_trouble(&broker, kind, context, health);
+            let is_new = previous.is_none_or(|previous| !previous.troubled.contains(&broker.id));
+            if trouble.is_some() {
+                troubled.insert(broker.id);
+            }
+
+            // If its partitions still gain records, only Tanist cannot reach it.
+            let seen = snapshot
+                .reports
+                .values()
+                .filter_map(|received| received.report.brokers.get(&broker.id));
+            let has_clients = trouble == Some(BrokerTrouble::CutOff)
+                && seen
+                    .clone()
+                    .any(|own| matches!(own.client_traffic, ClientTraffic::Active(_)));
+            broker.trouble = if has_clients { None } else { trouble };
+
+            let has_begun = previous
+                .is_none_or(|previous| !previous.failures.troubles.contains_key(&broker.id));
+            if broker.trouble.is_some() && has_begun {
+                let silence = silent_for(broker.id, snapshot);
+                let lasts = match incident.cost.writes() {
+                    _ if !is_new => seen
+                        .map(|own| own.metadata_lag.stalled_for)
+                        .max()
+                        .unwrap_or_default(),
+                    WriteStop::Unknown => incident.cost.time_until(context.log_time).max(silence),
+                    _ => broker.unreachable_for().max(silence),
+                };
+                failed_at.insert(broker.id, now.minus(lasts));
+            }
+            incidents.insert(broker.id, (id, kind));
+            brokers.push(broker);
+        }
+
+        Self {
+            at: now,
+            topology: Arc::clone(&snapshot.topology),
+            failures: FreshFailures::of(&brokers, readings),
+            never_seen: troubled
+                .iter()
+                .copied()
+                .filter(|broker| !has_answered_most_nodes(*broker, snapshot))
+                .collect(),
+            troubled,
+            failed_at,
+            waits_since,
+            incidents,
+            may_be_throttled: !snapshot.throttled_topics.is_empty()
+                || !snapshot.reassigning.is_empty(),
+        }
+    }
+
+    /// Returns whether both show the same blocked partitions.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.topology, &other.topology)
+            && self.failures == other.failures
+            && self.troubled == other.troubled
+            && self.waits_since == other.waits_since
+            && self.incidents == other.incidents
+    }
+
+    /// Returns whether only Tanist cannot reach a broker.
+    pub(super) fn still_serves_clients(&self, broker: BrokerId) -> bool {
+        self.troubled.contains(&broker) && !self.failures.troubles.contains_key(&broker)
+    }
+
+    /// Returns whether a broker other than these lags in the metadata log, and is not fenced yet.
+    /// It does not learn of an election, so writes can wait for it afterwards.
+    pub(super) fn has_lagging_broker_beside(&self, brokers: &BTreeSet<BrokerId>) -> bool {
+        self.incidents.iter().any(|(broker, (_, kind))| {
+            *kind == FindingKind::MetadataLagging
+                && self.topology.is_active(*broker)
+                && !brokers.contains(broker)
+        })
+    }
+
+    /// Judges all partitions. One that waits for several brokers counts in the incident of each.
+    ///
+    /// It stays in an incident until it takes writes, also if the blame moves to another broker.
+    pub(super) fn blocked(
+        &self,
+        was_blocked_in: impl Fn(IncidentId, &PartitionId) -> bool,
+    ) -> BTreeMap<Option<IncidentId>, Blocked> {
+        let mut all = BTreeMap::new();
+        for row @ (id, partition, _) in self.topology.partitions_with_topics() {
+            let Some((brokers, is_beyond_help)) = self.awaited_brokers(row) else {
+                continue;
+            };
+
+            let waits_since = self.waits_since.get(id).copied();
+            let since = partition
+                .isr
+                .iter()
+                .filter(|member| brokers.contains(member))
+                .filter_map(|member| self.failed_at.get(member).copied())
+                .chain(waits_since)
+                .fold(self.at, Ord::min);
+
+            let mut incidents: Vec<_> = self
+                .incidents
+                .iter()
+                .filter(|(broker, (incident, _))| {
+                    brokers.contains(broker) || was_blocked_in(*incident, id)
+                })
+                .map(|(_, (incident, _))| Some(*incident))
+                .collect();
+            if incidents.is_empty() {
+                incidents.push(None);
+            }
+
+            let is_rough = self.may_be_throttled
+                || brokers
+                    .iter()
+                    .any(|broker| self.has_only_rough_signs(*broker, waits_since.is_some()));
+            for incident in incidents {
+                let blocked = all.entry(incident).or_insert_with(|| Blocked {
+                    since,
+                    outage: WriteOutage::default(),
+                    partitions: Vec::new(),
+                });
+                blocked.since = blocked.since.min(since);
+                blocked.outage.partitions += 1;
+                blocked.outage.beyond_help += u32::from(is_beyond_help);
+                blocked.outage.brokers.extend(&brokers);
+                blocked.partitions.push(*id);
+                if !brokers.is_disjoint(&self.never_seen) {
+                    blocked.outage.unseen.insert(Unseen::Beginning);
+                }
+                if is_rough {
+                    blocked.outage.unseen.insert(Unseen::BetweenReadings);
+                }
+            }
+        }
+        all
+    }
+
+    fn has_only_rough_signs(&self, broker: BrokerId, writes_wait: bool) -> bool {
+        let is_found_late = matches!(
+            self.incidents.get(&broker),
+            Some((
+                _,
+                FindingKind::ClientWritesStopped | FindingKind::MetadataLagging
+            ))
+        );
+        is_found_late || (writes_wait && !self.failures.troubles.contains_key(&broker))
+    }
+
+    /// Returns the brokers for which a partition waits, and whether it has too few that run.
+    /// Returns `None` if it takes writes.
+    fn awaited_brokers(&self, row: PartitionWithTopic<'_>) -> Option<(BTreeSet<BrokerId>, bool)> {
+        let (id, partition, topic) = row;
+        let failures = &self.failures;
+        let outlook = failures.outlook(&self.topology, row);
+
+        // The outlook passes over a crashed follower, because Kafka drops it within seconds.
+        let has_dead_member = partition.isr.iter().any(|member| failures.is_down(*member));
+        if outlook.now.accepts_writes() && !has_dead_member && !self.waits_since.contains_key(id) {
+            return None;
+        }
+
+        // A replica outside of the ISR is missed only if too few others remain.
+        let mut brokers: BTreeSet<BrokerId> = partition
+            .replicas
+            .iter()
+            .copied()
+            .filter(|replica| !failures.is_in_sync(id, partition, *replica))
+            .filter(|replica| partition.isr.contains(replica) || !outlook.settled.accepts_writes())
+            .collect();
+        brokers.extend(failures.not_copying.get(id).into_iter().flatten());
+
+        let runs =
+            |broker: &BrokerId| self.topology.is_active(*broker) && !failures.is_down(*broker);
+        if let Some(leader) = partition.leader {
+            let lacks_followers = self
+                .incidents
+                .get(&leader)
+                .is_some_and(|(_, kind)| kind.lacks_followers());
+            if failures.culprits.leaders.contains(&leader) {
+                brokers.retain(|broker| !runs(broker));
+                brokers.insert(leader);
+            } else if failures.troubles.contains_key(&leader)
+                || lacks_followers
+                || brokers.is_empty()
+            {
+                brokers.insert(leader);
+            }
+        }
+
+        let running = partition
+            .replicas
+            .iter()
+            .filter(|replica| runs(replica))
+            .count();
+        let is_beyond_help = outlook.settled == Availability::NoLeader
+            || running < partition.min_isr(topic).unwrap_or(1);
+        Some((brokers, is_beyond_help))
+    }
+}
+
+fn has_answered_most_nodes(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    let answered = snapshot
+        .reports
+        .values()
+        .filter_map(|received| received.report.brokers.get(&broker)?.silent_for)
+        .count();
+    answered > snapshot.voters.len() / 2
+}
+
+/// Returns the time since the last answer of a broker that has timed out, and otherwise zero.
+fn silent_for(broker: BrokerId, snapshot: &Snapshot) -> Duration {
+    snapshot
+        .reports
+        .values()
+        .filter_map(|received| {
+            let seen = received.report.brokers.get(&broker)?;
+            let silent_for = seen.silent_for?.saturating_add(received.age);
+            (seen.reachability == Reachability::TimedOut).then_some(silent_for)
+        })
+        .min()
+        .unwrap_or_default()
+}
+
+/// Returns the trouble of a broker whose outage has this cause.
+fn confirmed_trouble(
+    broker: &BrokerView,
+    kind: FindingKind,
+    context: &StepContext<'_>,
+    health: &ClusterHealth,
+) -> Option<BrokerTrouble> {
+    if kind == FindingKind::ClientWritesStopped && health.of(broker.id).fails_as(kind) {
+        return Some(BrokerTrouble::CutOff);
+    }
+
+    // A broker that reaches the controllers again is active a moment before its lag is seen to end.
+    let unfenced_at = context
+        .observations
+        .tracker
+        .readings()
+        .unfenced_at
+        .get(&broker.id);
+    let is_just_unfenced = unfenced_at.is_some_and(|at| context.now.at.since(*at) < FENCED_WITHIN);
+
+    match broker.trouble? {
+        BrokerTrouble::DiskHangs if kind == FindingKind::MetadataLagging && is_just_unfenced => {
+            None
+        }
+        BrokerTrouble::DiskHangs => Some(BrokerTrouble::DiskHangs),
+        _ if !kind.needs_failover() => None,
+        // It follows the metadata log, so it runs again, and copies from other leaders.
+        _ if kind != FindingKind::LeaderUnreachable
+            && broker
+                .observations
+                .values()
+                .all(|seen| seen.metadata_lag == MetadataLagState::CaughtUp) =>
+        {
+            Some(BrokerTrouble::CutOff)
+        }
+        trouble => Some(trouble),
+    }
+}

@@ -1,0 +1,741 @@
+//! Carries out what operators request about changes: plan, approve, reject, pause, resume and show
+//! them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::operators::{Answered, RequestContext};
+use crate::changes::views::summary;
+use crate::context::StepContext;
+use crate::failover::review::change_brief;
+use crate::planning::{NewPlan, PlanningSubject, RequestSender};
+use crate::records::IncidentRef;
+use tanist_change_planner::tanist_settings::{MODE, plan_tanist_change};
+use tanist_change_planner::{check_undo, expected_replicas, moved_partitions};
+use tanist_failover::guard::DATA_LOSS_APPROVERS;
+use tanist_failover::policy::Mode;
+use tanist_model::answer::advice::AdviceView;
+use tanist_model::answer::change::ChangeView;
+use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
+use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{Actor, BrokerId, ChangeId, PartitionId, TopicId};
+use tanist_model::basics::input::Reason;
+use tanist_model::change::demotion::DemotionEnd;
+use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning, Risk};
+use tanist_model::change::recovery::RecoveryProgress;
+use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::failover::copying::BlockingFollowers;
+use tanist_model::failover::review::{NoReview, Review};
+use tanist_model::kafka::topology::{Topic, Topology};
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
+use tanist_review::skipped_review;
+
+/// How many partitions the plans of all open changes may concern together. Otherwise, the
+/// replicated state does not fit into a Raft snapshot.
+const OPEN_PARTITIONS_MAX: usize = 30_000;
+
+/// Orders the plan for a preview, or advice. Every node can do this. Tanist's own settings need no
+/// search.
+pub(crate) fn order_preview(
+    context: &mut StepContext<'_>,
+    sender: RequestSender,
+    request: &OperatorRequest,
+) {
+    let subject = match &request.body {
+        RequestBody::Change(ChangeCommand::Preview {
+            request: change, ..
+        }) => {
+            if let Some(plan) = plan_at_once(context, change) {
+                let answer = answer_with_preview(context, request, plan.map(Arc::new));
+                return context.answer(sender, answer);
+            }
+            PlanningSubject::Change(change.clone())
+        }
+        _ => PlanningSubject::Advice,
+    };
+
+    context.order_plan(sender, request, subject);
+}
+
+/// Returns the plan, or why there is none, if this needs no search.
+fn plan_at_once(
+    context: &StepContext<'_>,
+    request: &ChangeRequest,
+) -> Option<Result<ChangePlan, ChangeRefusal>> {
+    let state = context.state;
+    if context.options.voters.len() == 1
+        && matches!(request, ChangeRequest::TanistSetting { name, .. } if name == MODE)
+    {
+        return Some(Err(ChangeRefusal::SingleNode));
+    }
+
+    if let ChangeRequest::Promote { brokers } = request {
+        for (id, change) in &state.changes {
+            if change.ended_at.is_none() && change.plan.request.demotes_any(brokers) {
+                return Some(Err(ChangeRefusal::DemotionIsOpen { change: *id }));
+            }
+        }
+    }
+
+    match check_undo(request, &state.changes) {
+        Ok(()) => plan_tanist_change(
+            request,
+            context.file_policy,
+            &state.settings,
+            &state.changes,
+        ),
+        Err(why) => Some(Err(why)),
+    }
+}
+
+/// With house rules, the answer contains the question for the language model. The node asks it.
+pub(crate) fn answer_with_preview(
+    context: &StepContext<'_>,
+    request: &OperatorRequest,
+    plan: NewPlan,
+) -> OperatorResponse {
+    let mut change = match plan {
+        Ok(plan) => new_change(context, plan, &Actor::Person(request.by.clone()), 0),
+        Err(why) => return refused(why),
+    };
+    if let RequestBody::Change(command) = &request.body {
+        change.reason = command.reason().cloned();
+    }
+
+    let brief = change_brief(context, &change);
+    if brief.rule_check.is_some() {
+        change.review = Some(Box::new(skipped_review(&brief, NoReview::Off)));
+    }
+
+    show(context, None, change)
+}
+
+pub(crate) fn answer_with_advice(advice: Result<AdviceView, ChangeRefusal>) -> OperatorResponse {
+    advice.map_or_else(refused, |view| OperatorResponse::Advice(Box::new(view)))
+}
+
+/// Answers what every node can answer without a plan. Returns `None` for other requests.
+pub(crate) fn answer_question(
+    context: &StepContext<'_>,
+    command: &ChangeCommand,
+) -> Option<OperatorResponse> {
+    match command {
+        ChangeCommand::List => {
+            let summaries = context
+                .state
+                .changes
+                .iter()
+                .rev()
+                .map(|(id, change)| summary(context, Some(*id), change))
+                .collect();
+            Some(OperatorResponse::Changes(summaries))
+        }
+        ChangeCommand::Show { change: id } => Some(match context.state.changes.get(id) {
+            Some(change) => show(context, Some(*id), change.clone()),
+            None => not_found(*id),
+        }),
+        _ => None,
+    }
+}
+
+/// Answers a request that was carried out before. If it was for a new change, returns the change.
+pub(crate) fn answer_repeated(
+    context: &StepContext<'_>,
+    request: &OperatorRequest,
+) -> OperatorResponse {
+    let wanted = match &request.body {
+        RequestBody::Change(
+            ChangeCommand::Propose { request, .. } | ChangeCommand::Suggest { request, .. },
+        ) => Some(request),
+        _ => None,
+    };
+    let same = context.state.changes.iter().rev().find(|(_, change)| {
+        change.by.person() == Some(&request.by) && Some(&change.plan.request) == wanted
+    });
+
+    match same {
+        Some((id, change)) => show(context, Some(*id), change.clone()),
+        None => OperatorResponse::Done {
+            record: None,
+            plan: None,
+            copying: None,
+        },
+    }
+}
+
+fn refused(why: ChangeRefusal) -> OperatorResponse {
+    OperatorResponse::Refused(RequestRefusal::Change(why))
+}
+
+fn not_found(id: ChangeId) -> OperatorResponse {
+    OperatorResponse::NotFound(NotFound::Change(id))
+}
+
+/// Returns the change for a plan. At least `approvals_min` people have to approve it, whatever its
+/// risk.
+fn new_change(
+    context: &StepContext<'_>,
+    plan: Arc<ChangePlan>,
+    by: &Actor,
+    approvals_min: u8,
+) -> Change {
+    let policy = &context.options.policy;
+    let is_dangerous = plan.warnings.iter().any(ChangeWarning::needs_approval);
+    let approvals_needed = match plan.risk {
+        // Partitions are down, and a person who is alone on call would otherwise use Kafka's unclean
+        // election, which can lose far more.
+        Risk::DataLoss if plan.request.is_recovery() => 1,
+        Risk::DataLoss => DATA_LOSS_APPROVERS,
+        // Tanist itself only requests replicas that partitions have lost.
+        Risk::Costly => u8::from(policy.mode != Mode::Auto || *by != Actor::Tanist),
+        Risk::None => 0,
+        Risk::Reversible => {
+            u8::from(policy.mode != Mode::Auto || policy.approval.second_person || is_dangerous)
+        }
+    };
+
+    let expires_at = context.log_time.plus(policy.act.approval_expires);
+    Change::new(
+        plan,
+        by.clone(),
+        context.now.wall_ms,
+        approvals_needed.max(approvals_min),
+        expires_at,
+    )
+}
+
+/// Returns the answer that shows a change. A preview and a change that is not recorded yet have no
+/// ID.
+fn show(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> OperatorResponse {
+    let replaces = change
+        .replaces
+        .and_then(|old| Some((old, Arc::clone(&context.state.changes.get(&old)?.plan))));
+
+    let plans = replaces.iter().map(|(_, plan)| plan).chain([&change.plan]);
+    let mentioned: BTreeSet<TopicId> = plans
+        .flat_map(|plan| &plan.steps)
+        .flat_map(topics_of)
+        .collect();
+    let topics: BTreeMap<TopicId, Topic> = mentioned
+        .into_iter()
+        .filter_map(|id| Some((id, context.topology()?.topics.get(&id)?.clone())))
+        .collect();
+    let summary = summary(context, id, &change);
+
+    let Change {
+        effect,
+        plan,
+        review,
+        ..
+    } = change;
+    OperatorResponse::Change(Box::new(ChangeView {
+        summary,
+        replaces,
+        topics,
+        effect,
+        plan,
+        review,
+    }))
+}
+
+fn topics_of(step: &ChangeStep) -> Vec<TopicId> {
+    match step {
+        ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions
+            .iter()
+            .map(|change| change.partition.topic)
+            .collect(),
+        ChangeStep::CancelReassignments { partitions } => {
+            partitions.iter().map(|id| id.topic).collect()
+        }
+        ChangeStep::ChangeSettings { settings } => settings
+            .iter()
+            .filter_map(|change| change.owner.topic())
+            .collect(),
+        ChangeStep::Recover { partitions } => partitions
+            .iter()
+            .map(|recovery| recovery.partition.topic)
+            .collect(),
+        ChangeStep::AddPartitions { topic, .. } => vec![*topic],
+        ChangeStep::CreateTopic(_) | ChangeStep::ChangeTanist { .. } => Vec::new(),
+    }
+}
+
+/// Returns whether the cluster and Tanist's settings are still as the plan expects them.
+fn is_up_to_date(plan: &ChangePlan, context: &StepContext<'_>) -> bool {
+    let topology = context.topology();
+    let queued = context.state.queued_plans();
+    let expected = topology
+        .map(|topology| expected_replicas(&queued, topology))
+        .unwrap_or_default();
+
+    plan.steps.iter().all(|step| match step {
+        ChangeStep::ChangeTanist { name, from, .. } => {
+            let current = context.state.settings.get(name);
+            current.map(|setting| &setting.value) == from.as_ref()
+        }
+        step => topology.is_some_and(|topology| expects(step, topology, &expected)),
+    })
+}
+
+fn expects(
+    step: &ChangeStep,
+    topology: &Topology,
+    expected: &BTreeMap<PartitionId, &[BrokerId]>,
+) -> bool {
+    match step {
+        ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions
+            .iter()
+            .all(|change| match expected.get(&change.partition) {
+                Some(replicas) => *replicas == change.from.as_slice(),
+                None => topology
+                    .partitions
+                    .get(&change.partition)
+                    .is_some_and(|partition| partition.replicas == change.from),
+            }),
+        ChangeStep::AddPartitions {
+            topic, existing, ..
+        } => u32::try_from(topology.partitions_of(*topic).count()) == Ok(*existing),
+        ChangeStep::Recover { partitions } => partitions
+            .iter()
+            .all(|recovery| recovery.progress(topology) == RecoveryProgress::AwaitsElection),
+        ChangeStep::CreateTopic(topic) => topology
+            .topics
+            .values()
+            .all(|existing| existing.name != topic.name.text()),
+        ChangeStep::ChangeSettings { .. }
+        | ChangeStep::CancelReassignments { .. }
+        | ChangeStep::ChangeTanist { .. } => true,
+    }
+}
+
+/// Returns whether the same request would now need more approvals, because the cluster has changed.
+fn needs_more_approvals(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
+    new.as_ref()
+        .is_ok_and(|new| new.approvals_needed > change.approvals_needed)
+}
+
+/// Returns whether a recovery would now show other copies or another loss than the approver has
+/// seen.
+fn has_other_copies(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
+    new.as_ref()
+        .is_ok_and(|new| new.plan.recoveries().ne(change.plan.recoveries()))
+}
+
+/// Returns whether a promotion would now move partitions that its plan leaves out, for example after
+/// a failback. They would never return, because Tanist forgets their orders when the demotion ends.
+fn is_incomplete_promotion(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
+    if !matches!(change.plan.request, ChangeRequest::Promote { .. }) {
+        return false;
+    }
+
+    let planned: BTreeSet<PartitionId> = moved_partitions(&change.plan)
+        .map(|moved| moved.partition)
+        .collect();
+    new.as_ref().is_ok_and(|new| {
+        moved_partitions(&new.plan).any(|moved| !planned.contains(&moved.partition))
+    })
+}
+
+/// Returns why the disks no longer have enough space for a change. They may have filled up since it
+/// was planned.
+fn lacks_space(new: &Result<Change, ChangeRefusal>) -> Option<ChangeRefusal> {
+    match new {
+        Err(why @ (ChangeRefusal::DiskWouldFill { .. } | ChangeRefusal::TooLittleDisk { .. })) => {
+            Some(why.clone())
+        }
+        _ => None,
+    }
+}
+
+impl RequestContext<'_, '_> {
+    pub(super) fn carry_out_change(&mut self, command: &ChangeCommand) -> Answered {
+        let by = self.request.by.clone();
+        match command {
+            ChangeCommand::Propose { request, reason } => {
+                let Some(new) = self.plan(request, 0) else {
+                    return Answered::AfterPlanning;
+                };
+                self.record_new_change(new.map(|new| Change {
+                    reason: reason.clone(),
+                    ..new
+                }))
+            }
+            ChangeCommand::Suggest { request, reason } => {
+                self.suggest_change(request, reason.clone())
+            }
+            ChangeCommand::Withdraw { change } => self.withdraw_suggestion(*change),
+            ChangeCommand::Approve { change, reason } => {
+                self.approve_change(*change, reason.clone())
+            }
+            ChangeCommand::Reject { change, reason } => {
+                let reason = reason.text().to_owned();
+                self.set_change_status(*change, ChangeStatus::Rejected { by, reason })
+            }
+            ChangeCommand::Pause { change, reason } => {
+                let reason = reason.text().to_owned();
+                self.set_change_status(*change, ChangeStatus::Paused { by, reason })
+            }
+            ChangeCommand::Resume { change } => {
+                self.set_change_status(*change, ChangeStatus::Running)
+            }
+            ChangeCommand::Preview { .. }
+            | ChangeCommand::Advise
+            | ChangeCommand::List
+            | ChangeCommand::Show { .. } => {
+                let answer = answer_question(self.step, command);
+                debug_assert!(answer.is_some(), "each node answers {command:?} by itself");
+                Answered::Now(
+                    answer.unwrap_or(OperatorResponse::Refused(RequestRefusal::Unanswered)),
+                )
+            }
+        }
+    }
+
+    /// Lets an assistant take back its own suggestion while that waits for approval.
+    fn withdraw_suggestion(&mut self, id: ChangeId) -> Answered {
+        let by = self.request.by.clone();
+        let may_withdraw = self.step.state.changes.get(&id).is_some_and(|change| {
+            change.by_assistant
+                && change.by.person() == Some(&by)
+                && matches!(change.status, ChangeStatus::AwaitingApproval { .. })
+        });
+        if !may_withdraw {
+            let why = RequestRefusal::NotSuggested { change: id };
+            return Answered::Now(OperatorResponse::Refused(why));
+        }
+
+        let reason = "withdrawn by the assistant".to_owned();
+        self.set_change_status(id, ChangeStatus::Rejected { by, reason })
+    }
+
+    /// Rejects, pauses or resumes a change. If its status does not allow that, only shows it.
+    fn set_change_status(&mut self, id: ChangeId, status: ChangeStatus) -> Answered {
+        let state = self.step.state;
+        let Some(change) = state.changes.get(&id) else {
+            return Answered::Now(not_found(id));
+        };
+
+        let is_resume = status == ChangeStatus::Running;
+        if is_resume && self.step.options.policy.mode == Mode::Observe {
+            return Answered::Now(OperatorResponse::Refused(RequestRefusal::ObserveOnly));
+        }
+
+        let is_possible = match status {
+            ChangeStatus::Paused { .. } => change.status == ChangeStatus::Running,
+            ChangeStatus::Running => matches!(change.status, ChangeStatus::Paused { .. }),
+            _ => !change.has_ended(),
+        };
+        if !is_possible {
+            return Answered::Now(show(self.step, Some(id), change.clone()));
+        }
+
+        if is_resume {
+            let Some(new) = self.plan(&change.plan.request, 0) else {
+                return Answered::AfterPlanning;
+            };
+            if let Some(why) = lacks_space(&new) {
+                return Answered::Now(refused(why));
+            }
+            if needs_more_approvals(change, &new) {
+                return self.replace_change(id, new);
+            }
+        }
+
+        let answer = show(
+            self.step,
+            Some(id),
+            Change {
+                status: status.clone(),
+                ..change.clone()
+            },
+        );
+        let record = ChangeRecord::StatusChanged {
+            status,
+            by: Some(self.request.by.clone()),
+            request: Some(self.request.id),
+        };
+
+        self.record_and_answer(IncidentRef::Open(id.0), Body::Change(record), answer)
+    }
+
+    /// Returns what a request leads to. If its plan is not made yet, orders it: the operator's
+    /// request then comes back with the plan.
+    fn plan(
+        &mut self,
+        request: &ChangeRequest,
+        approvals_min: u8,
+    ) -> Option<Result<Change, ChangeRefusal>> {
+        let plan = if let Some(plan) = self.plan.take() {
+            plan
+        } else if let Some(plan) = plan_at_once(self.step, request) {
+            // Tanist's own settings need no search, so a request to stop Tanist does not wait for
+            // other plans.
+            plan.map(Arc::new)
+        } else {
+            let subject = PlanningSubject::Change(request.clone());
+            self.step.order_plan(self.sender, self.request, subject);
+            return None;
+        };
+
+        Some(match plan {
+            Ok(plan) if is_up_to_date(&plan, self.step) => {
+                Ok(new_change(self.step, plan, &self.actor(), approvals_min))
+            }
+            Ok(_) => Err(ChangeRefusal::ClusterChanged),
+            Err(why) => Err(why),
+        })
+    }
+
+    /// Returns how many people must approve a change at least.
+    ///
+    /// An assistant can have another name than the person whom it serves. Only two people are
+    /// certainly a second person.
+    fn approvals_min(&self, by_assistant: bool) -> u8 {
+        if by_assistant && self.step.options.policy.approval.second_person {
+            2
+        } else {
+            1
+        }
+    }
+
+    /// Returns why the change must not start now. In mode `observe`, only Tanist itself can change.
+    fn may_not_start(&self, change: &Change) -> Option<RequestRefusal> {
+        if change.plan.is_about_person() {
+            return None;
+        }
+        if change.plan.tanist_setting().is_none() {
+            return (self.step.options.policy.mode == Mode::Observe)
+                .then_some(RequestRefusal::ObserveOnly);
+        }
+
+        // The running plan ends under the settings with which it was made.
+        (!self.step.state.intents.is_empty()).then_some(RequestRefusal::Busy)
+    }
+
+    /// Records the suggestion of an assistant. If the same one waits already, returns that.
+    fn suggest_change(&mut self, request: &ChangeRequest, reason: Option<Reason>) -> Answered {
+        let same = self.step.state.changes.iter().find(|(_, change)| {
+            matches!(change.status, ChangeStatus::AwaitingApproval { .. })
+                && change.plan.request == *request
+        });
+        if let Some((id, change)) = same {
+            return Answered::Now(show(self.step, Some(*id), change.clone()));
+        }
+
+        if !self.step.state.may_suggest(self.step.log_time) {
+            return Answered::Now(refused(ChangeRefusal::TooManySuggestions));
+        }
+        let Some(new) = self.plan(request, self.approvals_min(true)) else {
+            return Answered::AfterPlanning;
+        };
+
+        // Any approver could start it, and so become an admin.
+        if new.as_ref().is_ok_and(|new| new.plan.is_about_person()) {
+            return Answered::Now(refused(ChangeRefusal::OnlyForAdmins));
+        }
+
+        self.record_new_change(new.map(|new| Change {
+            by_assistant: true,
+            reason,
+            ..new
+        }))
+    }
+
+    fn record_new_change(&mut self, new: Result<Change, ChangeRefusal>) -> Answered {
+        let change = match new {
+            Ok(change) => change,
+            Err(why) => return Answered::Now(refused(why)),
+        };
+        if let Some(why) = self.may_not_start(&change) {
+            return Answered::Now(OperatorResponse::Refused(why));
+        }
+
+        let partitions: usize = self
+            .step
+            .state
+            .changes
+            .values()
+            .filter(|other| !other.has_ended())
+            .map(|other| other.plan.stored_size())
+            .sum();
+        if partitions > 0
+            && partitions.saturating_add(change.plan.stored_size()) > OPEN_PARTITIONS_MAX
+        {
+            return Answered::Now(refused(ChangeRefusal::TooManyOpenChanges));
+        }
+
+        let record = self.requested(&change);
+        let answer = show(self.step, None, change);
+        self.record_and_answer(IncidentRef::New, record, answer)
+    }
+
+    /// Returns the record of a new change.
+    fn requested(&self, change: &Change) -> Body {
+        Body::Change(ChangeRecord::Requested {
+            plan: Arc::clone(&change.plan),
+            approvals_needed: change.approvals_needed,
+            expires_at: self
+                .step
+                .log_time
+                .plus(self.step.options.policy.act.approval_expires),
+            by: change.by.clone(),
+            request: self.request.id,
+            replaces: change.replaces,
+            by_assistant: change.by_assistant,
+            reason: change.reason.clone(),
+        })
+    }
+
+    /// Returns the record that demotes brokers for planned work. It needs the same approvals as
+    /// `tanist demote`.
+    pub(super) fn demotion_for_work(
+        &self,
+        brokers: BTreeSet<BrokerId>,
+    ) -> Result<Body, ChangeRefusal> {
+        let plan = self.step.plan_now(&ChangeRequest::Demote {
+            brokers,
+            end: DemotionEnd::AfterWork,
+        })?;
+        Ok(self.requested(&new_change(self.step, plan, &self.actor(), 0)))
+    }
+
+    /// Ends a change whose plan is out of date, and records the new plan for its request.
+    fn replace_change(&mut self, id: ChangeId, new: Result<Change, ChangeRefusal>) -> Answered {
+        let old = self.step.state.changes.get(&id);
+        let status = match old.map(|old| &old.status) {
+            Some(ChangeStatus::AwaitingApproval { expires_at, .. })
+                if self.step.log_time >= *expires_at =>
+            {
+                ChangeStatus::Expired
+            }
+            _ => ChangeStatus::OutOfDate {
+                why: ChangeRefusal::ClusterChanged,
+            },
+        };
+
+        self.records.write_status(id, status);
+
+        // The approver has not requested the change, and may approve the new plan too.
+        let by = old.map(|old| old.by.clone());
+        let by_assistant = old.is_some_and(|old| old.by_assistant);
+        let reason = old.and_then(|old| old.reason.clone());
+        let new = new.map(|new| Change {
+            by: by.unwrap_or_else(|| new.by.clone()),
+            replaces: Some(id),
+            by_assistant,
+            reason,
+            ..new
+        });
+
+        self.record_new_change(new)
+    }
+
+    /// Returns whether the sender has requested the change, and must not approve it too.
+    fn needs_other_person(&self, change: &Change) -> bool {
+        self.step.options.policy.approval.second_person
+            && change.by.person() == Some(&self.request.by)
+            && !change.by_assistant
+    }
+
+    /// Lets a running change move leaders, although these followers cannot copy.
+    fn override_guard(
+        &mut self,
+        id: ChangeId,
+        change: &Change,
+        followers: &BlockingFollowers,
+        reason: Option<Reason>,
+    ) -> Answered {
+        let by = self.request.by.clone();
+        if self.needs_other_person(change) {
+            return Answered::Now(OperatorResponse::Refused(RequestRefusal::OwnRequest { by }));
+        }
+
+        let released = Change {
+            held: None,
+            ..change.clone()
+        };
+        let answer = show(self.step, Some(id), released);
+        let record = ChangeRecord::Approved {
+            by,
+            reason,
+            request: self.request.id,
+            against_rule: false,
+            despite: Some(followers.clone()),
+        };
+        self.record_and_answer(IncidentRef::Open(id.0), Body::Change(record), answer)
+    }
+
+    fn approve_change(&mut self, id: ChangeId, reason: Option<Reason>) -> Answered {
+        let by = self.request.by.clone();
+        let state = self.step.state;
+        let Some(change) = state.changes.get(&id) else {
+            return Answered::Now(not_found(id));
+        };
+
+        // Without a reason, this may be the late approval of a person who has not seen the cause.
+        if let Some(followers) = change.blocking_followers()
+            && reason.is_some()
+        {
+            return self.override_guard(id, change, followers, reason);
+        }
+
+        let ChangeStatus::AwaitingApproval { expires_at, .. } = change.status else {
+            return Answered::Now(show(self.step, Some(id), change.clone()));
+        };
+
+        if change.approvals.contains(&by) {
+            return Answered::Now(OperatorResponse::Refused(RequestRefusal::AlreadyApproved {
+                by,
+            }));
+        }
+
+        if self.needs_other_person(change) {
+            return Answered::Now(OperatorResponse::Refused(RequestRefusal::OwnRequest { by }));
+        }
+
+        if let Some(why) = self.may_not_start(change) {
+            return Answered::Now(OperatorResponse::Refused(why));
+        }
+
+        // A new plan waits for an approval, because no person has seen it.
+        let Some(new) = self.plan(
+            &change.plan.request,
+            self.approvals_min(change.by_assistant),
+        ) else {
+            return Answered::AfterPlanning;
+        };
+
+        if self.step.log_time >= expires_at
+            || !is_up_to_date(&change.plan, self.step)
+            || needs_more_approvals(change, &new)
+            || has_other_copies(change, &new)
+            || is_incomplete_promotion(change, &new)
+        {
+            return self.replace_change(id, new);
+        }
+
+        // For example, a disk has filled up, or fewer replicas are in sync.
+        if let Err(why) = new {
+            return Answered::Now(refused(why));
+        }
+
+        let mut approved = change.clone();
+        approved.approvals.insert(by.clone());
+        if approved.approvals.len() >= usize::from(approved.approvals_needed) {
+            approved.start();
+        }
+
+        let answer = show(self.step, Some(id), approved);
+        let against_rule = change.review.as_deref().is_some_and(Review::breaks_rule);
+        let record = ChangeRecord::Approved {
+            by,
+            reason,
+            request: self.request.id,
+            against_rule,
+            despite: None,
+        };
+        self.record_and_answer(IncidentRef::Open(id.0), Body::Change(record), answer)
+    }
+}

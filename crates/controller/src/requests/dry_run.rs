@@ -1,0 +1,49 @@
+//! Takes the snapshot for a dry run. Another thread makes the dry run itself, so that no failover
+//! waits for it.
+
+use std::time::Duration;
+
+use crate::broker_views::observed_brokers;
+use crate::context::StepContext;
+use crate::planning::{PlanningSubject, RequestSender};
+use tanist_dry_run::what_if::ClusterSnapshot;
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
+use tanist_observe::partition_health::FreshFailures;
+
+/// Any node can do this, because each one reads the whole cluster and gets the reports of the
+/// others.
+pub(crate) fn order_dry_run(
+    context: &mut StepContext<'_>,
+    sender: RequestSender,
+    request: &OperatorRequest,
+    log_time_behind: Duration,
+) {
+    if context.topology().is_none() {
+        return context.answer(
+            sender,
+            OperatorResponse::Refused(RequestRefusal::NoMetadata),
+        );
+    }
+
+    context.log_time = context.log_time.plus(log_time_behind);
+    let snapshot = context.assemble();
+    let readings = context.observations.tracker.readings();
+    let failures = FreshFailures::of(&observed_brokers(&snapshot), readings);
+    let cluster = Box::new(ClusterSnapshot::new(
+        snapshot,
+        failures,
+        readings,
+        &context.options.policy,
+        context.now.wall_ms,
+    ));
+
+    let subject = match &request.body {
+        RequestBody::WhatIf(question) => PlanningSubject::WhatIf(cluster, question.clone()),
+        other => PlanningSubject::Snapshot {
+            cluster,
+            anonymous: *other == RequestBody::Snapshot { anonymous: true },
+        },
+    };
+    context.order_plan(sender, request, subject);
+}

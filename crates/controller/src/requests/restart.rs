@@ -1,0 +1,339 @@
+//! Keeps the progress of a rolling restart, and stops it at the first surprise.
+//!
+//! `crates/monitor/src/next_restart.rs` decides who is next. The call of `tanist restart` records this
+//! decision here before it runs a command. So after a crash of the call or of a node, the state
+//! shows each process that may go down.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::operators::RequestContext;
+use crate::context::{StepContext, cannot_act};
+use crate::failover::decision::DecisionContext;
+use crate::records::IncidentRef;
+use crate::state::State;
+use tanist_failover::detect::{Contact, Process};
+use tanist_model::answer::change::ChangeWait;
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::answer::restart::RestartRefusal;
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{Actor, BrokerId, ChangeId, ControllerId, RecordIndex};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::change::restart::{
+    GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartCommand, RestartEvent, RestartPhase,
+    RestartStatus, RestartStep, RestartStop,
+};
+use tanist_observe::partition_health::is_in_sync;
+
+/// A controller that runs fetches from the active one every 0.5 s. A restart takes several times as
+/// long.
+const CONTROLLER_DOWN_AFTER: Duration = Duration::from_millis(1500);
+
+impl RequestContext<'_, '_> {
+    /// Records what a call of `tanist restart` requests.
+    pub(super) fn record_restart(
+        &mut self,
+        command: &RestartCommand,
+    ) -> Result<(), RequestRefusal> {
+        let event = event_for(self.step, command)?;
+        let chosen: BTreeSet<BrokerId> = match &event {
+            RestartEvent::Step(RestartStep::Choose(next)) => {
+                next.iter().filter_map(|next| next.broker()).collect()
+            }
+            _ => BTreeSet::new(),
+        };
+        let demotion = if chosen.is_empty() {
+            None
+        } else {
+            Some(
+                self.demotion_for_work(chosen)
+                    .map_err(RequestRefusal::Change)?,
+            )
+        };
+
+        let body = Body::Restart {
+            event,
+            by: self.actor(),
+            request: Some(self.request.id),
+        };
+
+        let done = OperatorResponse::Done {
+            record: None,
+            plan: None,
+            copying: None,
+        };
+        self.records
+            .write_for(self.sender, IncidentRef::None, body, done);
+        if let Some(demotion) = demotion {
+            self.records.write(IncidentRef::New, demotion);
+        }
+
+        Ok(())
+    }
+}
+
+fn event_for(
+    context: &StepContext<'_>,
+    command: &RestartCommand,
+) -> Result<RestartEvent, RequestRefusal> {
+    let is_open = open_restart(context.state).is_some();
+    match command {
+        RestartCommand::Begin {
+            call,
+            processes,
+            options,
+        } => {
+            check_may_act(context)?;
+            check_last_restart(context).map_err(RequestRefusal::Restart)?;
+            let processes = find_processes(context, processes.as_ref())?;
+            Ok(RestartEvent::Began {
+                call: *call,
+                processes,
+                options: *options,
+            })
+        }
+        RestartCommand::Resume { .. } | RestartCommand::Cancel if !is_open => {
+            Err(RequestRefusal::Restart(RestartRefusal::NotBegun))
+        }
+        RestartCommand::Resume { call, options } => {
+            check_may_act(context)?;
+            Ok(RestartEvent::Resumed {
+                call: *call,
+                options: *options,
+            })
+        }
+        RestartCommand::Cancel => Ok(RestartEvent::Cancelled),
+        RestartCommand::Advance { seen, step } if is_possible(context, *seen, step) => {
+            Ok(RestartEvent::Step(step.clone()))
+        }
+        RestartCommand::Advance { .. } => Err(RequestRefusal::Restart(RestartRefusal::OutOfDate)),
+    }
+}
+
+fn open_restart(state: &State) -> Option<&Restart> {
+    state
+        .restart
+        .as_ref()
+        .filter(|restart| !restart.has_ended())
+}
+
+fn check_may_act(context: &StepContext<'_>) -> Result<(), RequestRefusal> {
+    match cannot_act(context) {
+        None => Ok(()),
+        Some(ChangeWait::ObserveOnly) => Err(RequestRefusal::ObserveOnly),
+        Some(_) => Err(RequestRefusal::Restart(RestartRefusal::Paused)),
+    }
+}
+
+/// Refuses a new restart while the last one can still stop a process.
+fn check_last_restart(context: &StepContext<'_>) -> Result<(), RestartRefusal> {
+    let Some(last) = &context.state.restart else {
+        return Ok(());
+    };
+
+    if !last.has_ended() {
+        return Err(RestartRefusal::NotEnded {
+            by: last.by.clone(),
+        });
+    }
+
+    // A command may install patches for a long time before it stops the process.
+    let command_runs = !last
+        .in_phase(|phase| phase == RestartPhase::CommandRuns { went_down: false })
+        .is_empty();
+    let wait = if command_runs {
+        last.options.timeout.max(GOES_DOWN_WITHIN)
+    } else {
+        GOES_DOWN_WITHIN
+    };
+
+    if context.log_time.since(last.last_record_at) < wait
+        && let Some(process) = last.in_phase(RestartPhase::may_go_down).first()
+    {
+        return Err(RestartRefusal::CommandMayRun(*process));
+    }
+
+    Ok(())
+}
+
+/// Returns the processes with these IDs, or all of them. Brokers that are down and have no replicas
+/// are retired.
+fn find_processes(
+    context: &StepContext<'_>,
+    wanted: Option<&BTreeSet<KafkaProcess>>,
+) -> Result<BTreeSet<KafkaProcess>, RequestRefusal> {
+    let readings = context.observations.tracker.readings();
+    let current = readings
+        .topology
+        .as_ref()
+        .ok_or(RequestRefusal::NoMetadata)?;
+    if readings.controller.is_none() {
+        return Err(RequestRefusal::NoMetadata);
+    }
+
+    let brokers = current
+        .loads
+        .iter()
+        .filter(|(id, load)| current.topology.is_active(**id) || load.replicas > 0);
+    let controllers = readings
+        .voters
+        .keys()
+        .filter(|id| !current.topology.brokers.contains_key(&BrokerId(id.0)));
+    let known: BTreeSet<KafkaProcess> = brokers
+        .map(|(id, _)| KafkaProcess::Broker(*id))
+        .chain(controllers.copied().map(KafkaProcess::Controller))
+        .collect();
+
+    let Some(wanted) = wanted else {
+        return Ok(known);
+    };
+
+    let mut found = BTreeSet::new();
+    for &process in wanted {
+        let same = known.iter().find(|known| known.id() == process.id());
+        let Some(&same) = same else {
+            let why = RestartRefusal::UnknownProcess { process, known };
+            return Err(RequestRefusal::Restart(why));
+        };
+        found.insert(same);
+    }
+
+    Ok(found)
+}
+
+/// Returns whether nothing has happened since the sender decided on a step.
+fn is_possible(context: &StepContext<'_>, seen: RecordIndex, step: &RestartStep) -> bool {
+    let Some(restart) = &context.state.restart else {
+        return false;
+    };
+    if restart.last_record != seen {
+        return false;
+    }
+
+    match step {
+        RestartStep::Choose(_) | RestartStep::RunCommands(_) | RestartStep::Finish => {
+            restart.status == RestartStatus::Running && surprise(context, restart).is_none()
+        }
+        RestartStep::CommandSkipped(_)
+        | RestartStep::CommandSucceeded(_)
+        | RestartStep::Stop(_) => true,
+        // Only the nodes can see this.
+        RestartStep::WentDown(_) | RestartStep::Returned(_) => false,
+    }
+}
+
+/// Records that processes have gone down or are back, and stops the restart after a surprise.
+pub(crate) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
+    let Some(restart) = open_restart(round.step.state) else {
+        return;
+    };
+
+    let mut steps = Vec::new();
+    for (&process, &phase) in &restart.processes {
+        let may_return = phase == RestartPhase::CommandEnded { went_down: true };
+        if may_return && is_back(round, process) {
+            steps.push(RestartStep::Returned(process));
+        } else if phase.may_go_down() && is_down(round, process) {
+            steps.push(RestartStep::WentDown(process));
+        }
+    }
+    if restart.status == RestartStatus::Running {
+        steps.extend(surprise(round.step, restart).map(RestartStep::Stop));
+    }
+
+    for step in steps {
+        let body = Body::Restart {
+            event: RestartEvent::Step(step),
+            by: Actor::Tanist,
+            request: None,
+        };
+        round.records.write(IncidentRef::None, body);
+    }
+}
+
+fn is_down(round: &DecisionContext<'_, '_>, process: KafkaProcess) -> bool {
+    match process {
+        KafkaProcess::Broker(broker) => {
+            matches!(
+                round.health.of(broker).process,
+                Process::Down | Process::Dead
+            )
+        }
+        KafkaProcess::Controller(controller) => !follows(round, controller),
+    }
+}
+
+fn is_back(round: &DecisionContext<'_, '_>, process: KafkaProcess) -> bool {
+    let snapshot = round.snapshot;
+    match process {
+        KafkaProcess::Broker(broker) => {
+            round.health.of(broker).contact == Contact::Reachable
+                && snapshot.topology.is_active(broker)
+                && is_in_sync(broker, &snapshot.topology)
+        }
+        KafkaProcess::Controller(controller) => follows(round, controller),
+    }
+}
+
+fn follows(round: &DecisionContext<'_, '_>, controller: ControllerId) -> bool {
+    let readings = round.step.observations.tracker.readings();
+    let fetched_ago = readings.voters.get(&controller).copied().flatten();
+    fetched_ago.is_some_and(|ago| ago < CONTROLLER_DOWN_AFTER)
+}
+
+/// Returns why a running restart has to stop.
+fn surprise(context: &StepContext<'_>, restart: &Restart) -> Option<RestartStop> {
+    if cannot_act(context).is_some() {
+        return Some(RestartStop::MayNotAct);
+    }
+
+    let restarting = restart.in_phase(RestartPhase::is_restarting);
+    for (broker, outage) in context.state.outages() {
+        let is_new = outage.failed_at > restart.last_record_at;
+        if is_new
+            && outage.cause.has_stopped()
+            && !restarting.contains(&KafkaProcess::Broker(broker))
+        {
+            return Some(RestartStop::OtherBrokerDown {
+                broker,
+                incident: outage.incident,
+            });
+        }
+    }
+
+    if let Some(change) = failed_demotion(context.state, restart) {
+        return Some(RestartStop::NotDemoted(change));
+    }
+
+    let waited = context.log_time.since(restart.last_record_at);
+    let timeout = restart.options.timeout;
+    let still_up =
+        restart.in_phase(|phase| phase == RestartPhase::CommandEnded { went_down: false });
+    if waited >= GOES_DOWN_WITHIN.min(timeout)
+        && let Some(process) = still_up.first()
+    {
+        return Some(RestartStop::NotRestarted(*process));
+    }
+
+    (waited >= timeout).then_some(RestartStop::TimedOut)
+}
+
+/// Returns the demotion of the chosen brokers if it has failed, has expired or was rejected.
+fn failed_demotion(state: &State, restart: &Restart) -> Option<ChangeId> {
+    let broker = restart
+        .in_phase(|phase| phase == RestartPhase::Chosen)
+        .first()?
+        .broker()?;
+    let (id, change) =
+        state
+            .changes
+            .iter()
+            .rev()
+            .find(|(_, change)| match &change.plan.request {
+                ChangeRequest::Demote { brokers, .. } => brokers.contains(&broker),
+                _ => false,
+            })?;
+
+    (change.has_ended() && change.status != ChangeStatus::Done).then_some(*id)
+}

@@ -1,0 +1,467 @@
+//! Answers to `status` and `plan list`, from this node's point of view.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::broker_views::observed_brokers;
+use crate::changes::views::open_changes;
+use crate::context::StepContext;
+use crate::event::{NodeRole, PauseFile};
+use crate::node_records::settings_differences;
+use crate::state::{Incident, PendingApproval};
+use tanist_failover::detect::{BrokerHealth, current_kind};
+use tanist_failover::plan::{healthy_for, is_all_restored};
+use tanist_model::answer::impact::PartitionsAtRisk;
+use tanist_model::answer::response::{NotFound, OperatorResponse};
+use tanist_model::answer::risk::UnavailableProbe;
+use tanist_model::answer::status::{
+    AuditHead, BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, NodeView,
+    PauseView, PlanDifference, PlanState, PlanSummary, PlanView, Quorum, StatusView,
+};
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId, TopicId};
+use tanist_model::basics::input::DigestPrefix;
+use tanist_model::failover::broker_record::Eligibility;
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::maintenance::Maintenances;
+use tanist_model::failover::observation::{ProbeError, ProbeKind, Reachability};
+use tanist_model::failover::plan::Plan;
+use tanist_model::failover::snapshot::{MissingData, ReceivedReport, Snapshot};
+use tanist_model::kafka::topology::PartitionSet;
+use tanist_observe::readiness::failover_obstacle;
+
+pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusView {
+    let state = context.state;
+    let snapshot = context.assemble();
+    let (leader, term) = match role {
+        NodeRole::Leader(term) => (Some(context.options.me), term),
+        NodeRole::Follower { leader, term } => (Some(leader), term),
+        NodeRole::Leaderless(term) => (None, term),
+    };
+
+    StatusView {
+        node: context.options.me,
+        now_wall_ms: context.now.wall_ms,
+        impacts: Vec::new(),
+        at_risk: PartitionsAtRisk::default(),
+        works_again_for: None,
+        cluster: state.cluster_id.clone(),
+        leader,
+        term,
+        quorum: if leader.is_some() {
+            Quorum::Present
+        } else {
+            Quorum::Lost
+        },
+        // The leader's settings apply. Before the first record, this node shows its own.
+        mode: state.mode.unwrap_or(context.options.policy.mode),
+        fast_failover: context.options.policy.act.fast_failover,
+        releases: context
+            .observations
+            .tracker
+            .readings()
+            .broker_releases()
+            .collect(),
+        settings: state.settings.clone(),
+        paused: pause_view(context),
+        failover_obstacle: leader
+            .and_then(|leader| failover_obstacle(leader, &snapshot, &context.options.policy)),
+        maintenance: maintenance(context),
+        demotions: state.demotions.clone(),
+        restart: state.restart.clone(),
+        policy: state.policy.unwrap_or(context.policy_digest),
+        nodes: context
+            .options
+            .voters
+            .iter()
+            .map(|id| node_view(context, *id))
+            .collect(),
+        controller: snapshot.controller,
+        brokers: broker_views(context, &snapshot),
+        incidents: state
+            .incidents
+            .iter()
+            .map(|(id, incident)| incident_view(context, *id, incident, &snapshot))
+            .collect(),
+        plans: plan_summaries(context, &snapshot),
+        changes: open_changes(context),
+        alerts: state.alerts.values().cloned().collect(),
+        audit: AuditHead {
+            index: state.head.index,
+            hash: (state.head.index.0 > 0).then_some(state.head.hash),
+            at: state.last_record_at,
+        },
+        missing: missing(context, snapshot.missing, role),
+        unavailable_probes: unavailable_probes(context, snapshot.reports.get(&context.options.me)),
+        problems: settings_differences(&context.options.voters, state),
+    }
+}
+
+/// Returns the brokers in maintenance.
+pub(crate) fn maintenance(context: &StepContext<'_>) -> Maintenances {
+    // A follower knows the log time only when it gets a record, so it also looks at its wall clock.
+    context
+        .state
+        .maintenance
+        .iter()
+        .filter(|(_, work)| {
+            context.log_time < work.until && context.now.wall_ms < work.until_wall_ms
+        })
+        .map(|(broker, maintenance)| (*broker, maintenance.clone()))
+        .collect()
+}
+
+/// Returns the data that this node lacks.
+fn missing(
+    context: &StepContext<'_>,
+    mut missing: BTreeSet<MissingData>,
+    role: NodeRole,
+) -> BTreeSet<MissingData> {
+    if let NodeRole::Follower { .. } = role {
+        // A node that does not lead reads log ends rarely, so old ones are normal.
+        let known = &context.observations.tracker.readings().log_ends;
+        missing.retain(
+            |data| !matches!(data, MissingData::LogEnds(broker) if known.contains_key(broker)),
+        );
+    }
+    missing
+}
+
+/// Returns which probes fail, and at which brokers.
+fn unavailable_probes(
+    context: &StepContext<'_>,
+    own: Option<&ReceivedReport>,
+) -> BTreeSet<UnavailableProbe> {
+    let pings = own
+        .into_iter()
+        .flat_map(|own| own.report.brokers.iter())
+        .filter_map(|(broker, observation)| match observation.reachability {
+            Reachability::Unknown(error) if error != ProbeError::NotTried => {
+                Some(UnavailableProbe {
+                    error,
+                    probe: ProbeKind::Ping,
+                    broker: Some(*broker),
+                })
+            }
+            _ => None,
+        });
+
+    context
+        .observations
+        .tracker
+        .readings()
+        .unavailable_probes()
+        .chain(pings)
+        .collect()
+}
+
+fn pause_view(context: &StepContext<'_>) -> Option<PauseView> {
+    if let Some((node, file)) = context.observations.paused_by_file(context.state) {
+        return Some(match file {
+            PauseFile::Unreadable => PauseView::FileUnreadable { node },
+            PauseFile::Present | PauseFile::Absent => PauseView::ByFile { node },
+        });
+    }
+
+    if context.observations.votes_alone {
+        return Some(PauseView::UntilSecondNode);
+    }
+
+    let pause = context.state.operator_pause.as_ref()?;
+    Some(PauseView::ByPerson {
+        by: pause.by.clone(),
+        reason: pause.reason.clone(),
+        since_wall_ms: pause.wall_ms,
+    })
+}
+
+fn node_view(context: &StepContext<'_>, id: NodeId) -> NodeView {
+    let received = context.observations.reports.get(&id);
+    let peer = received.map(|(_, peer)| peer);
+    let heard_ago = received.map(|(at, _)| {
+        if id == context.options.me {
+            Duration::ZERO
+        } else {
+            context.now.at.since(*at)
+        }
+    });
+
+    NodeView {
+        id,
+        heard_ago,
+        local_health: peer.map(|peer| peer.report.local_health),
+        reaches_controller: peer.map(|peer| peer.report.reaches_controller),
+        policy: peer.map(|peer| peer.policy),
+    }
+}
+
+fn broker_views(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<BrokerView> {
+    let tracker = &context.observations.tracker;
+    let mut views = observed_brokers(snapshot);
+    for view in &mut views {
+        view.failed_log_dirs = tracker
+            .readings()
+            .log_dirs
+            .get(&view.id)
+            .map(|dirs| dirs.failed_dirs());
+        view.detection = tracker.detection(view.id, context.now.at);
+    }
+
+    views
+}
+
+fn incident_view(
+    context: &StepContext<'_>,
+    id: IncidentId,
+    incident: &Incident,
+    snapshot: &Snapshot,
+) -> IncidentView {
+    let broker = incident.broker;
+    let recorded = context.state.cause_of(incident);
+    let health = &BrokerHealth::judge(broker, snapshot, &context.options.policy);
+    let kind = current_kind(broker, recorded, health, snapshot);
+
+    // A broker that is back with another problem gets no failback yet.
+    let has_other_problem = kind != recorded && health.finding.is_some();
+    let failback = if has_other_problem {
+        None
+    } else {
+        failback_view(context, broker, health, snapshot)
+    };
+
+    IncidentView {
+        id,
+        kind,
+        broker,
+        open_for: snapshot.taken_at.since(context.state.failed_at(broker)),
+        state: latest_action(context, id, incident),
+        failed_over: incident.has_failed_over
+            || !context.state.original_orders_of(broker).is_empty(),
+        failback,
+        lost_replicas: context
+            .state
+            .lost_replicas(&snapshot.topology)
+            .get(&incident.broker)
+            .map_or(0, PartitionSet::len),
+        open_requests: context
+            .state
+            .brokers
+            .get(&broker)
+            .map(|record| record.open_requests.clone())
+            .unwrap_or_default(),
+    }
+}
+
+/// Returns when leadership returns to a broker that a majority of the nodes can reach again.
+fn failback_view(
+    context: &StepContext<'_>,
+    broker: BrokerId,
+    health: &BrokerHealth,
+    snapshot: &Snapshot,
+) -> Option<FailbackView> {
+    if is_all_restored(&context.state.original_orders_of(broker), snapshot) {
+        return None;
+    }
+
+    let policy = &context.options.policy;
+    let stable_time = policy.act.failback_after;
+    let remaining = stable_time.saturating_sub(healthy_for(broker, snapshot)?);
+    let eligibility = snapshot.may_lead(broker);
+    let awaits_approval = context
+        .state
+        .pending_approvals
+        .values()
+        .any(|pending| snapshot.broker_of(pending.incident) == Some(broker));
+
+    let delay = if eligibility == Eligibility::AfterTrial && !awaits_approval {
+        Some(FailbackDelay::NeedsTrial)
+    } else if eligibility.is_suspected() {
+        Some(FailbackDelay::NeedsPerson)
+    } else if context
+        .state
+        .has_lost_replicas_with(broker, &snapshot.topology)
+    {
+        Some(FailbackDelay::LostReplicas)
+    } else if context
+        .state
+        .failback_lacks_leader(broker, &snapshot.topology)
+    {
+        Some(FailbackDelay::NoLeader)
+    } else if health.keeps_pausing() {
+        Some(FailbackDelay::KeepsPausing)
+    } else if context.observations.tracker.was_late(broker) {
+        Some(FailbackDelay::AnsweredLate)
+    } else {
+        None
+    };
+
+    Some(FailbackView {
+        stable_time,
+        remaining,
+        delay,
+    })
+}
+
+/// Returns what Tanist last did or decided in an incident.
+fn latest_action(
+    context: &StepContext<'_>,
+    id: IncidentId,
+    incident: &Incident,
+) -> Option<IncidentState> {
+    let running = context
+        .state
+        .intents
+        .iter()
+        .find(|(_, intent)| intent.incident == id);
+    if let Some((plan, _)) = running {
+        return Some(IncidentState::InFlight(*plan));
+    }
+
+    // In mode `observe`, Kafka replaces the leaders later. Then there is nothing more to do, which
+    // explains nothing.
+    let leads_nothing = incident.inaction == Some(Inaction::NoPlan(NoPlan::NothingAffected));
+    if leads_nothing
+        && incident.last_plan.is_none()
+        && let Some(plan) = incident.would_act
+    {
+        return Some(IncidentState::WouldAct(plan));
+    }
+
+    // A decision to act removes the reason for not acting, so this reason is newer than the plans
+    // below.
+    if let Some(why) = &incident.inaction {
+        return Some(IncidentState::NoAction(why.clone()));
+    }
+
+    if let Some((plan, _)) = context.state.pending_plan_for(id) {
+        return Some(IncidentState::PendingApproval(*plan));
+    }
+    if let Some((plan, Some(status))) = incident.last_plan {
+        return Some(IncidentState::Executed { plan, status });
+    }
+    incident.would_act.map(IncidentState::WouldAct)
+}
+
+fn plan_summaries(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<PlanSummary> {
+    let pending = context
+        .state
+        .pending_approvals
+        .iter()
+        .map(|(digest, approval)| PlanSummary {
+            digest: *digest,
+            incident: approval.incident,
+            state: approval_state(approval, snapshot),
+        });
+
+    let intents = context
+        .state
+        .intents
+        .iter()
+        .map(|(digest, intent)| PlanSummary {
+            digest: *digest,
+            incident: intent.incident,
+            state: PlanState::InFlight,
+        });
+
+    pending.chain(intents).collect()
+}
+
+/// Returns the plans that wait for approval or are running.
+pub(crate) fn plans(context: &mut StepContext<'_>) -> Vec<PlanView> {
+    let snapshot = context.assemble();
+    let mut views = Vec::new();
+
+    for (digest, pending) in &context.state.pending_approvals {
+        views.push(PlanView {
+            digest: *digest,
+            incident: pending.incident,
+            decision_record: pending.record,
+            state: approval_state(pending, &snapshot),
+            topics: topics(&pending.plan, &snapshot),
+            plan: pending.plan.clone(),
+            ruling: None,
+            review: None,
+        });
+    }
+
+    for (digest, intent) in &context.state.intents {
+        views.push(PlanView {
+            digest: *digest,
+            incident: intent.incident,
+            decision_record: intent.record,
+            state: PlanState::InFlight,
+            topics: topics(&intent.plan, &snapshot),
+            plan: intent.plan.clone(),
+            ruling: None,
+            review: None,
+        });
+    }
+
+    views
+}
+
+pub(crate) fn show_plan(context: &mut StepContext<'_>, prefix: &DigestPrefix) -> OperatorResponse {
+    let mut found: Vec<PlanView> = plans(context)
+        .into_iter()
+        .filter(|view| prefix.matches(&view.digest))
+        .collect();
+    match found.len() {
+        0 => OperatorResponse::NotFound(NotFound::Plan(prefix.clone())),
+        1 => OperatorResponse::Plan(Box::new(found.remove(0))),
+        _ => OperatorResponse::NotFound(NotFound::Ambiguous(
+            found.iter().map(|view| view.digest).collect(),
+        )),
+    }
+}
+
+fn approval_state(pending: &PendingApproval, snapshot: &Snapshot) -> PlanState {
+    PlanState::PendingApproval {
+        approvals_needed: pending.approvals_required,
+        approved_by: pending.approvals.clone(),
+        expires_in: pending.expires_at.since(snapshot.taken_at),
+    }
+}
+
+/// Returns the names of the topics that a plan changes.
+fn topics(plan: &Plan, snapshot: &Snapshot) -> BTreeMap<TopicId, String> {
+    plan.partitions_in_undo()
+        .filter_map(|partition| {
+            snapshot
+                .topology
+                .topics
+                .get(&partition.topic)
+                .map(|topic| (partition.topic, topic.name.clone()))
+        })
+        .collect()
+}
+
+/// Returns the parts in which two plans differ, as canonical JSON.
+pub(super) fn differences(old: &Plan, new: Option<&Plan>) -> Vec<PlanDifference> {
+    let new = match new {
+        Some(new) => parts_as_json(new),
+        None => std::array::from_fn(|_| "no plan".to_owned()),
+    };
+
+    ["origin", "risk", "steps", "undo"]
+        .into_iter()
+        .zip(parts_as_json(old))
+        .zip(new)
+        .filter(|((_, old), new)| old != new)
+        .map(|((part, old), new)| PlanDifference {
+            part: part.to_owned(),
+            old,
+            new,
+        })
+        .collect()
+}
+
+/// Returns the origin, risk, steps and undo of a plan. A part that cannot be encoded is empty.
+fn parts_as_json(plan: &Plan) -> [String; 4] {
+    let parts = [
+        to_canonical_bytes(&plan.origin),
+        to_canonical_bytes(&plan.risk),
+        to_canonical_bytes(&plan.steps),
+        to_canonical_bytes(&plan.undo),
+    ];
+    parts.map(|json| String::from_utf8_lossy(&json.unwrap_or_default()).into_owned())
+}

@@ -1,0 +1,702 @@
+//! The only code that changes the record of a broker, and the replica orders that its failover has
+//! replaced.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{OriginalPartitionOrder, State};
+use tanist_failover::plan::write_rate;
+use tanist_failover::timing::{DOWN_MAX, SHUT_DOWN_MAX};
+use tanist_model::audit::record::{Body, Record, Resolution};
+use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::basics::time::LogTime;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::broker_record::{
+    BrokerOutage, BrokerRecord, CoolDown, EARLIER_OUTAGES_KEPT_FOR, EARLIER_OUTAGES_MAX, Isolation,
+    Phase, Proof, Repair, Restored, Suspicion, Transition, Trial,
+};
+use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
+use tanist_model::failover::fast_failover::OpenRequest;
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::outcome::{Outcome, StepStatus};
+use tanist_model::failover::plan::{Action, Origin, OriginalAssignment, Plan, PlanDigest};
+use tanist_model::failover::review::ReviewOutcome;
+use tanist_model::failover::ruling::Objection;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::Topology;
+use tanist_observe::partition_health::has_only_some_of;
+
+/// A committed transition that cannot follow the phase of its broker. The leader has a bug.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{broker} cannot take the transition {transition:?} in the phase {phase:?}, so its phase \
+     stays: this is a bug in Tanist; report it with the output of `tanist audit export`"
+)]
+pub(crate) struct ImpossibleTransition {
+    broker: BrokerId,
+    /// `None` if the broker has no outage.
+    phase: Option<Phase>,
+    transition: Transition,
+}
+
+impl State {
+    /// Returns the cause and the phase of a broker's failure. `None` if it is healthy.
+    pub fn outage(&self, broker: BrokerId) -> Option<&BrokerOutage> {
+        self.brokers.get(&broker)?.outage.as_ref()
+    }
+
+    /// Returns all outages, in the order of the brokers' first failures.
+    pub(crate) fn outages(&self) -> impl Iterator<Item = (BrokerId, &BrokerOutage)> {
+        let mut outages: Vec<_> = self
+            .brokers
+            .iter()
+            .filter_map(|(broker, record)| Some((*broker, record.outage.as_ref()?)))
+            .collect();
+        outages.sort_by_key(|(_, outage)| outage.incident);
+        outages.into_iter()
+    }
+
+    /// Returns `None` if the broker has no outage.
+    pub fn repair(&self, broker: BrokerId) -> Option<&Repair> {
+        let record = self.brokers.get(&broker)?;
+        record.outage.is_some().then_some(&record.repair)
+    }
+
+    /// Returns the sum of [`BrokerRecord::failures`].
+    pub(crate) fn failure_count(&self, broker: BrokerId) -> u16 {
+        let failures = self
+            .brokers
+            .get(&broker)
+            .map(BrokerRecord::failures)
+            .unwrap_or_default();
+        failures.into_values().fold(0, u16::saturating_add)
+    }
+
+    /// Returns the broker whose outage has this ID.
+    pub(crate) fn broker_of(&self, incident: IncidentId) -> Option<BrokerId> {
+        self.outages()
+            .find(|(_, outage)| outage.incident == incident)
+            .map(|(broker, _)| broker)
+    }
+
+    fn outage_mut(&mut self, incident: Option<IncidentId>) -> Option<&mut BrokerOutage> {
+        let broker = self.broker_of(incident?)?;
+        self.brokers.get_mut(&broker)?.outage.as_mut()
+    }
+
+    /// Returns the brokers that have been down for at least [`DOWN_MAX`], or [`SHUT_DOWN_MAX`]
+    /// after a controlled shutdown. Leaves out those that are in maintenance or are being drained.
+    pub(crate) fn dead_brokers(&self, now: LogTime, topology: &Topology) -> BTreeSet<BrokerId> {
+        let mut dead = BTreeSet::new();
+        for (broker, outage) in self.outages() {
+            let down_max = match outage.cause {
+                FindingKind::BrokerShutDown => SHUT_DOWN_MAX,
+                kind if kind.is_failure() => DOWN_MAX,
+                _ => continue,
+            };
+            if !topology.is_active(broker) && now.since(outage.failed_at) >= down_max {
+                dead.insert(broker);
+            }
+        }
+
+        for plan in self.queued_plans() {
+            if let ChangeRequest::Drain { broker } = &plan.request {
+                dead.remove(broker);
+            }
+        }
+
+        &dead - &self.active_maintenance(now)
+    }
+
+    /// Returns when a broker with an outage last failed.
+    pub(crate) fn failed_at(&self, broker: BrokerId) -> LogTime {
+        self.outage(broker)
+            .map_or(self.last_record_at, |outage| outage.failed_at)
+    }
+
+    /// Returns the replica orders that the failback of a broker restores, with the partitions that
+    /// share them.
+    pub fn original_orders_of(&self, broker: BrokerId) -> Vec<OriginalAssignment> {
+        let mut groups: BTreeMap<(Vec<BrokerId>, Option<BrokerId>), Vec<PartitionId>> =
+            BTreeMap::new();
+        for (partition, order) in self.orders_restored_by(broker) {
+            groups
+                .entry((order.replicas.clone(), order.leader))
+                .or_default()
+                .push(*partition);
+        }
+
+        groups
+            .into_iter()
+            .map(|((replicas, leader), ids)| OriginalAssignment {
+                partitions: ids.into_iter().collect(),
+                replicas,
+                leader,
+            })
+            .collect()
+    }
+
+    /// Returns whether partitions lack replicas that they had before the failover of a broker.
+    pub(crate) fn has_lost_replicas_with(&self, broker: BrokerId, topology: &Topology) -> bool {
+        self.original_orders
+            .iter()
+            .filter(|(_, order)| order.moved_for.contains(&broker))
+            .any(|(partition, order)| has_only_some_of(&order.replicas, partition, topology))
+    }
+
+    /// Returns whether the failback of a broker includes a partition without a leader.
+    pub(crate) fn failback_lacks_leader(&self, broker: BrokerId, topology: &Topology) -> bool {
+        self.orders_restored_by(broker)
+            .filter_map(|(id, _)| topology.partitions.get(id))
+            .any(|partition| partition.leader.is_none())
+    }
+
+    fn orders_restored_by(
+        &self,
+        broker: BrokerId,
+    ) -> impl Iterator<Item = (&PartitionId, &OriginalPartitionOrder)> {
+        self.original_orders
+            .iter()
+            .filter(move |(_, order)| order.is_restored_by(broker))
+    }
+
+    pub(super) fn begin_outage(&mut self, incident: IncidentId, finding: &Finding, at: LogTime) {
+        let record = self.brokers.entry(finding.broker).or_default();
+        if record.outage.is_none() {
+            record.repair.began_at = at;
+        }
+
+        retire_outage(record);
+        record.outage = Some(BrokerOutage {
+            found_after: finding.unreachable_for,
+            ..BrokerOutage::new(incident, finding.kind, at)
+        });
+        suspect(record, finding, at);
+    }
+
+    pub(super) fn reclassify_outage(&mut self, finding: &Finding, at: LogTime) {
+        let Some(record) = self.brokers.get_mut(&finding.broker) else {
+            return;
+        };
+
+        suspect(record, finding, at);
+
+        let Some(outage) = &mut record.outage else {
+            return;
+        };
+
+        // A broker that only lagged, for example, has answered until now.
+        if !outage.cause.has_stopped() && finding.kind.has_stopped() {
+            outage.failed_at = at;
+        }
+
+        let is_starting = finding.kind == FindingKind::BrokerRecovering;
+        outage.restarts_after = is_starting.then_some(outage.counts_as());
+        outage.cause = finding.kind;
+        outage.found_after = finding.unreachable_for;
+    }
+
+    pub(super) fn end_outage(&mut self, broker: BrokerId, resolution: Resolution) {
+        self.original_orders.retain(|_, order| {
+            order.moved_for.remove(&broker);
+            !order.moved_for.is_empty()
+        });
+
+        let Some(record) = self.brokers.get_mut(&broker) else {
+            return;
+        };
+
+        retire_outage(record);
+        record.repair = Repair::default();
+        record.isolation = None;
+        match resolution {
+            // The broker has recovered, and may be the only one left when the next one fails.
+            Resolution::FailedBack => record.cool_down = None,
+            Resolution::BrokerRemoved => record.suspicions.clear(),
+            Resolution::Recovered | Resolution::Undone => {}
+        }
+    }
+
+    /// Checks a record before it is applied. Returns `None` if it has no transition, or a possible
+    /// one.
+    pub(super) fn impossible_transition(&self, record: &Record) -> Option<ImpossibleTransition> {
+        let Body::BrokerChanged { broker, transition } = &record.body else {
+            return None;
+        };
+
+        let is_possible = self.can_take(*broker, transition, record.at);
+        (!is_possible).then(|| ImpossibleTransition {
+            broker: *broker,
+            phase: self.outage(*broker).map(|outage| outage.phase.clone()),
+            transition: transition.clone(),
+        })
+    }
+
+    fn can_take(&self, broker: BrokerId, transition: &Transition, at: LogTime) -> bool {
+        let (Some(record), Some(outage)) = (self.brokers.get(&broker), self.outage(broker)) else {
+            // The round that finds that a broker has left the cluster also abandons its trial.
+            return *transition == Transition::TrialAbandoned;
+        };
+        if phase_after(&outage.phase, transition).is_some() {
+            return true;
+        }
+
+        match transition {
+            // Suspicions and an isolation survive a new failure, so they can end in other phases.
+            Transition::Cleared(_) => true,
+            Transition::Recovered => record.isolation.is_some(),
+            // A round records a new failure or its plan before the result of the trial.
+            Transition::TrialAbandoned
+            | Transition::TrialFailed
+            | Transition::TrialFailedWithAcksOne => match outage.phase {
+                Phase::Confirmed => outage.failed_at == at,
+                Phase::Evacuated | Phase::Isolated => self.has_intent(outage.incident),
+                Phase::Recovering | Phase::OnTrial(_) | Phase::TrialFailed(_) => false,
+            },
+        }
+    }
+
+    pub(super) fn apply_transition(
+        &mut self,
+        broker: BrokerId,
+        transition: &Transition,
+        at: LogTime,
+    ) {
+        let Some(record) = self.brokers.get_mut(&broker) else {
+            return;
+        };
+
+        match transition {
+            Transition::Recovered => record.isolation = None,
+            Transition::TrialFailed if record.suspicions.is_empty() => {
+                record.suspicions.insert(Suspicion::FollowersCutOff, at);
+            }
+            Transition::TrialFailedWithAcksOne => {
+                record
+                    .suspicions
+                    .insert(Suspicion::FollowersCutOffWithAcksOne, at);
+            }
+            Transition::TrialFailed | Transition::TrialAbandoned => {}
+            Transition::Cleared(proof) => {
+                if *proof != Proof::FollowersCopied
+                    && record.suspicions.contains_key(&Suspicion::ClientsCutOff)
+                {
+                    record.stopped_writes_accepted_at = Some(at);
+                }
+                record.suspicions.clear();
+            }
+        }
+
+        if let Some(outage) = &mut record.outage
+            && let Some(next) = phase_after(&outage.phase, transition)
+        {
+            if matches!(next, Phase::TrialFailed(_)) {
+                outage.failed_trials = outage.failed_trials.saturating_add(1);
+            }
+            outage.phase = next;
+        }
+    }
+
+    /// Forgets how often brokers have failed once they have neither an outage nor an alert.
+    pub(super) fn forget_settled_failures(&mut self) {
+        for (broker, record) in &mut self.brokers {
+            if record.outage.is_none() && !self.alerts_of_recovered.contains_key(broker) {
+                record.earlier_failures.clear();
+            }
+        }
+    }
+
+    pub(super) fn note_review(
+        &mut self,
+        incident: Option<IncidentId>,
+        outcome: ReviewOutcome,
+        failover_breaks_rule: bool,
+    ) {
+        let Some(outage) = self.outage_mut(incident) else {
+            return;
+        };
+
+        if failover_breaks_rule {
+            outage.reviews.rule_holds_failover = outcome.holds();
+        } else if let ReviewOutcome::Hold(doubt) = outcome {
+            outage.reviews.doubt = Some(doubt);
+        }
+    }
+
+    /// Notes the wait of a first failover, or the doubt that has ended it, for each of its brokers.
+    /// Both still count if these brokers later get separate plans.
+    pub(super) fn note_review_wait(&mut self, decision: &Decision, at: LogTime) {
+        for (broker, _) in decision.plan.iter().flat_map(Plan::failed_brokers) {
+            let record = self.brokers.get_mut(&broker);
+            let reviews = match record.and_then(|record| record.outage.as_mut()) {
+                Some(outage) if !outage.has_had_plan() => &mut outage.reviews,
+                _ => continue,
+            };
+
+            if decision.verdict == DecidedAction::DoNothing(Inaction::AwaitsReview) {
+                reviews.awaited_since.get_or_insert(at);
+            } else if let Some(ReviewOutcome::Hold(doubt)) = decision.review
+                && reviews.awaited_since.is_some()
+                && reviews.failover_doubt().is_none()
+            {
+                reviews.doubt = Some(doubt);
+            }
+        }
+    }
+
+    pub(super) fn note_objections(&mut self, incident: Option<IncidentId>, why: Option<&Inaction>) {
+        let Some(outage) = self.outage_mut(incident) else {
+            return;
+        };
+
+        outage.held_by_requests.clear();
+        if let Some(Inaction::Held(objections)) = why
+            && objections
+                .iter()
+                .all(|objection| matches!(objection, Objection::OpenRequest { .. }))
+        {
+            outage.held_by_requests.clone_from(objections);
+        }
+    }
+
+    pub(super) fn note_rejection(&mut self, incident: Option<IncidentId>, plan: PlanDigest) {
+        if let Some(broker) = incident.and_then(|id| self.broker_of(id))
+            && let Some(record) = self.brokers.get_mut(&broker)
+        {
+            record.repair.rejected_plans.insert(plan);
+        }
+    }
+
+    /// A decision can have a newer finding than the outage.
+    pub(super) fn note_finding_of(&mut self, decision: &Decision, at: LogTime) {
+        let Some(finding) = &decision.finding else {
+            return;
+        };
+
+        let has_gray_evidence = finding
+            .votes
+            .values()
+            .any(|vote| vote.gray_failure.is_some());
+        if has_gray_evidence && let Some(record) = self.brokers.get_mut(&finding.broker) {
+            suspect(record, finding, at);
+        }
+    }
+
+    /// Notes the trial of a plan that waits for approval, if it has one.
+    pub(super) fn note_proposed_trial(
+        &mut self,
+        incident: IncidentId,
+        plan: &Plan,
+        snapshot: &Snapshot,
+    ) {
+        if let Some(broker) = self.broker_of(incident)
+            && let Some(trial) = trial_of(plan, broker, snapshot)
+            && let Some(record) = self.brokers.get_mut(&broker)
+            && let Some(outage) = &mut record.outage
+        {
+            outage.proposed_trial = Some(trial.partition);
+        }
+    }
+
+    /// Forgets original orders that turn out to be the temporary lists of a reassignment.
+    ///
+    /// A plan can be made just before Tanist learns of another tool's reassignment. The partition
+    /// is skipped then, but its list with both the old and the new replicas is remembered already.
+    /// Tanist would later take the old replicas for lost, and copy them back.
+    pub(super) fn forget_temporary_orders(&mut self, snapshot: &Snapshot) {
+        for id in &snapshot.reassigning {
+            let (Some(order), Some(partition)) = (
+                self.original_orders.get(id),
+                snapshot.topology.partitions.get(id),
+            ) else {
+                continue;
+            };
+
+            // A late request of Tanist looks like a reassignment too, and does cost replicas.
+            let is_untouched = order.moved_for.iter().all(|broker| {
+                let record = self.brokers.get(broker);
+                partition.isr.contains(broker)
+                    && record.is_none_or(|record| record.open_requests.is_empty())
+            });
+            if is_untouched && self.intents.is_empty() && order.replicas == partition.replicas {
+                self.original_orders.remove(id);
+            }
+        }
+    }
+
+    /// Notes that a plan for a broker begins. It counts from its intent on, so that a new Raft
+    /// leader does not run `isolate.command` a second time, and ends a trial that it has not begun.
+    pub(super) fn begin_plan(
+        &mut self,
+        broker: BrokerId,
+        plan: &Plan,
+        snapshot: &Snapshot,
+        cool_down_until: LogTime,
+    ) {
+        let Some(record) = self.brokers.get_mut(&broker) else {
+            return;
+        };
+        let Some(outage) = &mut record.outage else {
+            return;
+        };
+
+        if plan.isolated_broker().is_some() {
+            record.isolation = Some(Isolation::Started);
+            outage.phase = Phase::Isolated;
+            return;
+        }
+
+        if let Some((_, kind)) = plan.failed_brokers().find(|(failed, _)| *failed == broker) {
+            outage.phase = Phase::Evacuated;
+            record.cool_down = Some(CoolDown {
+                cause: kind,
+                until: cool_down_until,
+            });
+            self.remember_original_orders(broker, plan);
+        } else if let Some(trial) = trial_of(plan, broker, snapshot) {
+            outage.phase = Phase::OnTrial(trial);
+        }
+    }
+
+    pub(super) fn end_plan(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
+        let Some(record) = self.brokers.get_mut(&broker) else {
+            return;
+        };
+        let Some(outage) = &mut record.outage else {
+            return;
+        };
+
+        note_outcome(&mut record.repair, plan, outcome);
+        if is_attempt(plan, outcome) {
+            outage.attempts = outage.attempts.saturating_add(1);
+        }
+
+        let mut sent = BTreeSet::new();
+        for step in &plan.steps {
+            let Some(result) = outcome
+                .steps
+                .iter()
+                .find(|result| result.step == step.number)
+            else {
+                continue;
+            };
+
+            match &step.action {
+                Action::Isolate { .. } => record.isolation = isolation_after(&result.status),
+                Action::RemoveFromIsr {
+                    broker: removed,
+                    moves,
+                } if *removed == broker => {
+                    sent.extend(moves.iter().flat_map(|moved| moved.partitions.iter()));
+                    outage.has_unanswered_failover |= result.status == StepStatus::Unanswered;
+                    if let StepStatus::Done { applied, .. } = &result.status {
+                        outage.removed_from_isr = outage
+                            .removed_from_isr
+                            .iter()
+                            .chain(applied.iter())
+                            .collect();
+                    }
+                }
+                _ => {}
+            }
+        }
+
+        let own_requests = outcome
+            .open_requests
+            .iter()
+            .filter(|request| request.partitions.iter().any(|id| sent.contains(&id)));
+        record.open_requests.extend(own_requests.cloned());
+
+        if let Phase::TrialFailed(trial) = &mut outage.phase
+            && !returns_leadership(&plan.origin)
+            && plan.partitions_in_undo().eq([trial.partition])
+        {
+            trial.is_taken_back |= outcome.changed_something();
+            // An election without an answer may have deleted them too.
+            if !outcome.changed_nothing()
+                && let Some(loss) = plan.trial_loss()
+            {
+                trial.loss = Some(loss.clone());
+            }
+        }
+
+        // If the outcome is unknown, the original orders stay. The next failback finds out which
+        // are restored. They also stay while Tanist may still take back the partition of a trial.
+        let is_on_trial = matches!(outage.phase, Phase::OnTrial(_) | Phase::TrialFailed(_));
+        if returns_leadership(&plan.origin) && outcome.has_worked() && !is_on_trial {
+            for step in &outcome.steps {
+                if let StepStatus::Done { applied, .. } = &step.status {
+                    self.original_orders
+                        .retain(|partition, _| !applied.contains(partition));
+                }
+            }
+        }
+    }
+
+    pub(super) fn end_request(&mut self, broker: BrokerId, request: &OpenRequest) {
+        if let Some(record) = self.brokers.get_mut(&broker)
+            && let Some(position) = record.open_requests.iter().position(|open| open == request)
+        {
+            record.open_requests.remove(position);
+        }
+    }
+
+    pub(super) fn drop_empty_broker_records(&mut self, now: LogTime) {
+        self.brokers.retain(|_, record| {
+            record.cool_down.take_if(|cool_down| now >= cool_down.until);
+            record
+                .earlier_outages
+                .retain(|began| now.since(*began) < EARLIER_OUTAGES_KEPT_FOR);
+            *record != BrokerRecord::default()
+        });
+    }
+
+    fn remember_original_orders(&mut self, broker: BrokerId, plan: &Plan) {
+        for order in &plan.undo {
+            if !order.replicas.contains(&broker) {
+                continue;
+            }
+
+            for partition in order.partitions.iter() {
+                let known = self.original_orders.entry(partition).or_default();
+                // It is new, or somebody has moved the partition to other brokers since its last
+                // failover. If it has only lost replicas, they are added again.
+                if !order
+                    .replicas
+                    .iter()
+                    .all(|replica| known.replicas.contains(replica))
+                {
+                    *known = OriginalPartitionOrder {
+                        moved_for: BTreeSet::new(),
+                        replicas: order.replicas.clone(),
+                        leader: order.leader,
+                    };
+                }
+
+                known.moved_for.insert(broker);
+            }
+        }
+    }
+}
+
+/// Returns `None` if the transition does not lead out of this phase.
+fn phase_after(phase: &Phase, transition: &Transition) -> Option<Phase> {
+    match (phase, transition) {
+        (Phase::OnTrial(trial), Transition::TrialFailed | Transition::TrialFailedWithAcksOne) => {
+            Some(Phase::TrialFailed(trial.clone()))
+        }
+        (Phase::Evacuated | Phase::Isolated, Transition::Recovered)
+        | (Phase::OnTrial(_), Transition::TrialAbandoned)
+        | (Phase::OnTrial(_) | Phase::TrialFailed(_), Transition::Cleared(_)) => {
+            Some(Phase::Recovering)
+        }
+        _ => None,
+    }
+}
+
+/// Ends the present outage. It is remembered, unless it was only a warning.
+fn retire_outage(record: &mut BrokerRecord) {
+    record.earlier_failures = record.failures();
+    let Some(outage) = record.outage.take() else {
+        return;
+    };
+
+    if outage.has_had_plan() || outage.cause.has_stopped() || outage.cause.is_gray() {
+        record.earlier_outages.push(outage.failed_at);
+    }
+    if record.earlier_outages.len() > EARLIER_OUTAGES_MAX {
+        record.earlier_outages.remove(0);
+    }
+}
+
+fn note_outcome(repair: &mut Repair, plan: &Plan, outcome: &Outcome) {
+    let was_in_time = outcome
+        .open_requests
+        .iter()
+        .all(|request| request.held_by.is_empty());
+    let has_lost_replicas = outcome
+        .steps
+        .iter()
+        .any(|step| step.status.has_lost_replicas());
+    repair.removed_replicas_at_once |= was_in_time && has_lost_replicas;
+
+    match plan.origin {
+        Origin::Failback { .. } if outcome.has_worked() => repair.restored = Restored::ByFailback,
+        Origin::Undo { .. } if outcome.has_worked() => repair.restored = Restored::ByOperator,
+        _ => {}
+    }
+}
+
+fn suspect(record: &mut BrokerRecord, finding: &Finding, at: LogTime) {
+    record
+        .suspicions
+        .extend(Suspicion::of(finding).map(|suspicion| (suspicion, at)));
+}
+
+/// Returns whether a plan of this origin restores the original replica orders.
+pub(crate) fn returns_leadership(origin: &Origin) -> bool {
+    matches!(origin, Origin::Failback { .. } | Origin::Undo { .. })
+}
+
+/// Returns whether a plan counts towards the limit of attempts (decision 6).
+pub(crate) fn is_attempt(plan: &Plan, outcome: &Outcome) -> bool {
+    match plan.origin {
+        _ if outcome.changed_nothing() || plan.isolated_broker().is_some() => false,
+        Origin::Finding { .. } => true,
+        // A failback that restored something has not failed, even if it needs another plan.
+        Origin::Failback { .. } => !outcome.changed_something(),
+        Origin::Undo { .. }
+        | Origin::FailedTrial { .. }
+        | Origin::UnwantedRemoval { .. }
+        | Origin::Isolation { .. }
+        | Origin::Change { .. } => false,
+    }
+}
+
+fn trial_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Trial> {
+    let moved = plan.steps.first()?.action.moves().first()?;
+    if !returns_leadership(&plan.origin)
+        || moved.new_leader != broker
+        || moved.leader == Some(broker)
+    {
+        return None;
+    }
+
+    let partition = moved.partitions.iter().next()?;
+
+    // A partition with a rate of 1 may get no record during the trial. People who ask for the
+    // failback must not fail for that.
+    let rate_min = if matches!(plan.origin, Origin::Undo { .. }) {
+        2
+    } else {
+        1
+    };
+    let needs_copy = snapshot.may_lead(broker).is_suspected()
+        && write_rate(&partition, moved.leader, snapshot) >= rate_min;
+
+    // After a failover by Kafka, the leader is not the first replica.
+    let followers = moved
+        .old_replicas
+        .iter()
+        .copied()
+        .filter(|replica| Some(*replica) != moved.leader);
+    Some(Trial {
+        partition,
+        began_at: snapshot.taken_at,
+        replicas_before: moved.leader.into_iter().chain(followers).collect(),
+        needs_copy,
+        is_taken_back: false,
+        loss: None,
+    })
+}
+
+fn isolation_after(status: &StepStatus) -> Option<Isolation> {
+    match status {
+        StepStatus::NotSent(_) => None,
+        StepStatus::Done { .. } => Some(Isolation::Done),
+        StepStatus::Refused(_) => Some(Isolation::Failed),
+        StepStatus::Unanswered | StepStatus::NotConfirmed | StepStatus::DryRun => {
+            Some(Isolation::Started)
+        }
+    }
+}

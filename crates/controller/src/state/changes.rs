@@ -1,0 +1,673 @@
+//! How the records about requested changes alter the replicated state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tanist_change_planner::drains;
+use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
+use tanist_model::audit::record::Record;
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, Person};
+use tanist_model::basics::time::LogTime;
+use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep};
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::decision::Inaction;
+use tanist_model::failover::outcome::{Outcome, OutcomeStatus, StepStatus};
+use tanist_model::failover::plan::{Action, Plan};
+use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
+use tanist_model::settings::changeable::ChangedSetting;
+
+use super::State;
+
+/// How long a change that was carried out is kept, so that people can undo it, and how many there
+/// are at most.
+const CARRIED_OUT_KEPT_FOR: Duration = Duration::from_hours(30 * 24);
+const CARRIED_OUT_MAX: usize = 500;
+
+/// See [`State::may_suggest`].
+const SUGGESTIONS_COUNT_FOR: Duration = Duration::from_hours(1);
+const SUGGESTIONS_MAX: usize = 20;
+
+/// How many of the other changes that have ended are kept. People only want to know what became of
+/// them.
+const ENDED_CHANGES_MAX: usize = 30;
+
+/// How many partitions the plans of these changes concern together, and also those of drained
+/// brokers. Otherwise, the replicated state of a large cluster does not fit into a Raft snapshot.
+const PLANNED_PARTITIONS_MAX: usize = 30_000;
+
+/// How many attempts in a row may fail before a change ends.
+const FAILED_ATTEMPTS_MAX: u16 = 4;
+
+/// The same for the removal of a throttle, which must not stay. The attempts take about an hour.
+const CLEANUP_ATTEMPTS_MAX: u16 = 360;
+
+impl State {
+    /// Returns the changes that move partitions, in the order in which they do it. Only the first
+    /// one runs.
+    pub(crate) fn queue(&self) -> Vec<(ChangeId, &Change)> {
+        let mut queue: Vec<(ChangeId, &Change)> = self
+            .changes
+            .iter()
+            .filter(|(_, change)| change.is_active() && change.plan.partition_count() > 0)
+            .map(|(id, change)| (*id, change))
+            .collect();
+        queue.sort_by_key(|(id, change)| (!change.has_begun(), *id));
+        queue
+    }
+
+    /// Returns the plans that will have been carried out when a new change moves partitions.
+    pub(crate) fn queued_plans(&self) -> Vec<Arc<ChangePlan>> {
+        self.queue()
+            .into_iter()
+            .filter(|(_, change)| change.status == ChangeStatus::Running)
+            .map(|(_, change)| Arc::clone(&change.plan))
+            .collect()
+    }
+
+    /// Returns the plans of the changes that were carried out, or will be.
+    pub(crate) fn past_changes(&self) -> BTreeMap<ChangeId, Arc<ChangePlan>> {
+        self.changes
+            .iter()
+            .filter(|(_, change)| change.steps_done > 0 || change.status == ChangeStatus::Running)
+            .map(|(id, change)| (*id, Arc::clone(&change.plan)))
+            .collect()
+    }
+
+    /// Returns the lost replicas that should return. A drain during the present outages may have
+    /// taken a broker's replicas away on purpose. An earlier one cannot: Tanist remembers
+    /// only what the broker had afterwards.
+    pub(crate) fn replicas_to_return(
+        &self,
+        topology: &Topology,
+    ) -> BTreeMap<BrokerId, PartitionSet> {
+        let mut lost = self.lost_replicas(topology);
+        let since = self
+            .outages()
+            .filter_map(|(broker, _)| self.repair(broker))
+            .map(|repair| repair.began_at)
+            .min();
+
+        for (broker, drain) in drains(self.past_changes().iter().map(|(id, plan)| (*id, plan))) {
+            let Some(drain) = self.changes.get(&drain) else {
+                continue;
+            };
+
+            let ended_before_outages = match (drain.ended_at, since) {
+                (Some(ended_at), Some(since)) => ended_at < since,
+                // The drain still runs, or no broker has an outage.
+                (None, _) | (_, None) => false,
+            };
+            if !ended_before_outages {
+                lost.remove(&broker);
+            }
+        }
+
+        lost
+    }
+
+    /// Returns whether assistants may suggest another change now. A plan can take a megabyte of the
+    /// audit log, and an assistant in a loop would fill the disk.
+    pub(crate) fn may_suggest(&self, now: LogTime) -> bool {
+        let recent = self
+            .suggested_at
+            .iter()
+            .filter(|at| now.since(**at) < SUGGESTIONS_COUNT_FOR)
+            .count();
+        recent < SUGGESTIONS_MAX
+    }
+
+    pub(super) fn apply_change(&mut self, record: &Record, change: &ChangeRecord) {
+        let id = record.incident.map(ChangeId);
+        let was_done = self.is_change_done(id);
+        self.update_changes(record, change);
+
+        let has_begun = matches!(change, ChangeRecord::Began { .. });
+        let has_finished = !was_done && self.is_change_done(id);
+        if let Some(id) = id
+            && (has_begun || has_finished)
+        {
+            self.update_demotions(id, record);
+            self.forget_replaced_orders(id);
+        }
+    }
+
+    fn is_change_done(&self, id: Option<ChangeId>) -> bool {
+        id.and_then(|id| self.changes.get(&id))
+            .is_some_and(|change| change.status == ChangeStatus::Done)
+    }
+
+    /// Forgets the orders from before a failover of partitions that a finished change has moved to
+    /// other brokers. If they return to the same brokers one day, a failback must not take back
+    /// what people have requested since.
+    fn forget_replaced_orders(&mut self, id: ChangeId) {
+        let Some(change) = self.changes.get(&id) else {
+            return;
+        };
+        if change.status != ChangeStatus::Done {
+            return;
+        }
+
+        for moved in change
+            .plan
+            .replica_changes()
+            .filter(|moved| !has_same_brokers(&moved.from, &moved.to))
+        {
+            let original = self.original_orders.get(&moved.partition);
+            if original.is_some_and(|original| !has_same_brokers(&original.replicas, &moved.to)) {
+                self.original_orders.remove(&moved.partition);
+            }
+        }
+    }
+
+    fn update_changes(&mut self, record: &Record, change: &ChangeRecord) {
+        match change {
+            ChangeRecord::Requested {
+                plan,
+                approvals_needed,
+                expires_at,
+                by,
+                request,
+                replaces,
+                by_assistant,
+                reason,
+            } => {
+                let mut change = Change::new(
+                    Arc::clone(plan),
+                    by.clone(),
+                    record.wall_ms,
+                    *approvals_needed,
+                    *expires_at,
+                );
+                change.replaces = *replaces;
+                change.by_assistant = *by_assistant;
+                change.reason = reason.clone();
+                change.ended_at = change.has_ended().then_some(record.at);
+                if *by_assistant {
+                    self.suggested_at
+                        .retain(|at| record.at.since(*at) < SUGGESTIONS_COUNT_FOR);
+                    self.suggested_at.push_back(record.at);
+                }
+
+                // The index of this record is the ID.
+                let id = ChangeId(IncidentId(self.head.index.0));
+                self.changes.insert(id, change);
+                self.use_tanist_setting(id, record.wall_ms);
+                self.forget_old_changes();
+                self.remember_request(&Person(by.name().to_owned()), *request);
+            }
+            ChangeRecord::Approved {
+                by,
+                request,
+                despite: Some(followers),
+                ..
+            } => {
+                self.update_change(record, |change| {
+                    change.accepted_obstacles.insert(followers.cause);
+                    change.held = None;
+                });
+                self.remember_request(by, *request);
+            }
+            ChangeRecord::Approved { by, request, .. } => {
+                self.count_approval(record, by);
+                self.remember_request(by, *request);
+            }
+            ChangeRecord::StatusChanged {
+                status,
+                by,
+                request,
+            } => {
+                self.update_change(record, |change| {
+                    if matches!(change.status, ChangeStatus::Paused { .. })
+                        && *status == ChangeStatus::Running
+                        && !change.plan.request.is_recovery()
+                    {
+                        // The pause has removed the throttle, so the change begins again. It skips
+                        // what is done.
+                        change.steps_done = 0;
+                        change.failed_attempts = 0;
+                        change.throttle_bytes_per_s = None;
+                    }
+
+                    // There is nothing left to remove.
+                    change.needs_cleanup &= *status != ChangeStatus::Done;
+                    // The language model has doubts that no person has seen.
+                    if matches!(status, ChangeStatus::AwaitingApproval { .. }) {
+                        change.approvals_needed = change.approvals_needed.max(1);
+                        change.reviewed_at = Some(record.at);
+                        change.approvals.clear();
+                    }
+
+                    change.status = status.clone();
+                    if change.has_ended() {
+                        change.ended_at = Some(record.at);
+                    }
+                });
+
+                self.forget_old_changes();
+                if let (Some(by), Some(request)) = (by, request) {
+                    self.remember_request(by, *request);
+                }
+            }
+            ChangeRecord::Began { cluster, throttles } => {
+                self.update_change(record, |change| {
+                    change.began.get_or_insert((record.at, cluster.clone()));
+                    change.foreign_throttles.clone_from(throttles);
+                });
+            }
+            ChangeRecord::Measured { effect } => {
+                self.update_change(record, |change| {
+                    change.effect = Some((**effect).clone());
+                    change.measured_at = Some(record.at);
+                });
+            }
+        }
+    }
+
+    /// Notes an approval, and starts the change if it was the last one that is needed.
+    fn count_approval(&mut self, record: &Record, by: &Person) {
+        let mut has_started = false;
+        self.update_change(record, |change| {
+            change.approvals.insert(by.clone());
+            if let Some(review) = &change.review {
+                let broken = review.broken().map(|(_, rule)| rule.to_owned());
+                change.waived_rules.extend(broken);
+            }
+
+            let is_waiting = matches!(change.status, ChangeStatus::AwaitingApproval { .. });
+            if is_waiting && change.approvals.len() >= usize::from(change.approvals_needed) {
+                change.start();
+                change.approved_at = Some(record.at);
+                change.ended_at = change.has_ended().then_some(record.at);
+                has_started = true;
+            }
+        });
+
+        if has_started && let Some(id) = record.incident {
+            self.use_tanist_setting(ChangeId(id), record.wall_ms);
+        }
+    }
+
+    /// Uses the new value of a setting of Tanist, if the change is about one and has started.
+    fn use_tanist_setting(&mut self, id: ChangeId, wall_ms: u64) {
+        let Some(change) = self.changes.get(&id) else {
+            return;
+        };
+        if change.status != ChangeStatus::Done {
+            return;
+        }
+
+        let Some((name, _, to)) = change.plan.tanist_setting() else {
+            return;
+        };
+        let Some(value) = to else {
+            self.settings.remove(name);
+            return;
+        };
+
+        let reason = match &change.plan.request {
+            ChangeRequest::TanistSetting { reason, .. } => reason.clone(),
+            _ => None,
+        };
+        let setting = ChangedSetting {
+            value: value.clone(),
+            change: id,
+            by: change.by.clone(),
+            reason,
+            wall_ms,
+        };
+
+        self.settings.insert(name.clone(), setting);
+    }
+
+    fn update_change(&mut self, record: &Record, update: impl FnOnce(&mut Change)) {
+        if let Some(change) = record
+            .incident
+            .and_then(|id| self.changes.get_mut(&ChangeId(id)))
+        {
+            update(change);
+        }
+    }
+
+    /// Notes why the next step of a change is held back, or that it runs.
+    pub(super) fn hold_change(&mut self, id: Option<IncidentId>, why: Option<&Inaction>) {
+        if let Some(change) = id.and_then(|id| self.changes.get_mut(&ChangeId(id))) {
+            change.held = why.cloned();
+        }
+    }
+
+    /// Notes how a plan ended that carried out a part of a change.
+    pub(super) fn finish_change_step(
+        &mut self,
+        at: LogTime,
+        id: ChangeId,
+        stage: ChangeStage,
+        plan: &Plan,
+        outcome: &Outcome,
+    ) {
+        let Some(change) = self.changes.get_mut(&id) else {
+            return;
+        };
+
+        match stage {
+            ChangeStage::Throttle { bytes_per_s } => {
+                // The leader tries again if this has failed. It is no reason to end the change.
+                note_throttle(change, bytes_per_s, outcome.status);
+                return;
+            }
+            ChangeStage::Step(index) => {
+                if matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial) {
+                    change.steps_done = change.steps_done.max(index.saturating_add(1));
+                    // Otherwise, Tanist would add these replicas again after an incident.
+                    for moved in change
+                        .plan
+                        .replica_changes()
+                        .filter(|moved| moved.to.len() < moved.from.len())
+                    {
+                        let original = self.original_orders.get(&moved.partition);
+                        if original.is_some_and(|original| {
+                            !has_same_brokers(&original.replicas, &moved.to)
+                        }) {
+                            self.original_orders.remove(&moved.partition);
+                        }
+                    }
+                }
+
+                // If the outcome is unknown, Kafka may have carried the step out.
+                change.needs_cleanup |=
+                    outcome.status != OutcomeStatus::NotDone && change.plan.finally.is_some();
+            }
+            ChangeStage::StopCopying => {}
+            ChangeStage::Cleanup => {
+                if outcome.status == OutcomeStatus::Done {
+                    note_cleanup(change, plan);
+                }
+                change.unthrottled_at = Some(at);
+            }
+        }
+
+        if outcome.status == OutcomeStatus::Done {
+            change.failed_attempts = 0;
+        } else {
+            note_failed_attempt(change, at, stage, outcome);
+        }
+    }
+
+    fn forget_old_changes(&mut self) {
+        // Without its drain, a drained broker would get replicas again.
+        let carried_out = self
+            .changes
+            .iter()
+            .filter(|(_, change)| change.steps_done > 0);
+        let drains: BTreeSet<ChangeId> =
+            drains(carried_out.map(|(id, change)| (*id, &change.plan)))
+                .into_values()
+                .collect();
+
+        let mut drained_partitions = 0;
+        let now = self.last_record_at;
+        let mut carried_out = Vec::new();
+        let mut others = Vec::new();
+        for (id, change) in self.changes.iter_mut().rev() {
+            if !change.has_ended() || change.is_active() {
+                continue;
+            }
+
+            let partitions = change.plan.stored_size();
+            let is_recent = change
+                .ended_at
+                .is_some_and(|ended_at| now.since(ended_at) < CARRIED_OUT_KEPT_FOR);
+            if !drains.contains(id) {
+                let list = if change.has_begun() && is_recent {
+                    &mut carried_out
+                } else {
+                    &mut others
+                };
+                list.push((*id, partitions));
+            } else if drained_partitions + partitions <= PLANNED_PARTITIONS_MAX {
+                drained_partitions += partitions;
+            } else {
+                // The broker stays drained, but its replicas can no longer be moved back.
+                let plan = Arc::make_mut(&mut change.plan);
+                plan.steps = Vec::new();
+                plan.finally = None;
+            }
+        }
+
+        let mut ended_partitions = 0;
+        let mut forgotten = Vec::new();
+        for (list, max) in [(carried_out, CARRIED_OUT_MAX), (others, ENDED_CHANGES_MAX)] {
+            let mut kept = 0;
+            for (id, partitions) in list {
+                if kept < max && ended_partitions + partitions <= PLANNED_PARTITIONS_MAX {
+                    kept += 1;
+                    ended_partitions += partitions;
+                } else {
+                    forgotten.push(id);
+                }
+            }
+        }
+
+        for id in forgotten {
+            self.changes.remove(&id);
+        }
+    }
+}
+
+/// Notes which limit applies after an attempt to change the throttle of a change.
+fn note_throttle(change: &mut Change, bytes_per_s: u64, status: OutcomeStatus) {
+    let planned = change
+        .plan
+        .preview
+        .throttle_bytes_per_s
+        .unwrap_or(bytes_per_s);
+    let before = change.throttle_bytes_per_s.unwrap_or(planned);
+
+    let now = match status {
+        OutcomeStatus::Done => bytes_per_s,
+        OutcomeStatus::NotDone => before,
+        // Some brokers may have the lower value.
+        _ => before.min(bytes_per_s),
+    };
+    change.throttle_bytes_per_s = (now < planned).then_some(now);
+}
+
+/// Counts a failed attempt, and gives up the step or the cleanup after too many in a row.
+fn note_failed_attempt(change: &mut Change, at: LogTime, stage: ChangeStage, outcome: &Outcome) {
+    change.failed_attempts = change.failed_attempts.saturating_add(1);
+    let attempts_max = if stage == ChangeStage::Cleanup {
+        CLEANUP_ATTEMPTS_MAX
+    } else {
+        FAILED_ATTEMPTS_MAX
+    };
+    if change.failed_attempts < attempts_max {
+        return;
+    }
+
+    change.failed_attempts = 0;
+    match stage {
+        ChangeStage::Step(step) if change.status == ChangeStatus::Running => {
+            let refusal = outcome.steps.iter().find_map(|step| match &step.status {
+                StepStatus::Refused(refusal) => Some(*refusal),
+                StepStatus::Done { refused, .. } => refused.first().map(|(refusal, _)| *refusal),
+                _ => None,
+            });
+            let kafka_message = outcome
+                .steps
+                .iter()
+                .find_map(|step| step.kafka_message.clone());
+
+            change.status = ChangeStatus::Failed {
+                step: step.saturating_add(1),
+                refusal,
+                kafka_message,
+            };
+            change.ended_at = Some(at);
+        }
+        // From now on, `tanist risks` reports the throttle.
+        ChangeStage::Cleanup => {
+            change.needs_cleanup = false;
+            change.rates_left_on.clear();
+        }
+        ChangeStage::Step(_) | ChangeStage::StopCopying | ChangeStage::Throttle { .. } => {}
+    }
+}
+
+/// Notes that this plan has removed the throttle of a change, except from the brokers that it
+/// leaves out.
+fn note_cleanup(change: &mut Change, plan: &Plan) {
+    if std::mem::take(&mut change.needs_cleanup) {
+        change.rates_left_on = change
+            .plan
+            .finally
+            .iter()
+            .flat_map(ChangeStep::configured_brokers)
+            .collect();
+    }
+
+    for step in &plan.steps {
+        if let Action::Change(step) = &step.action {
+            change.rates_left_on = &change.rates_left_on - &step.configured_brokers();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_model::basics::ids::{PartitionId, Person, TopicId};
+    use tanist_model::change::plan::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange, Risk};
+
+    /// The largest snapshot that the nodes send each other. See `PeerOptions`.
+    const SNAPSHOT_BYTES_MAX: usize = 16 << 20;
+
+    fn change(request: ChangeRequest, partitions: i32, status: ChangeStatus) -> Change {
+        let moved = |number| ReplicaChange {
+            partition: PartitionId {
+                topic: TopicId([7; 16]),
+                number,
+            },
+            from: [101, 102, 103].map(BrokerId).to_vec(),
+            to: [104, 102, 103].map(BrokerId).to_vec(),
+        };
+        let steps = vec![ChangeStep::Reassign {
+            partitions: (0..partitions).map(moved).collect(),
+        }];
+        let preview = ChangePreview::default();
+        let warnings = Vec::new();
+
+        let plan = ChangePlan {
+            request,
+            risk: Risk::Costly,
+            steps,
+            finally: None,
+            preview,
+            warnings,
+        };
+        let change = Change::new(
+            Arc::new(plan),
+            Person("ada".to_owned()).into(),
+            0,
+            1,
+            LogTime::default(),
+        );
+
+        let ended_at = Some(LogTime::default());
+        Change {
+            status,
+            steps_done: 1,
+            ended_at,
+            ..change
+        }
+    }
+
+    fn state_with(changes: impl IntoIterator<Item = Change>) -> State {
+        State {
+            changes: (1..)
+                .map(|id| ChangeId(IncidentId(id)))
+                .zip(changes)
+                .collect(),
+            ..State::default()
+        }
+    }
+
+    fn reassign() -> ChangeRequest {
+        ChangeRequest::Reassign {
+            replicas: BTreeMap::new(),
+        }
+    }
+
+    #[test]
+    fn change_that_was_carried_out_is_kept_for_30_days() {
+        let rejected = ChangeStatus::Rejected {
+            by: Person("ada".to_owned()),
+            reason: "too late".to_owned(),
+        };
+        let others = (0..100).map(|_| Change {
+            steps_done: 0,
+            ..change(reassign(), 1, rejected.clone())
+        });
+        let changes = std::iter::once(change(reassign(), 1, ChangeStatus::Done)).chain(others);
+        let mut state = state_with(changes);
+        let mut first_after = |days: u64| {
+            state.last_record_at = LogTime::default().plus(Duration::from_hours(24 * days));
+            state.forget_old_changes();
+            state.changes.keys().next().map(|id| id.0.0)
+        };
+
+        assert_eq!((first_after(29), first_after(31)), (Some(1), Some(72)));
+    }
+
+    #[test]
+    fn large_old_plans_are_forgotten() {
+        let drain = |broker| ChangeRequest::Drain {
+            broker: BrokerId(broker),
+        };
+        let done = ChangeStatus::Done;
+        let changes = [
+            change(drain(1), 20_000, done.clone()),
+            change(reassign(), 10, done.clone()),
+            change(reassign(), 20_000, done.clone()),
+            change(drain(2), 20_000, done.clone()),
+            change(reassign(), 20_000, done),
+            change(reassign(), 20_000, ChangeStatus::Running),
+        ];
+
+        let mut state = state_with(changes);
+        state.forget_old_changes();
+        let left: Vec<(u64, usize)> = state
+            .changes
+            .iter()
+            .map(|(id, change)| (id.0.0, change.plan.partition_count()))
+            .collect();
+        assert_eq!(
+            left,
+            [(1, 0), (2, 10), (4, 20_000), (5, 20_000), (6, 20_000)]
+        );
+
+        let bytes = state.encode_snapshot().unwrap().len();
+        assert!(bytes < SNAPSHOT_BYTES_MAX / 2, "{bytes} bytes");
+    }
+
+    #[test]
+    fn drain_is_forgotten_after_the_broker_is_returned() {
+        let broker = BrokerId(1);
+        let requests = [
+            ChangeRequest::Drain { broker },
+            ChangeRequest::Return { broker },
+            ChangeRequest::Drain {
+                broker: BrokerId(2),
+            },
+        ];
+        let later = (0..CARRIED_OUT_MAX).map(|_| reassign());
+        let changes = requests
+            .into_iter()
+            .chain(later)
+            .map(|request| change(request, 1, ChangeStatus::Done));
+
+        let mut state = state_with(changes);
+        state.forget_old_changes();
+        let left: Vec<u64> = state.changes.keys().map(|id| id.0.0).take(2).collect();
+        assert_eq!(left, [3, 4]);
+    }
+}

@@ -1,0 +1,182 @@
+//! How changes demote and promote brokers in the replicated state.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tanist_change_planner::{PlannedWork, moved_partitions};
+use tanist_model::audit::change::ChangeStatus;
+use tanist_model::audit::record::Record;
+use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
+use tanist_model::basics::time::{LogTime, millis};
+use tanist_model::change::demotion::{Demotion, DemotionEnd, ReplicaOrders, with_demoted_last};
+use tanist_model::change::plan::ChangePlan;
+use tanist_model::change::request::ChangeRequest;
+use tanist_model::failover::broker_record::Eligibility;
+use tanist_model::kafka::topology::{Topology, has_same_brokers};
+
+use super::State;
+
+impl State {
+    /// Returns which brokers new plans have to spare.
+    pub(crate) fn planned_work(&self, now: LogTime, topology: Option<&Topology>) -> PlannedWork {
+        // If the preferred leader has failed, only its failback may give it the partition again.
+        let mut orders_before_demotion = self.orders_before_demotion.clone();
+        orders_before_demotion.retain(|id, order| !self.awaits_failback(id, order));
+
+        let mut demoted: BTreeSet<BrokerId> = self.demotions.keys().copied().collect();
+
+        // A new change runs after these, and must not give leaders back to their brokers.
+        for plan in self.queued_plans() {
+            if let ChangeRequest::Demote { brokers, .. } = &plan.request {
+                demoted.extend(brokers);
+            }
+        }
+
+        let lost_replicas = topology
+            .map(|topology| self.replicas_to_return(topology))
+            .unwrap_or_default();
+        let recovering = self
+            .brokers
+            .iter()
+            .filter(|(_, record)| {
+                record.outage.is_some() && record.may_lead(now) != Eligibility::Yes
+            })
+            .map(|(broker, _)| *broker)
+            .collect();
+
+        PlannedWork {
+            maintenance: self.active_maintenance(now),
+            demoted,
+            recovering,
+            dead: topology
+                .map(|topology| self.dead_brokers(now, topology))
+                .unwrap_or_default(),
+            orders_before_demotion,
+            lost_replicas,
+            ..PlannedWork::default()
+        }
+    }
+
+    fn awaits_failback(&self, id: &PartitionId, order: &[BrokerId]) -> bool {
+        self.original_orders.contains_key(id)
+            && !order
+                .first()
+                .is_some_and(|first| self.demotions.contains_key(first))
+    }
+
+    /// Returns whether a broker would lose a partition for good if its demotion ended now.
+    ///
+    /// A promotion skips partitions in which the broker is not in sync. Its plan also lacks those
+    /// that a failback has moved since.
+    pub(crate) fn has_partitions_to_promote(
+        &self,
+        brokers: &BTreeSet<BrokerId>,
+        topology: &Topology,
+    ) -> bool {
+        self.orders_before_demotion.iter().any(|(id, order)| {
+            let Some(partition) = topology.partitions.get(id) else {
+                return false;
+            };
+
+            let is_theirs = order.first().is_some_and(|first| brokers.contains(first))
+                && has_same_brokers(&partition.replicas, order);
+            let is_left_to_failback = self.original_orders.contains_key(id);
+            is_theirs && !is_left_to_failback && partition.replicas.first() != order.first()
+        })
+    }
+
+    /// Notes that a change begins or is done. A broker is demoted from the first step on, and
+    /// promoted after the last one.
+    pub(super) fn update_demotions(&mut self, id: ChangeId, record: &Record) {
+        let Some(change) = self.changes.get(&id) else {
+            return;
+        };
+
+        let plan = Arc::clone(&change.plan);
+        let by = change.by.clone();
+        let is_done = change.status == ChangeStatus::Done;
+        match &plan.request {
+            ChangeRequest::Demote { brokers, end } => {
+                let lasts = match end {
+                    DemotionEnd::OnRequest => None,
+                    DemotionEnd::After { lasts } => Some(*lasts),
+                    DemotionEnd::AfterWork => Some(Duration::ZERO),
+                };
+                let until_wall_ms = lasts.map(|lasts| record.wall_ms.saturating_add(millis(lasts)));
+                let demotion = Demotion {
+                    by,
+                    until: lasts.map(|lasts| record.at.plus(lasts)),
+                    until_wall_ms,
+                };
+
+                for broker in brokers {
+                    if *end != DemotionEnd::AfterWork || !self.demotions.contains_key(broker) {
+                        self.demotions.insert(*broker, demotion.clone());
+                    }
+                }
+
+                self.remember_orders(&plan);
+            }
+            ChangeRequest::Promote { brokers } if is_done => self.end_demotions(brokers),
+            ChangeRequest::Promote { .. } => {}
+            // A promotion must not take back what somebody has requested since. But a failback that
+            // is still to come would leave the broker at the end for good.
+            _ => {
+                for moved in moved_partitions(&plan) {
+                    if !self.original_orders.contains_key(&moved.partition) {
+                        self.orders_before_demotion.remove(&moved.partition);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Remembers the replica orders from before a demotion, and keeps failbacks from electing a
+    /// demoted broker.
+    fn remember_orders(&mut self, plan: &ChangePlan) {
+        let is_demoted = |broker: &BrokerId| self.demotions.contains_key(broker);
+        let orders = &mut self.orders_before_demotion;
+
+        for (id, original) in &mut self.original_orders {
+            if original.replicas.first().is_some_and(is_demoted) {
+                remember_order(orders, *id, &original.replicas);
+                original.replicas = with_demoted_last(&original.replicas, is_demoted);
+            }
+        }
+
+        for moved in moved_partitions(plan) {
+            let before_failover = self.original_orders.get(&moved.partition);
+            let order = before_failover.map_or(&moved.from, |original| &original.replicas);
+            remember_order(orders, moved.partition, order);
+        }
+    }
+
+    /// Forgets the demotions of these brokers. Later failbacks restore the replica orders from
+    /// before.
+    fn end_demotions(&mut self, brokers: &BTreeSet<BrokerId>) {
+        self.demotions.retain(|broker, _| !brokers.contains(broker));
+
+        let is_demoted = |broker: &BrokerId| self.demotions.contains_key(broker);
+        for (id, original) in &mut self.original_orders {
+            if let Some(order) = self.orders_before_demotion.get(id)
+                && has_same_brokers(order, &original.replicas)
+            {
+                original.replicas = with_demoted_last(order, is_demoted);
+            }
+        }
+
+        self.orders_before_demotion
+            .retain(|_, order| order.iter().any(is_demoted));
+    }
+}
+
+/// Remembers a replica order, unless an earlier order of the same brokers is known.
+fn remember_order(orders: &mut ReplicaOrders, id: PartitionId, order: &[BrokerId]) {
+    let is_known = orders
+        .get(&id)
+        .is_some_and(|known| has_same_brokers(known, order));
+    if !is_known {
+        orders.insert(id, order.to_vec());
+    }
+}

@@ -1,0 +1,572 @@
+//! Which alerts follow from a situation, when they do, and which node sends them to people.
+
+use std::time::Duration;
+
+use super::fixtures::{FOLLOWER, GONE, auto, failing_over, fence};
+use super::world::{VICTIM, World};
+use crate::event::{Event, GroupSummary, NodeRole, PauseFile};
+use tanist_failover::fixture::{log_dir, log_dirs_reading};
+use tanist_failover::policy::Policy;
+use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::{BrokerId, NodeId, Term};
+use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
+use tanist_model::kafka::login::LoginProblems;
+use tanist_model::kafka::topology::BrokerState;
+use tanist_model::operator::notification::Notification;
+use tanist_model::settings::alert_level::AlertLevel;
+use tanist_text::render::alerts::AlertText;
+use tanist_text::render::groups::GroupAlerts;
+
+fn groups_read(alerts: GroupAlerts) -> Event {
+    Event::GroupsRead(GroupSummary {
+        alerts,
+        ..GroupSummary::default()
+    })
+}
+
+fn line(alert: &Notification) -> String {
+    format!("{:?} {}: {}", alert.level, alert.key, alert.title)
+}
+
+/// Returns the active alerts.
+fn active(world: &World) -> Vec<String> {
+    world.controller.state().alerts.values().map(line).collect()
+}
+
+/// Returns each alert when it began or changed, and the keys of those that ended.
+fn history(world: &World) -> Vec<String> {
+    world.find(|body| match body {
+        Body::Alert { alert } => Some(line(alert)),
+        Body::AlertEnded { key } => Some(format!("{key} ended")),
+        _ => None,
+    })
+}
+
+#[test]
+fn problem_raises_an_alert_if_it_lasts() {
+    let check = |peers: &'static str, early: u64, late: u64, expected: &str| {
+        let mut world = auto();
+        world.peers_say(peers);
+        world.commit_for_seconds(early);
+        assert_eq!(active(&world), [""; 0], "{peers}");
+        world.commit_for_seconds(late - early);
+        assert_eq!(active(&world).join("; "), expected, "{peers}");
+    };
+    let doubting = "n2 local-health 8\nn3 local-health 8\n";
+
+    check(
+        doubting,
+        15,
+        25,
+        "Ticket inc-4: the Tanist nodes cannot judge b1, b2 and b3",
+    );
+    let denied = "n2 sees b1 denied 60s\nn3 sees b1 denied 60s\n";
+    check(
+        denied,
+        8,
+        15,
+        "Ticket inc-4: the Tanist nodes cannot judge b1",
+    );
+
+    let split = "n2 sees b1 timed-out 4s sent 5s\n";
+    check(
+        split,
+        8,
+        15,
+        "Ticket inc-4: the Tanist nodes disagree about b1",
+    );
+    let behind = "n2 metadata b1 lagging 99 records 99\nn3 metadata b1 lagging 99 records 99\n";
+    check(
+        behind,
+        8,
+        15,
+        "Ticket inc-4: 6 partitions refuse acks=all writes: b1 lags in the metadata log",
+    );
+}
+
+#[test]
+fn failing_new_connections_page_if_no_broker_accepts_any() {
+    let title_for = |peers: &'static str| {
+        let mut world = auto();
+        world.peers_say(peers);
+        world.commit_for_seconds(15);
+        active(&world).join("; ")
+    };
+    assert_eq!(
+        title_for("n2 cannot-connect b1\n"),
+        "",
+        "one node alone may be the reason"
+    );
+
+    let one = "n2 cannot-connect b1\nn3 cannot-connect b1\n";
+    assert_eq!(
+        title_for(one),
+        "Ticket connections: new connections to b1 fail"
+    );
+    let all = "n2 cannot-connect b1\n\
+               n3 cannot-connect b1\n\
+               n2 cannot-connect b2\n\
+               n3 cannot-connect b2\n\
+               n2 cannot-connect b3\n\
+               n3 cannot-connect b3\n";
+
+    assert_eq!(
+        title_for(all),
+        "Page connections: new connections to all brokers fail"
+    );
+}
+
+#[test]
+fn repeated_pauses_raise_a_ticket() {
+    let mut world = auto();
+    world.peers_say("n2 pauses b1 2\nn3 pauses b1 4\n");
+    world.commit_for_seconds(15);
+    assert_eq!(active(&world), [""; 0]);
+    world.peers_say("n2 pauses b1 3\nn3 pauses b1 4\n");
+    world.commit_for_seconds(1);
+    assert_eq!(
+        active(&world),
+        ["Ticket pauses-b1: b1 keeps pausing for seconds"]
+    );
+}
+
+#[test]
+fn slow_answers_raise_a_ticket_with_the_delay() {
+    let mut world = auto();
+    world.peers_say("n2 slow-answers b1 1s\nn3 slow-answers b1 1500ms\n");
+    world.commit_for_seconds(55);
+    assert_eq!(active(&world), [""; 0]);
+    world.commit_for_seconds(10);
+    assert_eq!(
+        active(&world),
+        ["Ticket slow-answers: requests to b1 take about 1 s"]
+    );
+}
+
+#[test]
+fn refused_writes_page_soon_unless_a_shutdown_is_the_reason() {
+    let mut world = auto();
+    // Kafka has fenced two brokers that answer, but cannot reach the controllers.
+    world.peers_say(
+        "n2 metadata b1 lagging 99 records 99\nn3 metadata b1 lagging 99 records 99\n\
+         n2 metadata b3 lagging 99 records 99\nn3 metadata b3 lagging 99 records 99\n",
+    );
+    for partition in world.topology.partitions.values_mut() {
+        partition.leader = Some(BrokerId(2));
+        partition.isr = [BrokerId(2)].into();
+    }
+
+    world.commit_for_seconds(15);
+    assert_eq!(
+        active(&world),
+        ["Page inc-4: 6 partitions refuse acks=all writes: b1 and b3 lag in the metadata log"]
+    );
+}
+
+#[test]
+fn alert_names_the_leader_from_which_followers_do_not_copy() {
+    let mut world = failing_over();
+    world.peers_say(GONE);
+    world.live(Duration::from_secs(20));
+    for partition in world.topology.partitions.values_mut() {
+        partition.leader = Some(BrokerId(2));
+        partition.isr = [BrokerId(2)].into();
+    }
+
+    world.live(Duration::from_secs(15));
+    let cause = "Page cluster: 6 partitions refuse acks=all writes: b3 does not copy from b2";
+    let known = "Information inc-4: b1 has crashed";
+    assert_eq!(active(&world), [cause, known]);
+
+    // The last broker dies, so no broker leads these partitions any more.
+    world
+        .topology
+        .partitions
+        .values_mut()
+        .for_each(|partition| partition.leader = None);
+    world.live(Duration::from_secs(15));
+    assert!(
+        active(&world).contains(&"Information inc-4: b1 has crashed".to_owned()),
+        "{:?}",
+        active(&world)
+    );
+}
+
+#[test]
+fn refused_logins_of_several_nodes_raise_one_ticket() {
+    let mut world = auto();
+    let reason = "Cannot log in to the brokers: correct the password.";
+    let refused = LoginProblems {
+        failures: vec![reason.to_owned()],
+        ..LoginProblems::default()
+    };
+    world.event(Event::LoginProblems(refused.clone()));
+    world.login_problems = [(NodeId(2), refused.clone()), (NodeId(3), refused)].into();
+
+    // No node can judge the broker, and the login is the reason.
+    world.peers_say("n2 sees b1 login-refused 60s\nn3 sees b1 login-refused 60s\n");
+    world.commit_for_seconds(8);
+    assert_eq!(active(&world), [""; 0]);
+    world.commit_for_seconds(15);
+    assert_eq!(
+        active(&world),
+        ["Ticket login: n1, n2 and n3 cannot log in to Kafka"]
+    );
+
+    let details = &world.controller.state().alerts["login"].details;
+    assert_eq!(
+        details.iter().filter(|detail| *detail == reason).count(),
+        1,
+        "{details:?}"
+    );
+    world.event(Event::LoginProblems(LoginProblems::default()));
+    world.login_problems.clear();
+    world.peers_say("");
+    world.commit_for_seconds(90);
+    assert_eq!(active(&world), [""; 0]);
+}
+
+fn fill_disk(world: &mut World, percent: u64) {
+    let dirs = vec![log_dir("/data", Some((100, 100 - percent)))];
+    let reading = log_dirs_reading(VICTIM.0, world.now().at, dirs, [].into());
+    world.fact(Fact::LogDirs(reading));
+}
+
+#[test]
+fn nearly_full_disk_is_a_ticket_until_it_has_room() {
+    let mut world = auto();
+    let ticket = format!("Ticket disk-{VICTIM}: the disk of {VICTIM} is nearly full");
+    for (percent, is_open) in [(84, false), (85, true), (80, true), (79, false)] {
+        fill_disk(&mut world, percent);
+        world.commit_for_seconds(10);
+        assert_eq!(active(&world).contains(&ticket), is_open, "{percent} %");
+    }
+}
+
+#[test]
+fn alert_of_a_crash_names_only_a_full_disk() {
+    for (percent, is_named) in [(50, false), (97, true)] {
+        let mut world = auto();
+        fill_disk(&mut world, percent);
+        world.kill_and_commit();
+        world.commit_for_seconds(10);
+
+        let mut alerts = world.controller.state().alerts.values();
+        let crash = alerts.find(|alert| alert.incident.is_some()).unwrap();
+        let details = crash.details.concat();
+        assert_eq!(
+            details.contains("/data was at least"),
+            is_named,
+            "{details}"
+        );
+    }
+}
+
+#[test]
+fn stopped_consumer_group_raises_a_ticket_until_it_reads_again() {
+    let mut world = auto();
+    let text = AlertText::new("the consumer group billing has stopped", Vec::new());
+    world.event(groups_read([("groups-stopped", text)].into()));
+    world.commit_for_seconds(2);
+    assert_eq!(
+        active(&world),
+        ["Ticket groups-stopped: the consumer group billing has stopped"]
+    );
+    world.event(groups_read([].into()));
+    world.commit_for_seconds(70);
+    assert_eq!(active(&world), [""; 0]);
+}
+
+#[test]
+fn new_leader_keeps_the_ticket_about_a_group_until_it_can_judge() {
+    let mut world = auto();
+    let text = AlertText::new("billing has stopped", Vec::new());
+    world.event(groups_read([("groups-stopped", text)].into()));
+    world.commit_for_seconds(2);
+    world.event(Event::Role(NodeRole::Leaderless(Term(4))));
+    world.event(groups_read([].into()));
+    world.event(Event::Role(NodeRole::Leader(Term(5))));
+    world.live(Duration::from_mins(5));
+    assert_eq!(
+        active(&world),
+        ["Ticket groups-stopped: billing has stopped"]
+    );
+
+    world.live(Duration::from_mins(7));
+    assert_eq!(active(&world), [""; 0]);
+}
+
+#[test]
+fn recreated_cluster_is_named_despite_an_open_incident() {
+    let mut world = World::leading(Policy::default());
+    world.kill_and_commit();
+    world.stop_polling();
+    world.fact(Fact::Unavailable {
+        broker: None,
+        probe: ProbeKind::Metadata,
+        error: ProbeError::WrongCluster,
+    });
+    world.commit_for_seconds(40);
+
+    assert!(!world.controller.state().incidents.is_empty());
+    let alerts = active(&world).join("\n");
+    assert!(alerts.contains("another Kafka cluster"), "{alerts}");
+}
+
+#[test]
+fn certificate_that_expires_soon_raises_a_ticket() {
+    let mut world = auto();
+    let text = "The certificate of kafka-1:9093 expires soon. Renew it now.";
+    let expiring = LoginProblems {
+        expiring_certificates: vec![text.to_owned()],
+        ..LoginProblems::default()
+    };
+    world.login_problems.insert(NodeId(3), expiring);
+    world.commit_for_seconds(15);
+    let title = "a certificate expires soon, and n3 cannot connect then";
+    assert_eq!(active(&world), [format!("Ticket certificates: {title}")]);
+    assert_eq!(
+        world.controller.state().alerts["certificates"].details,
+        [text]
+    );
+
+    let reported = world.login_problems.get_mut(&NodeId(3)).unwrap();
+    reported.has_expired_certificate = true;
+    world.commit_for_seconds(5);
+    let title = "a certificate has expired, and new connections of n3 can fail";
+    assert_eq!(active(&world), [format!("Ticket certificates: {title}")]);
+}
+
+#[test]
+fn missing_right_raises_a_ticket_before_kafka_refuses_a_change() {
+    let mut world = auto();
+    world.event(Event::LoginProblems(LoginProblems {
+        lacks_rights: true,
+        ..LoginProblems::default()
+    }));
+    // Meanwhile, the leader tries to hand over to another node.
+    world.commit_for_seconds(15);
+    assert_eq!(
+        active(&world),
+        ["Ticket rights: Kafka refuses changes from n1"]
+    );
+}
+
+#[test]
+fn unregistered_broker_raises_a_ticket() {
+    let mut world = auto();
+    world.topology.brokers.get_mut(&BrokerId(3)).unwrap().state = BrokerState::Unregistered;
+    world.report_topology();
+    world.commit_for_seconds(15);
+    assert_eq!(
+        active(&world),
+        ["Ticket inc-4: b3 runs but is not registered with Kafka"]
+    );
+}
+
+#[test]
+fn paused_tanist_pages_if_clients_notice_a_failure() {
+    let mut world = auto();
+    world.event(Event::PauseFile(PauseFile::Present));
+    world.kill_and_commit();
+    world.peers_say(GONE);
+    world.commit_for_seconds(7);
+    assert_eq!(
+        active(&world),
+        ["Information inc-5: clients cannot reach the leader of 6 partitions: b1 has crashed"]
+    );
+
+    world.commit_for_seconds(10);
+    assert_eq!(
+        active(&world),
+        ["Page inc-5: clients cannot reach the leader of 6 partitions: b1 has crashed"]
+    );
+    let details = &world.controller.state().alerts["inc-5"].details;
+    assert_eq!(
+        details.first().map(String::as_str),
+        Some("Tanist does not act: Tanist is paused.")
+    );
+}
+
+#[test]
+fn alert_follows_a_failure_until_all_replicas_are_in_sync() {
+    let mut world = failing_over();
+    world.peers_say(GONE);
+    world.live(Duration::from_secs(1));
+    fence(&mut world);
+    world.live(Duration::from_mins(6));
+    let down = "b1 has crashed, and other brokers have taken over";
+    assert_eq!(active(&world), [format!("Ticket inc-4: {down}")]);
+    world.revive();
+    world.topology.brokers.get_mut(&VICTIM).unwrap().state = BrokerState::Active;
+    for partition in world.topology.partitions.values_mut() {
+        partition.isr.remove(&VICTIM);
+    }
+
+    world.live(Duration::from_mins(3));
+    assert_eq!(
+        active(&world),
+        ["Information inc-4: b1 is back, but not all of its replicas are in sync yet"]
+    );
+    for partition in world.topology.partitions.values_mut() {
+        partition.isr.insert(VICTIM);
+    }
+
+    world.live(Duration::from_mins(3));
+    assert_eq!(active(&world), [""; 0]);
+    let history = history(&world);
+    assert_eq!(
+        history.first(),
+        Some(&format!("Information inc-4: {down}")),
+        "{history:?}"
+    );
+    assert_eq!(
+        history.last().map(String::as_str),
+        Some("inc-4 ended"),
+        "{history:?}"
+    );
+
+    assert_eq!(
+        history.iter().filter(|line| line.contains("ended")).count(),
+        1,
+        "{history:?}"
+    );
+}
+
+#[test]
+fn alert_is_logged_by_followers_but_not_during_replay() {
+    let warned_as = |role: NodeRole| {
+        let mut world = auto();
+        world.rebuilt.insert(NodeId(3));
+        world.pass(Duration::from_millis(250));
+        world.commit_once();
+        world.pass(Duration::from_secs(1));
+        assert!(!world.proposed.is_empty());
+        world.event(Event::Role(role));
+        world.commit();
+        assert_eq!(world.kinds().last(), Some(&"alert"));
+        world.warned
+    };
+
+    let line = "alert audit-log-n3 (ticket): the audit log of n3 was damaged, and Tanist rebuilt \
+                it. Check the disk of n3, and who can change its files. This alert ends \
+                after a day.";
+    assert_eq!(warned_as(FOLLOWER), [line]);
+    assert_eq!(warned_as(NodeRole::Leaderless(Term(4))), [""; 0]);
+}
+
+#[test]
+fn leader_publishes_each_change_of_its_alerts_once() {
+    let mut world = auto();
+    world.live(Duration::from_secs(1));
+    assert_eq!(world.notified, [Some(vec![])]);
+    world.peers_say("n2 sees b1 denied 60s\nn3 sees b1 denied 60s\n");
+    world.live(Duration::from_secs(30));
+    let keys: Vec<_> = world
+        .notified
+        .iter()
+        .flatten()
+        .flatten()
+        .map(|alert| alert.key.as_str())
+        .collect();
+
+    assert_eq!((world.notified.len(), keys.len()), (2, 1), "{keys:?}");
+}
+
+#[test]
+fn follower_leaves_the_alerts_to_the_leader() {
+    let mut world = auto();
+    world.live(Duration::from_secs(1));
+    world.event(Event::Role(FOLLOWER));
+    world.pass(Duration::from_secs(20));
+    assert_eq!(world.notified, [Some(vec![]), None]);
+}
+
+#[test]
+fn node_with_the_lowest_id_sends_alerts_without_a_majority() {
+    let mut world = auto();
+    world.live(Duration::from_secs(1));
+    world.silent.insert(NodeId(3));
+    world.event(Event::Role(NodeRole::Leaderless(Term(4))));
+    world.pass(Duration::from_secs(4));
+    assert_eq!(
+        world.notified,
+        [Some(vec![]), None],
+        "an election takes less than this"
+    );
+    world.pass(Duration::from_secs(2));
+    assert_eq!(world.notified, [Some(vec![]), None, Some(vec![])]);
+}
+
+#[test]
+fn node_of_another_trio_pages_but_stops_no_failover() {
+    let mut world = auto();
+    world.event(Event::OtherTrio(NodeId(3)));
+    world.commit_for_seconds(2);
+    assert_eq!(
+        active(&world),
+        ["Page two-trios: the Tanist node n1 is not in the same trio as n3"]
+    );
+
+    world.commit_for_seconds(75);
+    assert_eq!(active(&world), [""; 0]);
+
+    world.event(Event::OtherTrio(NodeId(3)));
+    world.kill_and_commit();
+    assert!(!world.sent.is_empty());
+}
+
+#[test]
+fn faulted_node_pages_with_its_reason_until_it_is_back() {
+    let mut world = auto();
+    world.event(Event::PeerFaulted {
+        from: NodeId(3),
+        reason: "entry 11 is lost".to_owned(),
+    });
+    world.commit_for_seconds(1);
+    world.silent.insert(NodeId(3));
+    world.commit_for_seconds(70);
+    let alert = &world.controller.state().alerts["raft-log-n3"];
+    assert!(line(alert).starts_with("Page"), "{alert:?}");
+    assert_eq!(alert.details[0], "n3 reports: entry 11 is lost.");
+
+    world.silent.clear();
+    world.commit_for_seconds(65);
+    assert_eq!(active(&world), [""; 0]);
+}
+
+#[test]
+fn leader_that_missed_a_fault_keeps_its_page() {
+    let mut world = auto();
+    world.silent.insert(NodeId(3));
+    world.commit_for_seconds(10);
+    let page = Notification::new("raft-log-n3", AlertLevel::Page, "n3 has stopped", 0);
+    let state = world.controller.state_mut();
+    state.alerts.insert(page.key.clone(), page);
+
+    world.commit_for_seconds(70);
+    assert_eq!(active(&world), ["Page raft-log-n3: n3 has stopped"]);
+
+    world.silent.clear();
+    world.commit_for_seconds(65);
+    assert_eq!(active(&world), [""; 0]);
+}
+
+#[test]
+fn broker_of_a_recreated_cluster_ends_no_incident() {
+    let mut world = World::leading(Policy::default());
+    world.kill_and_commit();
+    world.commit_for_seconds(15);
+    world.stop_polling();
+    world.fact(Fact::Unavailable {
+        broker: None,
+        probe: ProbeKind::Metadata,
+        error: ProbeError::WrongCluster,
+    });
+    world.answer_again("");
+    world.commit_for_seconds(40);
+
+    assert!(!world.controller.state().incidents.is_empty());
+    let alerts = active(&world).join("\n");
+    assert!(!alerts.contains("is back"), "{alerts}");
+}

@@ -1,0 +1,225 @@
+//! Which records and log lines the leader writes, and the state that follows from them.
+
+use std::time::Duration;
+
+use super::fixtures::{GONE, auto, failed_over, failing_over, pause, policy, record_of_n2};
+use super::world::{VICTIM, World};
+use crate::event::{Effect, Event, PauseFile};
+use crate::state::State;
+use tanist_failover::policy::{Mode, Policy};
+use tanist_model::audit::record::{Body, RECORD_VERSION};
+use tanist_model::basics::canonical_json::to_canonical_bytes;
+use tanist_model::basics::ids::{RaftIndex, Term};
+use tanist_model::failover::broker_record::{Phase, Transition};
+use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
+use tanist_model::operator::request::RequestBody;
+
+/// The broker was killed while Tanist is paused.
+fn held() -> World {
+    let mut world = auto();
+    world.event(Event::PauseFile(PauseFile::Present));
+    world.kill_and_commit();
+    // This node classifies the failure before the other nodes do.
+    world.metadata_lag();
+    world.peers_say(GONE);
+    world.commit();
+    world
+}
+
+fn repetitions(world: &World) -> Vec<(u64, Duration)> {
+    world.find(|body| match body {
+        Body::InactionRepeated {
+            rounds, duration, ..
+        } => Some((*rounds, *duration)),
+        _ => None,
+    })
+}
+
+#[test]
+fn state_survives_encoding_and_decoding() {
+    let mut world = auto();
+    world.request_and_commit(1, pause());
+    world.request_and_commit(2, RequestBody::Resume);
+    world.kill_and_commit();
+    let state = world.controller.state();
+    assert_eq!(
+        (
+            state.intents.len(),
+            state.brokers.len(),
+            state.recent_requests.len()
+        ),
+        (1, 1, 2)
+    );
+
+    let bytes = state.encode_snapshot().unwrap();
+    assert_eq!(&State::decode_snapshot(&bytes).unwrap(), state);
+    assert!(State::decode_snapshot(&bytes[1..]).is_err());
+}
+
+#[test]
+fn node_stops_at_a_record_that_it_cannot_read() {
+    for (version, advice) in [
+        (2, "empty data folders"),
+        (RECORD_VERSION, "on all nodes"),
+        (999, "upgrade Tanist"),
+    ] {
+        let mut world = auto();
+        let before = world.controller.state().clone();
+        let entry = format!(r#"{{"body":{{"from_the_future":{{}}}},"version":{version}}}"#);
+
+        world.event(Event::Committed {
+            index: RaftIndex(before.applied.0 + 1),
+            entry: entry.into_bytes(),
+        });
+
+        assert_eq!(world.controller.state().head, before.head);
+        assert!(
+            world.stopped.unwrap().ends_with(advice),
+            "version {version}"
+        );
+    }
+}
+
+#[test]
+fn state_of_another_version_is_read_if_its_records_are_known() {
+    let world = auto();
+    let bytes = world.controller.state().encode_snapshot().unwrap();
+    let mut document: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
+    document["state"]["from_the_future"] = 7.into();
+    let decode = |document: &serde_json::Value| {
+        State::decode_snapshot(&serde_json::to_vec(document).unwrap())
+    };
+    assert_eq!(&decode(&document).unwrap(), world.controller.state());
+    document["state"]["record_version"] = 999.into();
+    assert!(decode(&document).is_err());
+}
+
+#[test]
+fn reason_for_not_acting_is_recorded_again_after_a_minute() {
+    let mut world = held();
+    world.commit_for_seconds(50);
+    assert_eq!(
+        (world.decisions().len(), repetitions(&world).len()),
+        (1, 0),
+        "{:?}",
+        world.kinds()
+    );
+    world.commit_for_seconds(15);
+    let again = repetitions(&world);
+
+    assert_eq!(
+        (world.decisions().len(), again.len()),
+        (1, 1),
+        "{:?}",
+        world.kinds()
+    );
+    assert!(
+        again[0].0 > 100 && again[0].1 == Duration::from_secs(60),
+        "{again:?}"
+    );
+}
+
+#[test]
+fn reason_for_not_acting_is_recorded_once_if_it_ends_soon() {
+    let mut world = auto();
+    world.event(Event::PauseFile(PauseFile::Present));
+    world.kill_and_commit();
+    world.revive();
+    world.commit();
+    world.commit_for_seconds(12);
+    assert!(
+        world.controller.state().incidents.is_empty(),
+        "{:?}",
+        world.kinds()
+    );
+    assert_eq!(repetitions(&world), []);
+}
+
+#[test]
+fn expired_cool_down_is_dropped_by_the_next_record() {
+    let mut world = failing_over();
+    let short = Policy::default().cool_down();
+    world.skip(short.saturating_sub(Duration::from_secs(1)));
+    world.request_and_commit(1, pause());
+    assert!(
+        world
+            .controller
+            .state()
+            .brokers
+            .values()
+            .any(|record| record.cool_down.is_some())
+    );
+
+    world.skip(Duration::from_secs(2));
+    world.request_and_commit(2, RequestBody::Resume);
+    assert!(
+        world
+            .controller
+            .state()
+            .brokers
+            .values()
+            .all(|record| record.cool_down.is_none())
+    );
+}
+
+#[test]
+fn loss_and_return_of_metadata_are_each_logged_once() {
+    let mut world = World::leading(Policy::default());
+    let blind = Fact::Unavailable {
+        broker: None,
+        probe: ProbeKind::Metadata,
+        error: ProbeError::NoAnswer,
+    };
+    for _ in 0..10 {
+        world.fact(blind.clone());
+        world.tick_after(Duration::from_secs(1));
+    }
+
+    let warning = "this node cannot check the cluster metadata (no answer): check that Kafka is \
+                   running, and that this node can reach its addresses";
+    assert_eq!(world.warned, [warning]);
+    world.report_topology();
+    world.tick_after(Duration::from_secs(1));
+    assert_eq!(
+        world.warned,
+        [warning, "the cluster's metadata is available again"]
+    );
+}
+
+/// Commits a transition of the victim. Returns whether the node reports a bug.
+fn reports_bug(world: &mut World, transition: Transition) -> bool {
+    let state = world.controller.state();
+    let body = Body::BrokerChanged {
+        broker: VICTIM,
+        transition,
+    };
+    let policy = world.controller.policy_digest;
+    let record = record_of_n2(state.last_record_at, 0, Term(4), policy, body);
+    let event = Event::Committed {
+        index: RaftIndex(state.applied.0 + 1),
+        entry: to_canonical_bytes(&record).unwrap(),
+    };
+
+    let effects = world.controller.step(world.now(), event);
+    effects
+        .iter()
+        .any(|effect| matches!(effect, Effect::ReportBug(_)))
+}
+
+#[test]
+fn impossible_transition_is_reported_and_keeps_the_phase() {
+    assert!(reports_bug(&mut auto(), Transition::Recovered));
+
+    let mut world = failed_over(policy(Mode::Auto));
+    assert!(reports_bug(&mut world, Transition::TrialFailed));
+    let outage = world.controller.state().outage(VICTIM).unwrap();
+    assert_eq!(outage.phase, Phase::Evacuated);
+
+    assert!(!reports_bug(&mut world, Transition::Recovered));
+    assert!(reports_bug(&mut world, Transition::Recovered));
+}
+
+#[test]
+fn end_of_a_trial_behind_a_new_failover_is_no_bug() {
+    assert!(!reports_bug(&mut failing_over(), Transition::TrialFailed));
+}

@@ -1,0 +1,139 @@
+//! Finds out what another `detect.timeout` would have changed.
+//!
+//! Each node applies the timeout before a snapshot is taken, so a decision cannot be made again
+//! with another one. But the snapshots of an incident show when the silence of the broker began,
+//! and later ones when it ended.
+
+use std::time::Duration;
+
+use tanist_failover::policy::Policy;
+use tanist_failover::votes::broker_observations;
+use tanist_model::answer::dry_run::{
+    DifferenceCause, ReplayedDecision, Silence, SilenceEnd, TimeoutEffect,
+};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::decision::Decision;
+use tanist_model::failover::observation::{BrokerObservation, Reachability};
+
+/// Returns the first silence after which a timeout made the broker unreachable, and the position of
+/// the first decision about it. `None` if `tried` gives the broker the same timeout.
+pub(super) fn first_silence(
+    decisions: &[(&Decision, &Policy)],
+    tried: &Policy,
+) -> Option<(Silence, usize)> {
+    let broker = decisions
+        .iter()
+        .find_map(|(decision, _)| decision.finding.as_ref())?
+        .broker;
+
+    let mut later = decisions.iter();
+    let (first, policy, seen) = later.find_map(|(decision, policy)| {
+        let seen = observation(broker, decision, policy)?;
+        is_silent(seen).then_some((decision, policy, seen))
+    })?;
+
+    if tried.detect.timeout == policy.detect.timeout {
+        return None;
+    }
+
+    let position = decisions.len().saturating_sub(later.len() + 1);
+    let silent_for = seen.silent_for?;
+    let mut end = SilenceEnd::NotRecorded;
+    let mut lasted = silent_for;
+    for (decision, policy) in later {
+        let Some(seen) = observation(broker, decision, policy) else {
+            continue;
+        };
+
+        let since_began = decision
+            .snapshot
+            .taken_at
+            .since(first.snapshot.taken_at)
+            .saturating_add(silent_for);
+        if let Some(answering) = answers_for(seen, policy) {
+            lasted = since_began.saturating_sub(answering).max(lasted);
+            end = SilenceEnd::Answered;
+            break;
+        }
+
+        // Without the comparison, a second silence would count as a part of the first.
+        let is_same_silence = is_silent(seen)
+            && seen
+                .silent_for
+                .is_some_and(|time| time + CLOCK_TOLERANCE >= since_began);
+        if !is_same_silence {
+            break;
+        }
+        lasted = since_began;
+    }
+
+    // A broker that had paused before gets more time than the setting says.
+    let tried_timeout = if seen.timeout > policy.detect.timeout {
+        seen.timeout
+            .clamp(tried.detect.timeout, tried.detect.timeout_max())
+    } else {
+        tried.detect.timeout
+    };
+
+    let silence = Silence {
+        broker,
+        lasted,
+        end,
+        recorded_timeout: seen.timeout,
+        tried_timeout,
+    };
+    (tried_timeout != seen.timeout).then_some((silence, position))
+}
+
+/// Notes the effect of the tried timeout in the decision at `position`, and in those after it.
+pub(super) fn mark_decisions(silence: &Silence, position: usize, all: &mut [ReplayedDecision]) {
+    let mut effect = silence.effect();
+    for decision in all.iter_mut().skip(position) {
+        decision.timeout_effect = Some(effect);
+        if matches!(effect, TimeoutEffect::Sooner | TimeoutEffect::Later) {
+            return;
+        }
+
+        // Other settings cannot change a decision that is not made.
+        decision
+            .difference
+            .take_if(|difference| difference.cause == DifferenceCause::TriedSettings);
+        effect = TimeoutEffect::NotReplayed;
+    }
+}
+
+/// Two nodes get their last answers at different times, and their reports are up to half a second
+/// old.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
+
+/// Returns what the deciding node has seen, or else another one.
+fn observation<'a>(
+    broker: BrokerId,
+    decision: &'a Decision,
+    policy: &'a Policy,
+) -> Option<&'a BrokerObservation> {
+    let snapshot = &decision.snapshot;
+    broker_observations(broker, snapshot, policy)
+        .find(|seen| seen.reachability != Reachability::Late)
+        .or_else(|| broker_observations(broker, snapshot, policy).next())
+}
+
+fn is_silent(seen: &BrokerObservation) -> bool {
+    seen.reachability == Reachability::TimedOut && !seen.was_closed
+}
+
+/// Returns for how long a broker has answered again.
+fn answers_for(seen: &BrokerObservation, policy: &Policy) -> Option<Duration> {
+    match seen.reachability {
+        Reachability::Recovering => Some(seen.unchanged_for),
+        Reachability::Reachable => Some(
+            seen.unchanged_for
+                .saturating_add(policy.detect.healthy_after),
+        ),
+        Reachability::Late
+        | Reachability::Refused
+        | Reachability::Closed
+        | Reachability::TimedOut
+        | Reachability::Unknown(_) => None,
+    }
+}

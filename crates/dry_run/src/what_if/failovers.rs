@@ -1,0 +1,478 @@
+//! Invents what the nodes would observe of failed brokers, and lets Tanist decide about them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{DryRun, Failure, has_plan_to_run, is_held};
+use crate::summary::summarize;
+use tanist_failover::detect::ClusterHealth;
+use tanist_failover::evaluate::{
+    EvaluatedFinding, PlanningResult, evaluate_finding, evaluate_together,
+};
+use tanist_failover::together::group;
+use tanist_model::answer::dry_run::{
+    ActionSummary, ControllersAfter, ForecastDecision, ScoredReplica,
+};
+use tanist_model::basics::ids::{BrokerId, Offset, PartitionId};
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
+use tanist_model::failover::observation::{
+    BrokerObservation, ClientTraffic, LogEnd, MetadataLag, MetadataLagState, Reachability,
+};
+use tanist_model::failover::outlook::BrokerFailure;
+use tanist_model::failover::plan::{Action, Plan};
+use tanist_model::failover::review::{NoReview, PlanStage, Review};
+use tanist_model::failover::snapshot::{MissingData, Snapshot};
+use tanist_model::kafka::topology::{Partition, Topology};
+use tanist_model::operator::dry_run::WhatIf;
+use tanist_observe::readiness::are_survivors_too_slow;
+use tanist_review::{build_brief, skipped_review};
+
+/// How long the invented failure has lasted. The nodes know its cause by then.
+const LASTED: Duration = Duration::from_secs(1);
+
+/// The records that Kafka has added to its metadata log meanwhile.
+const METADATA_RECORDS: u32 = 2;
+
+/// Whole plans are only listed until they cover this many partitions. Those for a large rack have
+/// dozens of megabytes.
+const DETAILED_PARTITIONS_MAX: usize = 5_000;
+
+/// What Tanist would do about a failure.
+#[derive(Default)]
+pub(super) struct Failovers {
+    pub(super) decisions: Vec<ForecastDecision>,
+    /// The partitions that the plans change, as they are afterwards.
+    pub(super) changed: BTreeMap<PartitionId, Partition>,
+    /// The eligible replicas of each partition that needs a leader, the best first.
+    pub(super) scores: BTreeMap<PartitionId, Arc<[ScoredReplica]>>,
+    pub(super) has_fast_failover: bool,
+    /// How many log ends are assumed.
+    pub(super) unread_replicas: usize,
+    /// The question about the first plan that would run. Only a node can ask it.
+    pub(super) review: Option<Box<Review>>,
+}
+
+impl Failovers {
+    /// Only one plan runs at a time (invariant 9), so each decision sees the result of those before
+    /// it. A plan that the guard holds back gets another try after the others, because they may
+    /// have replaced a dead leader that was in its way.
+    pub(super) fn decide(dry_run: &DryRun<'_>, failure: &Failure, question: &WhatIf) -> Self {
+        let mut snapshot = failed_snapshot(dry_run, failure);
+        let awaited = awaited_log_ends(dry_run, failure);
+        let mut failovers = Self {
+            unread_replicas: awaited.len(),
+            ..Self::default()
+        };
+        snapshot.log_ends.extend(
+            awaited
+                .into_iter()
+                .map(|((id, broker), end)| (id, broker, end)),
+        );
+
+        let mut waiting: Vec<BrokerId> = failure
+            .brokers
+            .iter()
+            .copied()
+            .filter(|broker| !dry_run.is_down(*broker))
+            .collect();
+        failovers.decide_together(&mut waiting, dry_run, question, &mut snapshot);
+
+        loop {
+            let (held, others): (Vec<_>, Vec<_>) = waiting
+                .iter()
+                .map(|broker| failovers.decide_about(*broker, dry_run, question, &mut snapshot))
+                .partition(is_held);
+
+            let has_acted = others.iter().any(has_plan_to_run);
+            failovers.decisions.extend(others);
+            if !has_acted {
+                failovers.decisions.extend(held);
+                return failovers;
+            }
+
+            waiting = held.iter().map(|decision| decision.broker).collect();
+        }
+    }
+
+    /// Decides about the brokers that share a plan, and takes them out of `waiting`.
+    fn decide_together(
+        &mut self,
+        waiting: &mut Vec<BrokerId>,
+        dry_run: &DryRun<'_>,
+        question: &WhatIf,
+        snapshot: &mut Snapshot,
+    ) {
+        let policy = &dry_run.cluster.policy;
+        let health = ClusterHealth::judge(snapshot, policy);
+        let findings = waiting
+            .iter()
+            .filter_map(|broker| health.of(*broker).finding.clone())
+            .collect();
+
+        for group in group(findings, &health, snapshot) {
+            if group.len() <= 1 {
+                continue;
+            }
+
+            let brokers: Vec<BrokerId> = group.iter().map(|finding| finding.broker).collect();
+            snapshot.topology = Arc::new(self.topology_of(&brokers, dry_run));
+            let Some(joint) = evaluate_together(&group, snapshot, policy) else {
+                continue;
+            };
+
+            let first = self.forecast(
+                joint.finding.broker,
+                Some(joint),
+                dry_run,
+                question,
+                snapshot,
+            );
+            let summary = first.conclusion.clone();
+            self.decisions.push(first);
+
+            for &broker in brokers.iter().skip(1) {
+                self.decisions.push(ForecastDecision {
+                    broker,
+                    conclusion: summary.clone(),
+                    left_in_isr: Vec::new(),
+                    plan: None,
+                });
+            }
+
+            waiting.retain(|broker| !brokers.contains(broker));
+        }
+    }
+
+    fn decide_about(
+        &mut self,
+        broker: BrokerId,
+        dry_run: &DryRun<'_>,
+        question: &WhatIf,
+        snapshot: &mut Snapshot,
+    ) -> ForecastDecision {
+        let policy = &dry_run.cluster.policy;
+        snapshot.topology = Arc::new(self.topology_of(&[broker], dry_run));
+        let health = ClusterHealth::judge(snapshot, policy);
+        let evaluated = health
+            .of(broker)
+            .finding
+            .clone()
+            .map(|finding| evaluate_finding(finding, &health, snapshot, policy));
+        self.forecast(
+            broker,
+            evaluated.map(without_shutdown),
+            dry_run,
+            question,
+            snapshot,
+        )
+    }
+
+    /// Sums up a decision, and carries out its plan on the snapshot.
+    fn forecast(
+        &mut self,
+        broker: BrokerId,
+        evaluated: Option<EvaluatedFinding>,
+        dry_run: &DryRun<'_>,
+        question: &WhatIf,
+        snapshot: &mut Snapshot,
+    ) -> ForecastDecision {
+        let policy = &dry_run.cluster.policy;
+        let (finding, planned) = evaluated
+            .map(|evaluated| (evaluated.finding, evaluated.planned))
+            .unzip();
+        let mut action = match &planned {
+            Some(planned) => {
+                ActionSummary::of(policy.mode, planned.ruling(), planned.inaction().as_ref())
+            }
+            None => ActionSummary::DoesNotNotice,
+        };
+        // The failed brokers do not answer in this snapshot already.
+        if action.has_plan_to_run() && are_survivors_too_slow(snapshot.taken_by, 0, snapshot) {
+            action = ActionSummary::DoesNotAct(Inaction::BrokersTooSlow);
+        }
+
+        let summary = summarize(
+            finding.as_ref(),
+            planned.as_ref().and_then(PlanningResult::plan),
+            action,
+        );
+        let mut decision = ForecastDecision {
+            broker,
+            conclusion: summary,
+            left_in_isr: Vec::new(),
+            plan: None,
+        };
+
+        let Some(PlanningResult::Plan(guarded)) = planned else {
+            return decision;
+        };
+
+        let plan = guarded.plan;
+        let is_listed = question.details && self.scores.len() < DETAILED_PARTITIONS_MAX;
+        self.note_scores(&plan);
+
+        if has_plan_to_run(&decision) {
+            if question.review && self.review.is_none() {
+                let wall_ms = dry_run.cluster.wall_ms;
+                let brief = build_brief(
+                    finding.as_ref(),
+                    &plan,
+                    PlanStage::WhatIf,
+                    snapshot,
+                    policy,
+                    wall_ms,
+                );
+                self.review = Some(Box::new(skipped_review(&brief, NoReview::Off)));
+            }
+            self.carry_out(&plan, dry_run, snapshot);
+            decision.left_in_isr = plan.left_in_isr.clone();
+        }
+
+        decision.plan = is_listed.then_some(plan);
+        decision
+    }
+
+    /// Returns the topology with only the partitions of these brokers. Their decision depends on no
+    /// others, and is much faster.
+    fn topology_of(&self, brokers: &[BrokerId], dry_run: &DryRun<'_>) -> Topology {
+        let whole = dry_run.topology;
+        let mut hosted: Vec<PartitionId> = brokers
+            .iter()
+            .flat_map(|broker| dry_run.hosted(*broker))
+            .copied()
+            .collect();
+        hosted.sort();
+
+        let topics = hosted
+            .chunk_by(|one, next| one.topic == next.topic)
+            .filter_map(|of_topic| whole.topics.get_key_value(&of_topic.first()?.topic))
+            .map(|(id, topic)| (*id, topic.clone()))
+            .collect();
+        let partitions = hosted
+            .iter()
+            .filter_map(|id| {
+                let partition = self.changed.get(id).or(whole.partitions.get(id))?;
+                Some((*id, partition.clone()))
+            })
+            .collect();
+
+        Topology {
+            cluster: whole.cluster.clone(),
+            brokers: whole.brokers.clone(),
+            topics,
+            partitions,
+        }
+    }
+
+    fn note_scores(&mut self, plan: &Plan) {
+        for choice in &plan.choices {
+            let mut scored: Vec<_> = choice
+                .candidates
+                .iter()
+                .filter_map(|candidate| Some((candidate, candidate.score()?)))
+                .collect();
+            scored.sort_by_key(|(candidate, score)| score.key(candidate.broker));
+            let scores: Arc<[ScoredReplica]> = scored
+                .iter()
+                .map(|(candidate, score)| ScoredReplica {
+                    broker: candidate.broker,
+                    score_permille: score.weighted_permille,
+                    rack: candidate.rack.clone(),
+                    lag_records_max: candidate.lag_records_max,
+                })
+                .collect();
+
+            self.scores
+                .extend(choice.partitions.iter().map(|id| (id, Arc::clone(&scores))));
+        }
+    }
+
+    /// Changes the partitions and the loads as Kafka would. The leader epochs stay, so that the log
+    /// ends remain comparable.
+    fn carry_out(&mut self, plan: &Plan, dry_run: &DryRun<'_>, snapshot: &mut Snapshot) {
+        for step in &plan.steps {
+            self.has_fast_failover |= matches!(step.action, Action::RemoveFromIsr { .. });
+
+            for moved in step.action.moves() {
+                for id in moved.partitions.iter() {
+                    let Some(before) = dry_run.topology.partitions.get(&id) else {
+                        continue;
+                    };
+
+                    let partition = self.changed.entry(id).or_insert_with(|| before.clone());
+                    dry_run.move_load(
+                        &id,
+                        partition.leader,
+                        Some(moved.new_leader),
+                        &mut snapshot.loads,
+                    );
+                    partition.leader = Some(moved.new_leader);
+                    partition.replicas.clone_from(&moved.new_replicas);
+                    if let Action::RemoveFromIsr { broker, .. } = &step.action {
+                        partition.isr.remove(broker);
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// A broker that dies while it is in no ISR looks as if it had been shut down. People have asked
+/// about a failure, though.
+fn without_shutdown(mut evaluated: EvaluatedFinding) -> EvaluatedFinding {
+    if evaluated.finding.kind == FindingKind::BrokerShutDown {
+        evaluated.finding.kind = FindingKind::BrokerCrashed;
+        evaluated.planned = PlanningResult::NoPlan(Inaction::NoPlan(NoPlan::NothingAffected));
+    }
+    evaluated
+}
+
+/// Returns the snapshot in which each node has seen the failure.
+fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
+    let mut snapshot = dry_run.cluster.snapshot.clone();
+    let constraints = &mut snapshot.constraints;
+    // A running plan ends within seconds. An isolation comes later than the failover.
+    constraints.in_flight = None;
+    constraints.isolation = None;
+
+    // An earlier outage would give the new one its name.
+    for (broker, record) in &mut constraints.brokers {
+        if failure.brokers.contains(broker) {
+            record.outage = None;
+        }
+    }
+
+    let has_other_traffic = dry_run.topology.partitions.iter().any(|(id, partition)| {
+        partition.leader.is_some_and(|leader| {
+            !failure.brokers.contains(&leader)
+                && partition.isr.len() > 1
+                && snapshot.records_in_per_sec.get(id, leader).is_some()
+        })
+    });
+
+    for node in failure.lost_nodes.iter().flatten() {
+        if let Some(received) = snapshot.reports.get_mut(node) {
+            received.report.no_vote_on.extend(&failure.brokers);
+        }
+    }
+
+    for received in snapshot.reports.values_mut() {
+        received.report.reaches_controller &= !matches!(
+            failure.controllers,
+            ControllersAfter::LoseMajority | ControllersAfter::ForwardingBlocked
+        );
+        for (broker, observation) in &mut received.report.brokers {
+            if failure.brokers.contains(broker) {
+                let led = snapshot
+                    .loads
+                    .get(broker)
+                    .map_or(0, |load| load.partitions_led);
+                observe(failure.fault, led, has_other_traffic, observation);
+            }
+        }
+    }
+
+    snapshot
+}
+
+/// Returns the log ends for which a real failover would wait: those of new replicas, which the
+/// regular probe has not read yet.
+///
+/// Without them, a healthy replica would not be eligible, and the forecast would name another
+/// leader than the failover. A replica that is in sync is taken to be as long as the others.
+/// Brokers that do not answer the probe at all get none.
+fn awaited_log_ends(
+    dry_run: &DryRun<'_>,
+    failure: &Failure,
+) -> BTreeMap<(PartitionId, BrokerId), LogEnd> {
+    let Snapshot {
+        log_ends, missing, ..
+    } = &dry_run.cluster.snapshot;
+    let mut awaited = BTreeMap::new();
+    for id in failure
+        .brokers
+        .iter()
+        .flat_map(|failed| dry_run.hosted(*failed))
+    {
+        let Some(partition) = dry_run.topology.partitions.get(id) else {
+            continue;
+        };
+
+        for &broker in &partition.isr {
+            if log_ends.get(id, broker).is_some() || missing.contains(&MissingData::LogEnds(broker))
+            {
+                continue;
+            }
+
+            let longest = partition
+                .isr
+                .iter()
+                .filter_map(|other| log_ends.get(id, *other))
+                .max_by_key(|end| end.offset);
+            awaited.insert(
+                (*id, broker),
+                longest.unwrap_or(LogEnd {
+                    offset: Offset(0),
+                    leader_epoch: None,
+                }),
+            );
+        }
+    }
+
+    awaited
+}
+
+/// Changes a node's observation of a broker that leads `led` partitions.
+///
+/// Only records that other leaders get can show that the followers of this one work. Without them,
+/// a person decides.
+fn observe(
+    fault: BrokerFailure,
+    led: u32,
+    has_other_traffic: bool,
+    observation: &mut BrokerObservation,
+) {
+    observation.reachability = match fault {
+        BrokerFailure::Crash => Reachability::Refused,
+        BrokerFailure::Hang | BrokerFailure::ClientsCutOff => Reachability::TimedOut,
+        BrokerFailure::DiskStalled | BrokerFailure::FollowersCutOff => Reachability::Reachable,
+    };
+
+    let gray = match fault {
+        BrokerFailure::Crash | BrokerFailure::Hang | BrokerFailure::ClientsCutOff => None,
+        BrokerFailure::DiskStalled => Some((FindingKind::DiskStalled, true)),
+        BrokerFailure::FollowersCutOff => Some((FindingKind::FollowersCutOff, has_other_traffic)),
+    };
+    observation.gray_failure = gray.map(|(kind, is_certain)| GrayFailure {
+        kind,
+        lasts: LASTED,
+        partitions: led,
+        is_certain,
+        is_overdue: false,
+        acks_one_records: 0,
+    });
+
+    let lags = fault.stops_copying();
+    observation.metadata_lag = MetadataLag {
+        state: if lags {
+            MetadataLagState::Lagging(METADATA_RECORDS.into())
+        } else {
+            MetadataLagState::CaughtUp
+        },
+        records_since_unreachable: METADATA_RECORDS,
+        lagged_since_unreachable: lags,
+        caught_up_records: if lags { 0 } else { METADATA_RECORDS },
+        stalled_for: if lags { LASTED } else { Duration::ZERO },
+    };
+
+    if observation.reachability.is_unreachable() {
+        // The last answer is older than the failure, so it does not contradict.
+        let last_answer = Some(LASTED.saturating_mul(2));
+        observation.unchanged_for = LASTED;
+        observation.client_traffic = ClientTraffic::None;
+        observation.silent_for = last_answer;
+        observation.last_success_sent_ago = last_answer;
+    }
+}

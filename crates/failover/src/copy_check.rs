@@ -1,0 +1,84 @@
+//! Finds the members of an ISR that would not copy from a new leader. The planner of failovers and
+//! the guard both ask [`CopyCheck`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::copying::CopyObstacle;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::Partition;
+
+/// Answers for the partitions of one plan which members of their ISR cannot copy.
+#[derive(Debug)]
+pub(crate) struct CopyCheck<'a> {
+    snapshot: &'a Snapshot,
+    /// The working leaders that wait for each follower. `None` stands for the leaders of partitions
+    /// that the snapshot in a record lacks.
+    waiting_leaders: BTreeMap<BrokerId, BTreeSet<Option<BrokerId>>>,
+}
+
+impl<'a> CopyCheck<'a> {
+    /// `failed` are the brokers that the plan replaces. A follower is not to blame if they wait.
+    pub(crate) fn new(snapshot: &'a Snapshot, failed: &BTreeSet<BrokerId>) -> Self {
+        let mut waiting_leaders = BTreeMap::new();
+        for (follower, stalled) in &snapshot.stalled_followers {
+            let leaders = stalled
+                .iter()
+                .map(|id| snapshot.topology.partitions.get(&id)?.leader)
+                .filter(|leader| leader.is_none_or(|leader| !failed.contains(&leader)));
+            waiting_leaders.insert(*follower, leaders.collect());
+        }
+
+        Self {
+            snapshot,
+            waiting_leaders,
+        }
+    }
+
+    /// Returns the members of the ISR that would not copy if `leader` led in a new epoch, once for
+    /// each cause. With `None`, every member counts as a follower.
+    pub(crate) fn obstacles(
+        &self,
+        id: &PartitionId,
+        partition: &Partition,
+        leader: Option<BrokerId>,
+    ) -> Vec<(BrokerId, CopyObstacle)> {
+        let snapshot = self.snapshot;
+        let mut obstacles = Vec::new();
+
+        for &member in &partition.isr {
+            if Some(member) == leader {
+                continue;
+            }
+            let is_old_leader = Some(member) == partition.leader;
+
+            if let Some(throttle) = snapshot.exhausted_throttles.get(&member)
+                && (throttle.is_used_up_now || is_old_leader)
+                && throttle.partitions.contains(id)
+            {
+                obstacles.push((member, CopyObstacle::Throttle));
+            }
+
+            // If only the old leader waits for it, that leader may be the cause.
+            if snapshot.writes_wait_for(member, id)
+                && (leader == partition.leader || self.stalls_other_leader(member, partition))
+            {
+                obstacles.push((member, CopyObstacle::Stalled));
+            }
+
+            for &cause in snapshot.not_copying.get(&member).into_iter().flatten() {
+                if cause != CopyObstacle::LeftIsrs || is_old_leader {
+                    obstacles.push((member, cause));
+                }
+            }
+        }
+
+        obstacles
+    }
+
+    fn stalls_other_leader(&self, follower: BrokerId, partition: &Partition) -> bool {
+        self.waiting_leaders
+            .get(&follower)
+            .is_some_and(|leaders| leaders.iter().any(|leader| *leader != partition.leader))
+    }
+}

@@ -1,0 +1,142 @@
+//! The rule that no partition gets a new leader while a member of its ISR cannot copy.
+//!
+//! | plan | what the rule does | how a person overrides it |
+//! | --- | --- | --- |
+//! | failback | holds it | with an undo |
+//! | step of a change | holds it | approves the change that is held |
+//! | a person's undo | asks for an approval | approves the plan |
+//! | failover | asks for an approval, if the old leader runs but does not copy | approves the plan |
+//! | taking a trial back | nothing, because writes have stopped already | |
+//!
+//! For the other causes, the planner leaves single partitions out of a failover, so that they do
+//! not delay the rest.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::context::GuardContext;
+use crate::copy_check::CopyCheck;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::change::plan::ChangeStep;
+use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::plan::{Action, Origin, Plan, Step};
+use tanist_model::failover::ruling::Objection;
+
+/// Objects to these steps of a plan that can wait until the cause is gone.
+pub(super) fn objection(
+    steps: &[Step],
+    plan: &Plan,
+    context: &GuardContext<'_>,
+) -> Option<Objection> {
+    let followers = match &plan.origin {
+        Origin::Failback { .. } => blocking_followers(steps, plan, context).next(),
+        Origin::Change { despite, .. } => blocking_followers(steps, plan, context)
+            .find(|followers| !despite.contains(&followers.cause)),
+        Origin::Finding { .. }
+        | Origin::Undo { .. }
+        | Origin::FailedTrial { .. }
+        | Origin::UnwantedRemoval { .. }
+        | Origin::Isolation { .. } => None,
+    };
+    followers.map(Objection::CannotCopy)
+}
+
+/// Returns the followers because of which a person decides about the plan.
+pub(super) fn left_to_person(plan: &Plan, context: &GuardContext<'_>) -> Option<BlockingFollowers> {
+    match &plan.origin {
+        Origin::Undo { .. } => blocking_followers(&plan.steps, plan, context).next(),
+        Origin::Finding { .. } => blocking_old_leaders(plan, context),
+        Origin::FailedTrial { .. }
+        | Origin::UnwantedRemoval { .. }
+        | Origin::Failback { .. }
+        | Origin::Isolation { .. }
+        | Origin::Change { .. } => None,
+    }
+}
+
+/// Kafka waits 30 to 45 s for an old leader that does not copy, even if its clients reach it again
+/// a second later. So the election helps only if the failure lasts, which Tanist cannot know. A
+/// broker that may have crashed is always replaced.
+fn blocking_old_leaders(plan: &Plan, context: &GuardContext<'_>) -> Option<BlockingFollowers> {
+    let mut may_return = BTreeSet::new();
+    for (broker, kind) in plan.failed_brokers() {
+        let may_have_crashed =
+            context.mostly_refused(broker) && kind != FindingKind::ClientListenerUnreachable;
+        if !may_have_crashed && !kind.is_gray() {
+            may_return.insert(broker);
+        }
+    }
+    if may_return.is_empty() {
+        return None;
+    }
+
+    let mut followers = blocking_followers(&plan.steps, plan, context)
+        .find(|followers| followers.cause == CopyObstacle::LeftIsrs)?;
+    followers
+        .brokers
+        .retain(|broker| may_return.contains(broker));
+    (!followers.brokers.is_empty()).then_some(followers)
+}
+
+/// Returns the brokers for which the new leaders of these steps would wait, by cause.
+fn blocking_followers(
+    steps: &[Step],
+    plan: &Plan,
+    context: &GuardContext<'_>,
+) -> impl Iterator<Item = BlockingFollowers> {
+    let failed = plan.failed_brokers().map(|(broker, _)| broker).collect();
+    let check = CopyCheck::new(context.snapshot, &failed);
+    // The broker on trial follows again if Tanist takes the partition back, which never waits.
+    let may_be_taken_back = matches!(plan.origin, Origin::Failback { .. });
+
+    let mut by_cause: BTreeMap<CopyObstacle, BTreeSet<BrokerId>> = BTreeMap::new();
+    for (id, replicas) in steps.iter().flat_map(|step| elections(step, context)) {
+        let Some(partition) = context.snapshot.topology.partitions.get(&id) else {
+            continue;
+        };
+
+        let leader = if may_be_taken_back {
+            None
+        } else {
+            replicas.first().copied()
+        };
+        for (broker, cause) in check.obstacles(&id, partition, leader) {
+            if replicas.contains(&broker) {
+                by_cause.entry(cause).or_default().insert(broker);
+            }
+        }
+    }
+
+    by_cause
+        .into_iter()
+        .map(|(cause, brokers)| BlockingFollowers { cause, brokers })
+}
+
+/// Returns the partitions that get a new leader by this step, with their replicas after it. The
+/// first one leads.
+fn elections<'a>(step: &'a Step, context: &GuardContext<'_>) -> Vec<(PartitionId, &'a [BrokerId])> {
+    let mut elections = Vec::new();
+    match &step.action {
+        // The old leader is no follower afterwards.
+        Action::RemoveFromIsr { .. } => {}
+        // Kafka elects at once if the leader loses its replica and nothing has to be copied.
+        Action::Change(ChangeStep::Reassign { partitions }) => {
+            for change in partitions.iter().filter(|change| !change.copies_data()) {
+                let known = context.snapshot.topology.partitions.get(&change.partition);
+                let leader = known.and_then(|partition| partition.leader);
+                if leader.is_some_and(|leader| !change.to.contains(&leader)) {
+                    elections.push((change.partition, change.to.as_slice()));
+                }
+            }
+        }
+        action => {
+            for moved in action.moves() {
+                if moved.leader != Some(moved.new_leader) {
+                    let replicas = moved.new_replicas.as_slice();
+                    elections.extend(moved.partitions.iter().map(|id| (id, replicas)));
+                }
+            }
+        }
+    }
+    elections
+}

@@ -1,0 +1,404 @@
+//! Chooses a new leader and replica order for each partition of a failed broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::copy_check::CopyCheck;
+use crate::policy::Policy;
+use crate::score::{LeaderScorer, PartitionLoad, ReplicaEnds, larger_lag};
+use crate::timing::FENCED_WITHIN;
+use crate::votes::{count_votes, gray_failure, is_lagging};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::copying::CopyObstacle;
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::observation::LogEnd;
+use tanist_model::failover::plan::{
+    Candidate, CandidateResult, Ineligible, LeaderChoice, LogEndsAge, RecordsAtRisk,
+};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::per_replica::SortedLookup;
+use tanist_model::kafka::topology::{BrokerState, Partition, Topic};
+
+#[derive(Debug, Clone)]
+pub(super) struct Target<'a> {
+    pub(super) id: PartitionId,
+    pub(super) partition: &'a Partition,
+    pub(super) leader: BrokerId,
+    /// The new replica order: the new leader first, the failed broker last.
+    pub(super) order: Vec<BrokerId>,
+    pub(super) topic_kind: TopicKind,
+    /// Records of the old leader that the new leader lacks. `None` if a log end offset is unknown.
+    pub(super) unreplicated_records: Option<u64>,
+}
+
+/// Internal topics are moved last.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum TopicKind {
+    User,
+    Internal,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct LeaderChoices<'a> {
+    pub(super) targets: Vec<Target<'a>>,
+    pub(super) no_eligible_replica: Vec<PartitionId>,
+    pub(super) choices: Vec<LeaderChoice>,
+}
+
+impl LeaderChoices<'_> {
+    /// Returns the reason that keeps all partitions from an election, if it ends without a repair.
+    pub(super) fn shared_passing_reason(&self) -> Option<Ineligible> {
+        if self.choices.is_empty() {
+            return None;
+        }
+
+        let passing = [
+            Ineligible::Reassigning,
+            Ineligible::FollowerThrottled,
+            Ineligible::FollowerStalled,
+        ];
+        passing.into_iter().find(|why| {
+            self.choices.iter().all(|choice| {
+                choice
+                    .candidates
+                    .iter()
+                    .any(|candidate| candidate.result == CandidateResult::Ineligible(*why))
+            })
+        })
+    }
+}
+
+pub(super) fn led_by(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+) -> impl Iterator<Item = (&PartitionId, &Partition)> {
+    snapshot
+        .topology
+        .partitions
+        .iter()
+        .filter(move |(_, partition)| partition.leader == Some(broker))
+}
+
+/// Chooses a new leader for every partition that one of these brokers leads, and that the
+/// finding concerns.
+pub(super) fn choose_leaders<'a>(
+    failed: &BTreeSet<BrokerId>,
+    finding: &Finding,
+    snapshot: &'a Snapshot,
+    policy: &'a Policy,
+) -> LeaderChoices<'a> {
+    let mut scorer = LeaderScorer::new(failed.clone(), snapshot, policy);
+    let only_stuck = finding.concerns_only_stuck_partitions();
+    let mut chosen = LeaderChoices::default();
+    let mut groups = ChoiceGroups::default();
+    let not_copying = followers_to_wait_out(failed, snapshot, policy);
+    let copy_check = CopyCheck::new(snapshot, failed);
+
+    // Lookups in sorted order are much faster: a separate search per partition would take longer
+    // than scoring it.
+    let mut log_ends = snapshot.log_ends.sorted_lookup();
+    let mut fresh_log_ends = snapshot.fresh_log_ends.sorted_lookup();
+    let mut records_in = snapshot.records_in_per_sec.sorted_lookup();
+    let mut bytes_in = snapshot.bytes_in_per_sec.sorted_lookup();
+    let mut ends = Vec::new();
+
+    for (id, partition, topic) in snapshot.topology.partitions_with_topics() {
+        let Some(broker) = partition.leader.filter(|leader| failed.contains(leader)) else {
+            continue;
+        };
+
+        if only_stuck && !snapshot.needs_election(id) {
+            continue;
+        }
+
+        ends.clear();
+        ends.extend(partition.replicas.iter().map(|&broker| ReplicaEnds {
+            broker,
+            regular: log_ends.get(id, broker),
+            fresh: fresh_log_ends.get(id, broker),
+        }));
+
+        let kind = kind_of_topic(topic);
+        let load = PartitionLoad {
+            records_per_s: fastest_rate(&mut records_in, id, partition),
+            bytes_per_s: fastest_rate(&mut bytes_in, id, partition),
+            coordinators: u64::from(kind == TopicKind::Internal),
+        };
+
+        let scored = scorer.score_partition(id, partition, &ends, load);
+        let mut candidates = scored.candidates;
+        let kafka_choice = scorer.kafka_choice(partition);
+        let mut leader = best_candidate(&candidates);
+        let obstacles = copy_check.obstacles(id, partition, leader);
+        if let Some(why) = obstacles.iter().find_map(|found| not_copying.get(found)) {
+            leader = None;
+            rule_out(&mut candidates, *why);
+        }
+
+        let records_given_up = lag_of(leader, &candidates)
+            .filter(|lag| *lag > scored.noise_records)
+            .unwrap_or(0);
+        let result = ChoiceResult {
+            chosen: leader,
+            kafka_choice,
+            log_ends: leader.and(Some(scored.log_ends)),
+            gives_up_records: records_given_up > 0,
+        };
+        groups.add(result, &candidates, *id, records_given_up);
+        let Some(leader) = leader else {
+            chosen.no_eligible_replica.push(*id);
+            continue;
+        };
+
+        scorer.assign_leader(leader, load);
+        let mut order = reorder(&partition.replicas, leader, broker);
+        order.sort_by_key(|replica| failed.contains(replica));
+
+        // The old leader had at least the records of its best follower, whatever its last reading
+        // says.
+        let known_ends: Vec<_> = ends
+            .iter()
+            .filter_map(|replica| Some((replica.broker, replica.best_known()?)))
+            .collect();
+        let unreplicated = unreplicated_records(&known_ends, partition.leader, leader)
+            .map(|records| records.max(records_given_up));
+        chosen.targets.push(Target {
+            id: *id,
+            partition,
+            leader,
+            order,
+            topic_kind: kind,
+            unreplicated_records: unreplicated,
+        });
+    }
+
+    chosen.choices = groups.finish(snapshot);
+    chosen
+}
+
+/// Returns the followers and causes for which a partition is better left with its failed leader for
+/// now, each with the reason for the record.
+///
+/// A new leader would wait for these followers for the whole `replica.lag.time.max.ms`, while the
+/// failure may be over in a second. So the failover waits as long as Kafka waits for a silent
+/// broker. A confirmed crash never waits.
+fn followers_to_wait_out(
+    failed: &BTreeSet<BrokerId>,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> BTreeMap<(BrokerId, CopyObstacle), Ineligible> {
+    let mut followers = BTreeMap::new();
+    if !failed
+        .iter()
+        .all(|broker| may_return_soon(*broker, snapshot, policy))
+    {
+        return followers;
+    }
+
+    for &follower in snapshot.exhausted_throttles.keys() {
+        followers.insert(
+            (follower, CopyObstacle::Throttle),
+            Ineligible::FollowerThrottled,
+        );
+    }
+
+    // Kafka drops a stalled follower by itself, so only a leader that may just pause is worth a wait.
+    let may_only_pause = failed.iter().all(|broker| {
+        let votes = count_votes(*broker, snapshot, policy);
+        votes.is_unreachable_for_majority() && !votes.mostly_refused()
+    });
+    if !may_only_pause {
+        return followers;
+    }
+
+    // Kafka soon fences a follower that has failed altogether, which ends the wait for it.
+    for &follower in snapshot.stalled_followers.keys() {
+        if count_votes(follower, snapshot, policy).is_reachable_for_majority()
+            && !is_lagging(follower, snapshot, policy)
+        {
+            followers.insert(
+                (follower, CopyObstacle::Stalled),
+                Ineligible::FollowerStalled,
+            );
+        }
+    }
+    followers
+}
+
+fn may_return_soon(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let votes = count_votes(broker, snapshot, policy);
+    let has_crashed = votes.mostly_refused() && is_lagging(broker, snapshot, policy);
+    let lasts =
+        gray_failure(broker, snapshot, policy).map_or(votes.unreachable_for, |(_, lasts)| lasts);
+
+    !has_crashed && lasts < FENCED_WITHIN
+}
+
+/// Returns the highest rate among the replicas of a partition, or 0 if none is known.
+fn fastest_rate(rates: &mut SortedLookup<'_, u64>, id: &PartitionId, partition: &Partition) -> u64 {
+    partition
+        .replicas
+        .iter()
+        .filter_map(|broker| rates.get(id, *broker))
+        .max()
+        .unwrap_or(0)
+}
+
+/// Groups partitions with the same scores and the same choice. There are few groups with tens of
+/// thousands of partitions. The exact lag differs in each partition, so it is no part of the key.
+#[derive(Debug, Default)]
+struct ChoiceGroups(BTreeMap<(ChoiceResult, Vec<(BrokerId, CandidateResult)>), ChoiceGroup>);
+
+/// What the partitions of a [`LeaderChoice`] have in common, apart from the scores.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ChoiceResult {
+    chosen: Option<BrokerId>,
+    kafka_choice: Option<BrokerId>,
+    log_ends: Option<LogEndsAge>,
+    gives_up_records: bool,
+}
+
+#[derive(Debug, Default)]
+struct ChoiceGroup {
+    candidates: Vec<Candidate>,
+    partitions: Vec<PartitionId>,
+    records_given_up: u64,
+}
+
+impl ChoiceGroups {
+    fn add(
+        &mut self,
+        result: ChoiceResult,
+        candidates: &[Candidate],
+        id: PartitionId,
+        records_given_up: u64,
+    ) {
+        let scores = candidates
+            .iter()
+            .map(|candidate| (candidate.broker, candidate.result.clone()))
+            .collect();
+        let group = self
+            .0
+            .entry((result, scores))
+            .or_insert_with(|| ChoiceGroup {
+                candidates: candidates.to_vec(),
+                ..ChoiceGroup::default()
+            });
+
+        group.partitions.push(id);
+        group.records_given_up = group.records_given_up.saturating_add(records_given_up);
+        for (known, new) in group.candidates.iter_mut().zip(candidates) {
+            known.lag_records_max = larger_lag(known.lag_records_max, new.lag_records_max);
+        }
+    }
+
+    fn finish(self, snapshot: &Snapshot) -> Vec<LeaderChoice> {
+        let mut choices = Vec::new();
+        for ((result, _), mut group) in self.0 {
+            for candidate in &mut group.candidates {
+                let registration = snapshot.topology.brokers.get(&candidate.broker);
+                let load = snapshot.loads.get(&candidate.broker);
+                candidate.rack = registration.and_then(|known| known.rack.clone());
+                candidate.partitions_led = load.map_or(0, |load| load.partitions_led);
+            }
+
+            choices.push(LeaderChoice {
+                partitions: group.partitions.into_iter().collect(),
+                chosen: result.chosen,
+                kafka_choice: result.kafka_choice,
+                candidates: group.candidates,
+                log_ends: result.log_ends,
+                records_given_up: group.records_given_up,
+            });
+        }
+        choices
+    }
+}
+
+pub(super) fn kind_of_topic(topic: Option<&Topic>) -> TopicKind {
+    if topic.is_some_and(|topic| topic.internal) {
+        TopicKind::Internal
+    } else {
+        TopicKind::User
+    }
+}
+
+/// Returns `true` if Kafka accepts a list of these replicas. It refuses unregistered brokers and
+/// brokers whose log directories are all cordoned, even if only the order changes.
+pub(super) fn kafka_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool {
+    replicas.iter().all(|broker| {
+        let known = snapshot.topology.brokers.get(broker);
+        let registered =
+            known.is_some_and(|registration| registration.state != BrokerState::Unregistered);
+        registered && !snapshot.cordoned.contains(broker)
+    })
+}
+
+/// Returns the acks=1 records that may be lost by these changes, per topic. Each change is a
+/// partition with its [`unreplicated_records`].
+pub(super) fn records_at_risk(
+    changes: impl Iterator<Item = (PartitionId, Option<u64>)>,
+) -> Vec<RecordsAtRisk> {
+    let mut topics: BTreeMap<_, (Vec<PartitionId>, Option<u64>)> = BTreeMap::new();
+    for (id, unreplicated) in changes {
+        let (ids, records) = topics.entry(id.topic).or_insert((Vec::new(), Some(0)));
+        ids.push(id);
+        *records = records
+            .zip(unreplicated)
+            .map(|(sum, more)| sum.saturating_add(more));
+    }
+
+    topics
+        .into_values()
+        .map(|(ids, records)| RecordsAtRisk {
+            partitions: ids.into_iter().collect(),
+            records,
+        })
+        .collect()
+}
+
+/// Returns how many records of the old leader the new leader lacks, according to the last readings.
+pub(super) fn unreplicated_records(
+    ends: &[(BrokerId, LogEnd)],
+    from: Option<BrokerId>,
+    to: BrokerId,
+) -> Option<u64> {
+    let from = from?;
+    let (_, old_end) = ends.iter().find(|(broker, _)| *broker == from)?;
+    let (_, new_end) = ends.iter().find(|(broker, _)| *broker == to)?;
+    Some(old_end.offset.0.saturating_sub(new_end.offset.0))
+}
+
+fn best_candidate(candidates: &[Candidate]) -> Option<BrokerId> {
+    candidates
+        .iter()
+        .filter_map(|candidate| Some((candidate.broker, candidate.score()?)))
+        .min_by_key(|(broker, score)| score.key(*broker))
+        .map(|(broker, _)| broker)
+}
+
+fn lag_of(leader: Option<BrokerId>, candidates: &[Candidate]) -> Option<u64> {
+    candidates
+        .iter()
+        .find(|candidate| Some(candidate.broker) == leader)?
+        .lag_records_max
+}
+
+/// Gives this reason to all candidates that were eligible.
+fn rule_out(candidates: &mut [Candidate], reason: Ineligible) {
+    for candidate in candidates {
+        if matches!(candidate.result, CandidateResult::Score(_)) {
+            candidate.result = CandidateResult::Ineligible(reason);
+            candidate.lag_records_max = None;
+        }
+    }
+}
+
+/// Puts the new leader first and the failed broker last, and keeps the order of the others.
+pub(super) fn reorder(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> Vec<BrokerId> {
+    let others = replicas
+        .iter()
+        .copied()
+        .filter(|broker| *broker != leader && *broker != failed);
+    let last = replicas.iter().copied().filter(|broker| *broker == failed);
+    std::iter::once(leader).chain(others).chain(last).collect()
+}

@@ -1,0 +1,414 @@
+//! Takes a failed broker out of the ISR, so that writes with `acks=all` no longer wait for it.
+//!
+//! The request names each partition three times: first without the failed broker, then with all of
+//! them in two orders. In the last list, **every replica must have another place than now.**
+//! Otherwise Kafka's controllers can halt. `docs/internals/kafka-behaviour.md` explains the
+//! request.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::choose::{Target, kafka_accepts, kind_of_topic, reorder};
+use super::steps::PartitionMove;
+use crate::copy_check::CopyCheck;
+use crate::policy::Policy;
+use crate::votes::{catch_up, caught_up_since_failure, count_votes, is_lagging};
+use tanist_model::basics::exact::Minus;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::copying::{CopyObstacle, Cure};
+use tanist_model::failover::decision::NoPlan;
+use tanist_model::failover::fast_failover::{FastFailover, LeftInIsr, NoFastFailover};
+use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::{BrokerState, PartitionSet, PartitionWithTopic};
+
+/// What becomes of the ISRs that the failed brokers share with others.
+pub(super) struct Removals<'a> {
+    pub(super) removals: Vec<Removal<'a>>,
+    pub(super) left_in_isr: Vec<LeftInIsr>,
+}
+
+/// The changes of one partition.
+pub(super) struct Removal<'a> {
+    pub(super) broker: BrokerId,
+    /// Takes the broker out of the ISR.
+    pub(super) first: PartitionMove<'a>,
+    /// Makes the leader the preferred one, if the first change could not. Otherwise Kafka would
+    /// soon elect another leader.
+    pub(super) then: Option<PartitionMove<'a>>,
+}
+
+/// Plans the removal of the failed brokers from all ISRs where that is safe. `targets` are the new
+/// leaders of their partitions, unless the broker is only a slow follower.
+pub(super) fn removals<'a>(
+    failed: &BTreeSet<BrokerId>,
+    targets: &[Target<'a>],
+    finding: &Finding,
+    snapshot: &'a Snapshot,
+    policy: &Policy,
+) -> Removals<'a> {
+    let keeps_leadership = finding.kind == FindingKind::SlowFollower;
+    let only_stuck = finding.concerns_only_stuck_partitions();
+    let new_leaders: BTreeMap<PartitionId, BrokerId> = targets
+        .iter()
+        .map(|target| (target.id, target.leader))
+        .collect();
+    let for_all = failed
+        .iter()
+        .find_map(|broker| objection_to_all(*broker, snapshot, policy));
+    let brokers = snapshot.topology.brokers.keys().copied();
+
+    // The request elects the leader again, which the guard allows only for a healthy broker.
+    let unfit_leaders: BTreeSet<BrokerId> = brokers
+        .clone()
+        .filter(|broker| {
+            count_votes(*broker, snapshot, policy).confirmed_unreachable()
+                || is_lagging(*broker, snapshot, policy)
+        })
+        .collect();
+    // A follower that only lags in the metadata log may still copy.
+    let dead: BTreeSet<BrokerId> = brokers
+        .filter(|broker| {
+            let progress = catch_up(*broker, snapshot, policy);
+            count_votes(*broker, snapshot, policy).confirmed_unreachable()
+                && !caught_up_since_failure(&progress, *broker, snapshot, policy)
+        })
+        .collect();
+
+    let copy_check = CopyCheck::new(snapshot, failed);
+    let mut removals = Vec::new();
+    let mut left = BTreeMap::<NoFastFailover, Vec<PartitionId>>::new();
+    for row @ (id, partition, _) in snapshot.topology.partitions_with_topics() {
+        let mut failed_members = partition
+            .isr
+            .iter()
+            .copied()
+            .filter(|member| failed.contains(member));
+        let Some(broker) = failed_members.next() else {
+            continue;
+        };
+        if partition.isr.len() == 1 || (keeps_leadership && partition.leader == Some(broker)) {
+            continue;
+        }
+        if only_stuck && !snapshot.is_cure(Cure::RemoveFromIsr(broker), id) {
+            continue;
+        }
+
+        let leader = new_leaders
+            .get(id)
+            .copied()
+            .or(partition.leader)
+            .filter(|leader| *leader != broker);
+
+        // The request begins a new leader epoch, also if the leader stays.
+        let obstacles: BTreeSet<CopyObstacle> = copy_check
+            .obstacles(id, partition, leader)
+            .into_iter()
+            .filter(|(member, _)| *member != broker)
+            .map(|(_, cause)| cause)
+            .collect();
+        let is_throttled = obstacles.contains(&CopyObstacle::Throttle);
+
+        // Under a new leader, a stalled follower may copy again. Under the same one, it would only
+        // stay in the ISR for longer: a new leader epoch restarts `replica.lag.time.max.ms`.
+        let waits_for_another =
+            leader == partition.leader && obstacles.contains(&CopyObstacle::Stalled);
+
+        // The first list of the request would name a broker that is about to leave the ISR (see
+        // `objection_to`).
+        let has_second_failure = failed_members.next().is_some()
+            || waits_for_another
+            || partition
+                .isr
+                .iter()
+                .any(|member| *member != broker && dead.contains(member))
+            || leader.is_some_and(|leader| unfit_leaders.contains(&leader));
+
+        let delays_return = snapshot.throttled_topics.contains(&id.topic)
+            && stays_under_throttle(broker, partition.leader, snapshot, policy);
+
+        let objection = if for_all.is_some() {
+            for_all
+        } else if has_second_failure {
+            Some(NoFastFailover::OtherReplicaFailed)
+        } else {
+            objection_to(broker, row, snapshot)
+                .or(is_throttled.then_some(NoFastFailover::ThrottleExhausted))
+                .or(delays_return.then_some(NoFastFailover::ThrottledReturn))
+        };
+        if objection.is_none()
+            && let Some(leader) = leader
+        {
+            removals.push(removal(broker, row, leader));
+        } else {
+            let why = objection.unwrap_or(NoFastFailover::NoOtherLeader);
+            left.entry(why).or_default().push(*id);
+        }
+    }
+
+    let left_in_isr = left.into_iter().map(|(why, ids)| LeftInIsr {
+        why,
+        partitions: ids.into_iter().collect(),
+    });
+    Removals {
+        removals,
+        left_in_isr: left_in_isr.collect(),
+    }
+}
+
+/// Returns why there is no plan for a broker that leads nothing, but is still in ISRs.
+pub(super) fn why_writes_wait(
+    broker: BrokerId,
+    left_in_isr: Vec<LeftInIsr>,
+    snapshot: &Snapshot,
+) -> NoPlan {
+    let needed: PartitionSet = shared_isrs(broker, snapshot)
+        .filter(|(_, partition, topic)| {
+            partition
+                .min_isr(*topic)
+                .is_some_and(|min_isr| partition.isr.len() <= min_isr)
+        })
+        .map(|(id, ..)| *id)
+        .collect();
+
+    if left_in_isr.is_empty() {
+        NoPlan::NothingAffected
+    } else if needed.is_empty() {
+        NoPlan::LeftInIsr(left_in_isr)
+    } else {
+        NoPlan::BrokerNeeded(needed)
+    }
+}
+
+/// Returns the changes of one partition. `leader` leads it afterwards.
+fn removal(
+    broker: BrokerId,
+    (id, partition, topic): PartitionWithTopic<'_>,
+    leader: BrokerId,
+) -> Removal<'_> {
+    let turned = Cow::Owned(turn(&partition.replicas, leader, broker));
+    let first = PartitionMove::new(*id, kind_of_topic(topic), partition, turned, leader);
+
+    // Electing the first replica must not change the leader.
+    let keeps_order =
+        partition.leader == Some(leader) && partition.replicas.first() == Some(&leader);
+    let order = if keeps_order {
+        partition.replicas.clone()
+    } else {
+        reorder(&partition.replicas, leader, broker)
+    };
+    Removal::new(broker, first, order)
+}
+
+impl<'a> Removal<'a> {
+    /// `order` is the order that the replicas should have in the end.
+    fn new(broker: BrokerId, first: PartitionMove<'a>, order: Vec<BrokerId>) -> Self {
+        let is_preferred = first.to.first() == Some(&first.new_leader);
+        let then = (!is_preferred).then(|| PartitionMove {
+            leader: Some(first.new_leader),
+            from: first.to.clone(),
+            to: Cow::Owned(order),
+            ..first.clone()
+        });
+        Self {
+            broker,
+            first,
+            then,
+        }
+    }
+}
+
+/// Returns the partitions whose ISR contains the broker and others.
+fn shared_isrs(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+) -> impl Iterator<Item = PartitionWithTopic<'_>> {
+    snapshot
+        .topology
+        .partitions_with_topics()
+        .filter(move |(_, partition, _)| partition.isr.len() > 1 && partition.isr.contains(&broker))
+}
+
+/// Turns the list of replicas, so that each has another place. The list then begins with the leader
+/// or, if that is not possible, with another healthy replica.
+fn turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> Vec<BrokerId> {
+    let mut order = replicas.to_vec();
+    order.rotate_left(places_to_turn(replicas, leader, failed));
+    debug_assert!(
+        order.iter().zip(replicas).all(|(new, old)| new != old),
+        "a replica keeps its place in {order:?}"
+    );
+    order
+}
+
+/// Returns by how many places [`turn`] moves the replicas to the left.
+fn places_to_turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> usize {
+    let count = replicas.len();
+    let to_leader = replicas
+        .iter()
+        .position(|replica| *replica == leader)
+        .unwrap_or(0);
+    let to_second = 1;
+    let to_last = count.minus(1);
+
+    // With two replicas, the only possible turn may put the failed broker first.
+    let mut fallback = None;
+    for places in [to_leader, to_second, to_last] {
+        if !is_single_cycle(places, count) {
+            continue;
+        }
+        let begins_with_failed = replicas.get(places) == Some(&failed);
+        if !begins_with_failed {
+            return places;
+        }
+        fallback = fallback.or(Some(places));
+    }
+
+    fallback.unwrap_or(0)
+}
+
+/// Returns whether turning a list of `count` replicas by `places` moves all of them in one cycle.
+///
+/// Kafka stores the log directory of each replica beside the list, and leaves the directories out
+/// of a record if they did not change. Directories that brokers have not reported yet all look the
+/// same. If such replicas only trade places with each other, the partition ends up with fewer
+/// directories than replicas, and the controller halts (`docs/internals/kafka-behaviour.md`). In
+/// one cycle, a single known directory is enough to change the list of directories. Turning is one
+/// cycle if the two numbers are coprime.
+fn is_single_cycle(places: usize, count: usize) -> bool {
+    let has_common_divisor =
+        (2..=count).any(|divisor| places.is_multiple_of(divisor) && count.is_multiple_of(divisor));
+    !has_common_divisor
+}
+
+/// Returns why no partition of this broker gets a fast failover.
+///
+/// Kafka does not document the request, and another release might delete the failed broker's
+/// replicas instead. So by default, Tanist sends it only to tested releases. Without it, Tanist
+/// still elects new leaders, and only writes with `acks=all` wait for Kafka (decision 4).
+fn objection_to_all(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<NoFastFailover> {
+    // The request may have halted the active controller, and would halt the next one too.
+    let is_unanswered = snapshot
+        .outage(broker)
+        .is_some_and(|outage| outage.has_unanswered_failover);
+    match policy.act.fast_failover {
+        FastFailover::Never => Some(NoFastFailover::SwitchedOff),
+        FastFailover::Tested if !snapshot.untested_releases.is_empty() => {
+            Some(NoFastFailover::UntestedRelease)
+        }
+        FastFailover::Tested | FastFailover::Always => {
+            is_unanswered.then_some(NoFastFailover::Unanswered)
+        }
+    }
+}
+
+/// Returns why one partition gets no fast failover.
+///
+/// The request has no condition, and a broker can deliver it after the plan has expired (decision
+/// 12). If a broker of the first list has left the ISR by then, Kafka begins to remove every
+/// replica that this list lacks. So the list must lack only the failed broker, and
+/// `min.insync.replicas` replicas must remain without it (invariant 8). If the cancel behind the
+/// request fails too, the partition then loses one copy, but no acknowledged record. Decision 4
+/// accepts this risk.
+fn objection_to(
+    broker: BrokerId,
+    (id, partition, topic): PartitionWithTopic<'_>,
+    snapshot: &Snapshot,
+) -> Option<NoFastFailover> {
+    // A late request needs this broker in the ISR. A second request for the same broker changes
+    // only the order.
+    let mut open_requests = snapshot
+        .constraints
+        .brokers
+        .iter()
+        .filter(|(other, _)| **other != broker)
+        .flat_map(|(_, record)| &record.open_requests);
+
+    // The snapshot may be older than a reassignment, an ISR change or a cordon. A request that is
+    // based on it could overwrite the reassignment or cost replicas. So the actuator reads the
+    // partitions and the reassignments again just before it sends the request, and asks whether
+    // Kafka accepts the failed broker (from Kafka 4.1 on). It does not read `min.insync.replicas`
+    // again. If that was just raised, Kafka may refuse `acks=all` writes, which would otherwise
+    // wait for the failed broker.
+    if open_requests.any(|request| request.partitions.contains(id)) {
+        Some(NoFastFailover::Unanswered)
+    } else if partition.reassigning || snapshot.reassigning.contains(id) {
+        Some(NoFastFailover::Reassigning)
+    } else if !partition.is_fully_in_sync() {
+        Some(NoFastFailover::ReplicaOutOfSync)
+    } else if !kafka_certainly_accepts(&partition.replicas, snapshot) {
+        Some(NoFastFailover::ReplicaRefused)
+    } else if partition.min_isr(topic).is_none() {
+        Some(NoFastFailover::MinIsrUnknown)
+    } else if !partition.has_spare_replica(topic) {
+        Some(NoFastFailover::TooFewReplicas)
+    } else if !snapshot.knows_directories(id, partition) {
+        Some(NoFastFailover::DirectoriesUnknown)
+    } else {
+        None
+    }
+}
+
+/// Returns whether the failed broker stays in the ISR of a throttled partition that `leader` leads
+/// now.
+///
+/// A broker that recovers before Kafka drops it stays in sync. If Tanist took it out of the ISR, a
+/// tight throttle could keep it out of sync for over 60 s. A crashed broker leaves the ISR anyway.
+/// A leader that still answers must leave too: Kafka may never fence it, and the election restarts
+/// `replica.lag.time.max.ms`.
+fn stays_under_throttle(
+    broker: BrokerId,
+    leader: Option<BrokerId>,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
+    let votes = count_votes(broker, snapshot, policy);
+    if votes.confirmed_unreachable() {
+        !votes.mostly_refused()
+    } else {
+        leader != Some(broker)
+    }
+}
+
+/// Returns whether Kafka certainly accepts every list of these replicas.
+///
+/// If Kafka refused only the lists with the failed broker, it would no longer be a replica. Before
+/// Kafka 4.0, brokers do not say whether a missing broker is fenced or unregistered.
+fn kafka_certainly_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool {
+    let are_all_known = replicas.iter().all(|broker| {
+        let known = snapshot.topology.brokers.get(broker);
+        known.is_some_and(|registration| registration.state != BrokerState::Unknown)
+    });
+    are_all_known && kafka_accepts(replicas, snapshot)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_replica_gets_another_place() {
+        for count in 2..=6 {
+            let replicas: Vec<BrokerId> = (1..=count).map(BrokerId).collect();
+            for (leader, failed) in replicas
+                .iter()
+                .flat_map(|leader| replicas.iter().map(move |failed| (*leader, *failed)))
+            {
+                let order = turn(&replicas, leader, failed);
+                assert!(
+                    order.iter().zip(&replicas).all(|(new, old)| new != old),
+                    "{order:?}"
+                );
+                assert!(
+                    count == 2 || order[0] != failed || leader == failed,
+                    "{failed} comes first in {order:?}"
+                );
+            }
+        }
+    }
+}

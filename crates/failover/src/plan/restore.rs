@@ -1,0 +1,345 @@
+//! Restores the original replica order of an incident: first one partition, then batches. Each
+//! batch is verified before the next.
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use super::choose::{kafka_accepts, kind_of_topic, records_at_risk, unreplicated_records};
+use super::steps::{PartitionMove, StepBuilder};
+use crate::policy::Policy;
+use crate::votes::{self, healthy_for};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::change::plan::Risk;
+use tanist_model::failover::decision::NoPlan;
+use tanist_model::failover::plan::{
+    LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, StepCondition,
+};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::topology::{Partition, has_same_brokers};
+
+/// Partitions with up to this many times the lowest traffic are equally good for a trial. Otherwise,
+/// each new reading would give another plan, which needs another review.
+const QUIET_FACTOR: u64 = 3;
+
+/// Less traffic than this is no better. Such a partition may get no record during its trial.
+const QUIET_RECORDS_PER_S: u64 = 30;
+
+/// Which replicas must be in sync before the order is restored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RestoreCondition {
+    AllInSync,
+    /// Only the original leader.
+    FirstInSync,
+}
+
+pub(super) fn restore(
+    origin: Origin,
+    condition: RestoreCondition,
+    undo: &[OriginalAssignment],
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Result<Plan, NoPlan> {
+    let (changes, waiting) = partition_moves(&origin, condition, undo, snapshot, policy);
+    let mut changes = without_maintenance(changes, snapshot);
+
+    // The first step is the trial.
+    let recovered = recovered_broker(&origin, snapshot);
+    let trial = recovered.and_then(|broker| trial_partition(broker, &changes, snapshot));
+    changes.sort_by_key(|change| {
+        (
+            trial != Some(change.id),
+            change.leader == Some(change.new_leader),
+            recovered != Some(change.new_leader),
+        )
+    });
+
+    let Some((first, rest)) = changes.split_first() else {
+        return Err(if waiting.is_empty() {
+            NoPlan::NothingToRestore
+        } else {
+            NoPlan::NotReadyToRestore(waiting.into_iter().collect())
+        });
+    };
+
+    let preconditions = preconditions(&origin, condition);
+    let mut steps = StepBuilder::new(policy.limits.partitions_per_batch);
+    steps.push_elections(StepCondition::Immediately, [first], &preconditions);
+    steps.push_elections(StepCondition::AfterPreviousStep, rest, &preconditions);
+
+    let moved: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
+    Ok(Plan {
+        parent: None,
+        also_failed: [].into(),
+        origin,
+        risk: Risk::Reversible,
+        steps: steps.finish(),
+        undo: restricted(undo, &moved),
+        records_at_risk: records_at_risk(
+            changes.iter().map(|change| leader_change(change, snapshot)),
+        ),
+        left_in_isr: Vec::new(),
+        choices: choices(&changes),
+    })
+}
+
+/// Chooses the partition that a recovered broker leads first. It needs new records, but few: if the
+/// trial fails, those with acks=1 are deleted. `None` if all partitions are idle.
+fn trial_partition(
+    broker: BrokerId,
+    changes: &[PartitionMove<'_>],
+    snapshot: &Snapshot,
+) -> Option<PartitionId> {
+    let mut written: Vec<(&PartitionMove<'_>, u64)> = changes
+        .iter()
+        .filter(|change| change.new_leader == broker && change.leader != Some(broker))
+        .map(|change| (change, write_rate(&change.id, change.leader, snapshot)))
+        .filter(|(_, rate)| *rate > 0)
+        .collect();
+
+    let proposed = snapshot
+        .outage(broker)
+        .and_then(|outage| outage.proposed_trial);
+    if written
+        .iter()
+        .any(|(change, _)| Some(change.id) == proposed)
+    {
+        return proposed;
+    }
+
+    // A rate of 1 also stands for a record now and then.
+    if written.iter().any(|(_, rate)| *rate > 1) {
+        written.retain(|(_, rate)| *rate > 1);
+    }
+
+    // Internal topics come last, because whole consumer groups wait for their partitions.
+    let (kind, lowest) = written
+        .iter()
+        .map(|(change, rate)| (change.topic_kind, *rate))
+        .min()?;
+    let rate_max = lowest.saturating_mul(QUIET_FACTOR).max(QUIET_RECORDS_PER_S);
+    written
+        .iter()
+        .find(|(change, rate)| change.topic_kind == kind && *rate <= rate_max)
+        .map(|(change, _)| change.id)
+}
+
+/// Returns how many records a partition gets per second: at least 1, unless it is idle or its rate
+/// is not known.
+pub fn write_rate(id: &PartitionId, leader: Option<BrokerId>, snapshot: &Snapshot) -> u64 {
+    leader
+        .and_then(|leader| snapshot.records_in_per_sec.get(id, leader))
+        .unwrap_or(0)
+}
+
+fn recovered_broker(origin: &Origin, snapshot: &Snapshot) -> Option<BrokerId> {
+    match origin {
+        Origin::Failback { broker, .. } => Some(*broker),
+        Origin::Undo { incident, .. } | Origin::FailedTrial { incident } => {
+            snapshot.broker_of(*incident)
+        }
+        Origin::Finding { .. }
+        | Origin::Isolation { .. }
+        | Origin::UnwantedRemoval { .. }
+        | Origin::Change { .. } => None,
+    }
+}
+
+fn leader_change(change: &PartitionMove<'_>, snapshot: &Snapshot) -> (PartitionId, Option<u64>) {
+    let ends = snapshot
+        .log_ends
+        .replica_values(change.id)
+        .collect::<Vec<_>>();
+    (
+        change.id,
+        unreplicated_records(&ends, change.leader, change.new_leader),
+    )
+}
+
+fn preconditions(origin: &Origin, condition: RestoreCondition) -> Vec<Precondition> {
+    let mut preconditions = vec![Precondition::MovesStillValid, Precondition::NotReassigning];
+    if condition == RestoreCondition::AllInSync {
+        preconditions.push(Precondition::AllInSync);
+    }
+    if let Origin::Failback { broker, .. } = origin {
+        preconditions.push(Precondition::Reachable(*broker));
+    }
+    preconditions
+}
+
+/// Returns the moves that are possible now, and the partitions that must wait.
+fn partition_moves<'a>(
+    origin: &Origin,
+    condition: RestoreCondition,
+    undo: &'a [OriginalAssignment],
+    snapshot: &'a Snapshot,
+    policy: &Policy,
+) -> (Vec<PartitionMove<'a>>, Vec<PartitionId>) {
+    let mut changes = Vec::new();
+    let mut waiting = Vec::new();
+    for original in undo {
+        let Some(leader) = original.replicas.first().copied() else {
+            continue;
+        };
+
+        for id in original.partitions.iter() {
+            // Skip partitions that were deleted, or whose replicas somebody else has replaced.
+            let Some(partition) = snapshot.topology.partitions.get(&id) else {
+                continue;
+            };
+
+            if !has_same_brokers(&partition.replicas, &original.replicas)
+                || is_restored(partition, original)
+            {
+                continue;
+            }
+
+            if may_move(&id, partition, original, condition, snapshot)
+                && may_lead_again(leader, partition, origin, snapshot, policy)
+            {
+                let kind = kind_of_topic(snapshot.topology.topics.get(&id.topic));
+                changes.push(PartitionMove::new(
+                    id,
+                    kind,
+                    partition,
+                    Cow::Borrowed(&original.replicas),
+                    leader,
+                ));
+            } else {
+                waiting.push(id);
+            }
+        }
+    }
+
+    changes.sort_by_key(|change| (change.topic_kind, change.id));
+    changes.dedup_by_key(|change| change.id);
+    (changes, waiting)
+}
+
+/// Leaves out moves to brokers in maintenance, so that they do not delay the others. If there are
+/// no others, keeps them, and the guard gives the reason for the delay.
+fn without_maintenance<'a>(
+    changes: Vec<PartitionMove<'a>>,
+    snapshot: &Snapshot,
+) -> Vec<PartitionMove<'a>> {
+    let maintenance = &snapshot.constraints.maintenance;
+    let (delayed, others): (Vec<_>, Vec<_>) = changes
+        .into_iter()
+        .partition(|change| maintenance.contains(&change.new_leader));
+    if others.is_empty() { delayed } else { others }
+}
+
+/// Returns `true` if a failback could change nothing, because every partition has its original
+/// order and leader or is deleted.
+pub fn is_all_restored(originals: &[OriginalAssignment], snapshot: &Snapshot) -> bool {
+    originals.iter().all(|original| {
+        original
+            .partitions
+            .iter()
+            .filter_map(|id| snapshot.topology.partitions.get(&id))
+            .all(|partition| is_restored(partition, original))
+    })
+}
+
+fn is_restored(partition: &Partition, original: &OriginalAssignment) -> bool {
+    partition.replicas == original.replicas
+        && partition.leader == original.replicas.first().copied()
+}
+
+fn may_move(
+    id: &PartitionId,
+    partition: &Partition,
+    original: &OriginalAssignment,
+    condition: RestoreCondition,
+    snapshot: &Snapshot,
+) -> bool {
+    let in_sync = match condition {
+        RestoreCondition::AllInSync => original
+            .replicas
+            .iter()
+            .all(|replica| partition.isr.contains(replica)),
+        RestoreCondition::FirstInSync => original
+            .replicas
+            .first()
+            .is_some_and(|first| partition.isr.contains(first)),
+    };
+    let reassigning = partition.reassigning || snapshot.reassigning.contains(id);
+    in_sync && !reassigning && kafka_accepts(&original.replicas, snapshot)
+}
+
+/// Returns `true` if the original leader is healthy enough to lead again. An undo waits only for
+/// other suspected brokers.
+///
+/// The original leader can be another broker than the recovered one. It gets no trial, so it must
+/// not be suspected, and must have been healthy for long enough. If it lags in the metadata log,
+/// its disk may have stalled.
+fn may_lead_again(
+    leader: BrokerId,
+    partition: &Partition,
+    origin: &Origin,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
+    let lacks_trial = snapshot.may_lead(leader).is_suspected()
+        && partition.leader != Some(leader)
+        && recovered_broker(origin, snapshot) != Some(leader);
+
+    match origin {
+        Origin::Failback { broker, .. } => {
+            !lacks_trial
+                && !votes::is_lagging(leader, snapshot, policy)
+                && (leader == *broker || is_stable(leader, snapshot, policy))
+        }
+        Origin::Undo { .. } => !lacks_trial,
+        Origin::Finding { .. }
+        | Origin::FailedTrial { .. }
+        | Origin::UnwantedRemoval { .. }
+        | Origin::Isolation { .. }
+        | Origin::Change { .. } => true,
+    }
+}
+
+/// Returns `true` if a majority has seen the broker as healthy for `act.failback_after`, and it
+/// does not keep pausing.
+pub fn is_stable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    healthy_for(broker, snapshot)
+        .is_some_and(|healthy_for| healthy_for >= policy.act.failback_after)
+        && votes::long_pauses(broker, snapshot, policy) < votes::LONG_PAUSES_MIN
+}
+
+fn restricted(
+    undo: &[OriginalAssignment],
+    moved: &BTreeSet<PartitionId>,
+) -> Vec<OriginalAssignment> {
+    undo.iter()
+        .map(|original| OriginalAssignment {
+            partitions: original
+                .partitions
+                .iter()
+                .filter(|id| moved.contains(id))
+                .collect(),
+            ..original.clone()
+        })
+        .filter(|original| !original.partitions.is_empty())
+        .collect()
+}
+
+/// There are no scores, because the original order decides who leads.
+fn choices(changes: &[PartitionMove<'_>]) -> Vec<LeaderChoice> {
+    let leaders: BTreeSet<BrokerId> = changes.iter().map(|change| change.new_leader).collect();
+    leaders
+        .into_iter()
+        .map(|leader| LeaderChoice {
+            partitions: changes
+                .iter()
+                .filter(|change| change.new_leader == leader)
+                .map(|change| change.id)
+                .collect(),
+            chosen: Some(leader),
+            kafka_choice: None,
+            ..LeaderChoice::default()
+        })
+        .collect()
+}

@@ -1,0 +1,65 @@
+//! The times that several parts of the failure path share, and how they depend on each other.
+
+use std::time::Duration;
+
+use tanist_model::failover::observation::{LOG_END_INTERVAL, PING_INTERVAL};
+use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
+
+/// How often a node judges the brokers and sends its report, and the leader decides, if nothing
+/// changes.
+pub const ROUND_INTERVAL: Duration = PING_INTERVAL;
+
+/// Signs of one failure reach the leader within this time. The pings that notice it are up to one
+/// interval apart, and the reports about them another one.
+pub const NOTICED_TOGETHER_WITHIN: Duration = PING_INTERVAL.saturating_mul(2);
+
+/// By default, Kafka has fenced a dead broker after this time, and its partitions have new leaders.
+pub const FENCED_WITHIN: Duration = DEFAULT_SESSION_TIMEOUT.saturating_add(Duration::from_secs(1));
+
+/// A follower that works has each record after this time, even if it had to wait once
+/// (`replica.fetch.backoff.ms`). So suspicious partitions are sampled this often.
+pub const COPIED_WITHIN: Duration = Duration::from_secs(1);
+
+/// An offset stands still if two samples show it that are this far apart. Samples can be a little
+/// early.
+pub const STILL_MIN: Duration = COPIED_WITHIN.saturating_sub(Duration::from_millis(100));
+
+/// Two regular readings of the offsets are at least this far apart.
+pub const READING_GAP_MIN: Duration = LOG_END_INTERVAL.saturating_sub(Duration::from_secs(1));
+
+/// A high watermark that stands still for this long, although its leader has more records, holds
+/// producers up.
+pub const STOPPED_AFTER: Duration = COPIED_WITHIN.saturating_mul(3);
+
+/// How long the followers of a broker on trial may take to copy a record from it.
+pub const TRIAL_TIMEOUT: Duration = COPIED_WITHIN.saturating_mul(5);
+
+/// How long followers may need to find a few new leaders. They wait after each refused request.
+pub const SETTLES_WITHIN: Duration = COPIED_WITHIN.saturating_mul(7);
+
+/// What lasts for this long does not pass by itself.
+pub const PERSISTENT_AFTER: Duration = FENCED_WITHIN;
+
+/// How long a broker or controller may stay away until that is a ticket.
+pub const DOWN_MAX: Duration = Duration::from_mins(5);
+
+/// Like [`DOWN_MAX`], for a broker after a controlled shutdown.
+pub const SHUT_DOWN_MAX: Duration = Duration::from_mins(30);
+
+/// The default of `replica.lag.time.max.ms`. A leader then drops the followers that do not copy.
+pub const REPLICA_LAG_TIME_MAX: Duration = Duration::from_secs(30);
+
+const _: () = {
+    assert!(
+        TRIAL_TIMEOUT.as_millis() < SETTLES_WITHIN.as_millis(),
+        "a trial ends before its partition can cause a finding"
+    );
+
+    let found_within = SETTLES_WITHIN
+        .saturating_add(LOG_END_INTERVAL)
+        .saturating_add(STOPPED_AFTER);
+    assert!(
+        found_within.as_millis() < REPLICA_LAG_TIME_MAX.as_millis(),
+        "a new leader that is cut off is found while others are still in sync"
+    );
+};

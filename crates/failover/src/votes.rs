@@ -1,0 +1,460 @@
+//! Each node's vote on a broker, and the result of all votes.
+//!
+//! Only fresh reports count. A node contradicts a failure only if it got an answer to a request
+//! that it sent after the failure began. A majority is more than half of all nodes. To act, the
+//! guard also needs at least two votes.
+
+use std::time::Duration;
+
+use super::policy::{Limits, Policy};
+use tanist_model::basics::exact::Minus;
+use tanist_model::basics::ids::{BrokerId, NodeId};
+use tanist_model::failover::finding::{Ballot, CatchUpResult, Vote};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{
+    BrokerObservation, ClientTraffic, MetadataLag, MetadataLagState, ProbeError, Reachability,
+};
+use tanist_model::failover::snapshot::{ReceivedReport, Snapshot};
+
+/// A broker that pauses this often within some minutes will probably do so again.
+pub(super) const LONG_PAUSES_MIN: u32 = 3;
+
+#[derive(Debug, Clone, Copy)]
+pub struct VoteCount {
+    pub(super) unreachable: usize,
+    pub(super) refused: usize,
+    /// The refused nodes whose connections were accepted first.
+    closed: usize,
+    /// Nodes that still get answers.
+    pub(super) contradicting: usize,
+    /// Nodes that see the broker as healthy.
+    pub(super) reachable: usize,
+    /// The same, and nodes that get answers again but wait until the broker is stable.
+    pub(super) answered: usize,
+    /// Nodes that tried but cannot observe the broker.
+    pub(super) unavailable: usize,
+    pub(super) abstaining: usize,
+    pub(super) needed: usize,
+    /// Time since the first node saw the broker as unreachable. Zero if no node does.
+    pub unreachable_for: Duration,
+}
+
+impl VoteCount {
+    pub(super) fn is_unreachable_for_majority(&self) -> bool {
+        self.unreachable >= self.needed
+    }
+
+    /// Returns `true` if a majority reports the broker as unreachable and no node contradicts.
+    pub(super) fn confirmed_unreachable(&self) -> bool {
+        self.is_unreachable_for_majority() && self.contradicting == 0
+    }
+
+    /// Returns `true` if more than half of the nodes that cannot reach the broker were refused. In
+    /// a tie, the broker counts as silent, which is the weaker evidence.
+    pub(super) fn mostly_refused(&self) -> bool {
+        2 * self.refused > self.unreachable
+    }
+
+    /// Returns `true` if there is no majority without the nodes that see [`Reachability::Closed`].
+    pub(super) fn needs_second_sign(&self) -> bool {
+        self.closed > 0 && self.unreachable.minus(self.closed) < self.needed
+    }
+
+    pub(super) fn is_reachable_for_majority(&self) -> bool {
+        self.reachable >= self.needed
+    }
+
+    /// Returns `true` if a majority gets answers, even if the broker has only just returned.
+    pub fn answers_majority(&self) -> bool {
+        self.answered >= self.needed
+    }
+
+    fn count(&mut self, vote: &Vote) {
+        match vote.ballot {
+            Ballot::NoVote | Ballot::NoReport => return,
+            Ballot::Abstained => {
+                self.abstaining += 1;
+                return;
+            }
+            Ballot::Unreachable => {
+                self.unreachable += 1;
+                if vote.reachability.is_some_and(Reachability::is_refused) {
+                    self.refused += 1;
+                }
+                if vote.reachability == Some(Reachability::Closed) {
+                    self.closed += 1;
+                }
+            }
+            Ballot::Reachable => self.contradicting += 1,
+            Ballot::Undecided | Ballot::Unavailable(ProbeError::NotTried) => {}
+            Ballot::Unavailable(_) => self.unavailable += 1,
+        }
+
+        match vote.reachability {
+            Some(Reachability::Reachable) => {
+                self.reachable += 1;
+                self.answered += 1;
+            }
+            Some(Reachability::Recovering) => self.answered += 1,
+            _ => {}
+        }
+    }
+}
+
+fn votes_needed(snapshot: &Snapshot) -> usize {
+    snapshot.voters.len() / 2 + 1
+}
+
+pub fn count_votes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> VoteCount {
+    let unreachable_for = unreachable_for(broker, snapshot, policy);
+    let mut votes = VoteCount {
+        unreachable: 0,
+        refused: 0,
+        closed: 0,
+        contradicting: 0,
+        reachable: 0,
+        answered: 0,
+        unavailable: 0,
+        abstaining: 0,
+        needed: votes_needed(snapshot),
+        unreachable_for,
+    };
+
+    for (_, vote) in votes_on(broker, unreachable_for, snapshot, policy) {
+        votes.count(&vote);
+    }
+
+    votes
+}
+
+fn unreachable_for(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Duration {
+    let mut longest = Duration::ZERO;
+    for node in &snapshot.voters {
+        if let Some(received) = snapshot.reports.get(node)
+            && let Ok(observation) = counted_observation(broker, received, &policy.limits)
+            && observation.reachability.is_unreachable()
+        {
+            longest = longest.max(observation.unchanged_for.saturating_add(received.age));
+        }
+    }
+    longest
+}
+
+pub fn votes_on(
+    broker: BrokerId,
+    unreachable_for: Duration,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> impl Iterator<Item = (NodeId, Vote)> {
+    snapshot.voters.iter().map(move |node| {
+        let vote = vote_of(*node, broker, unreachable_for, snapshot, policy);
+        (*node, vote)
+    })
+}
+
+fn vote_of(
+    node: NodeId,
+    broker: BrokerId,
+    unreachable_for: Duration,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Vote {
+    let Some(received) = snapshot.reports.get(&node) else {
+        return without_observation(Ballot::NoReport, Duration::ZERO);
+    };
+
+    match counted_observation(broker, received, &policy.limits) {
+        Ok(observation) => Vote {
+            ballot: ballot(observation, received.age, unreachable_for),
+            age: received.age,
+            reachability: Some(observation.reachability),
+            unchanged_for: observation.unchanged_for,
+            gray_failure: observation.gray_failure,
+        },
+        Err(ballot) => without_observation(ballot, received.age),
+    }
+}
+
+fn without_observation(ballot: Ballot, age: Duration) -> Vote {
+    Vote {
+        ballot,
+        age,
+        reachability: None,
+        unchanged_for: Duration::ZERO,
+        gray_failure: None,
+    }
+}
+
+/// Returns what a node has observed of a broker, or the ballot that says why no observation counts.
+fn counted_observation<'a>(
+    broker: BrokerId,
+    received: &'a ReceivedReport,
+    limits: &Limits,
+) -> Result<&'a BrokerObservation, Ballot> {
+    if received.age > limits.report_age_max {
+        Err(Ballot::NoReport)
+    } else if received.report.local_health >= limits.abstain_at_health_score {
+        Err(Ballot::Abstained)
+    } else if received.report.no_vote_on.contains(&broker) {
+        Err(Ballot::NoVote)
+    } else {
+        received
+            .report
+            .brokers
+            .get(&broker)
+            .ok_or(Ballot::Unavailable(ProbeError::NotTried))
+    }
+}
+
+fn ballot(observation: &BrokerObservation, age: Duration, unreachable_for: Duration) -> Ballot {
+    let sent_after_failure = observation
+        .last_success_sent_ago
+        .is_some_and(|ago| ago.saturating_add(age) < unreachable_for);
+    match observation.reachability {
+        Reachability::Refused | Reachability::Closed | Reachability::TimedOut => {
+            Ballot::Unreachable
+        }
+        Reachability::Unknown(error) => Ballot::Unavailable(error),
+        Reachability::Reachable | Reachability::Late | Reachability::Recovering
+            if sent_after_failure =>
+        {
+            Ballot::Reachable
+        }
+        Reachability::Reachable | Reachability::Late | Reachability::Recovering => {
+            Ballot::Undecided
+        }
+    }
+}
+
+/// Returns how long ago a node sent the last request that the broker has answered. `None` if no
+/// node that counts has had an answer.
+pub fn last_success_sent_ago(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<Duration> {
+    broker_observations(broker, snapshot, policy)
+        .filter_map(|observation| observation.last_success_sent_ago)
+        .min()
+}
+
+/// Like [`last_success_sent_ago`], but only for nodes that still reach the broker, and including the
+/// age of their reports.
+pub(super) fn answered_ago(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<Duration> {
+    let times = snapshot.voters.iter().filter_map(|node| {
+        let received = snapshot.reports.get(node)?;
+        let seen = counted_observation(broker, received, &policy.limits).ok()?;
+        let sent_ago = seen.last_success_sent_ago?.saturating_add(received.age);
+        matches!(
+            seen.reachability,
+            Reachability::Reachable | Reachability::Late | Reachability::Recovering
+        )
+        .then_some(sent_ago)
+    });
+    times.min()
+}
+
+/// Returns all observations of a broker that count, the leader's own first.
+pub fn broker_observations<'a>(
+    broker: BrokerId,
+    snapshot: &'a Snapshot,
+    policy: &'a Policy,
+) -> impl Iterator<Item = &'a BrokerObservation> {
+    let own = snapshot
+        .voters
+        .iter()
+        .filter(|node| **node == snapshot.taken_by);
+    let others = snapshot
+        .voters
+        .iter()
+        .filter(|node| **node != snapshot.taken_by);
+    own.chain(others).filter_map(move |node| {
+        counted_observation(broker, snapshot.reports.get(node)?, &policy.limits).ok()
+    })
+}
+
+/// Returns whether a broker follows the metadata log, as seen by the node that has counted the most
+/// records.
+///
+/// While some nodes see the broker as unreachable, only their counts matter, because they start
+/// when the failure begins.
+pub fn catch_up(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> CatchUpResult {
+    let any_unreachable = broker_observations(broker, snapshot, policy)
+        .any(|observation| observation.reachability.is_unreachable());
+
+    let mut best = MetadataLag::default();
+    let mut lagged_since_unreachable = false;
+    for observation in broker_observations(broker, snapshot, policy) {
+        if any_unreachable && !observation.reachability.is_unreachable() {
+            continue;
+        }
+
+        let lag = observation.metadata_lag;
+        lagged_since_unreachable |= lag.lagged_since_unreachable;
+        if evidence_rank(&lag) > evidence_rank(&best) {
+            best = lag;
+        }
+    }
+
+    CatchUpResult {
+        state: best.state,
+        records_since_unreachable: best.records_since_unreachable,
+        lagged_since_unreachable,
+        // Records from before the failure say nothing about the broker now.
+        caught_up_records: best.caught_up_records.min(best.records_since_unreachable),
+    }
+}
+
+/// A known state ranks above an unknown one. After that, more counted records rank higher.
+fn evidence_rank(lag: &MetadataLag) -> (bool, u32) {
+    let is_known = lag.state != MetadataLagState::Unknown;
+    (is_known, lag.records_since_unreachable)
+}
+
+/// Returns `true` if a broker lags in the metadata log, according to [`catch_up`] or to a majority.
+pub(super) fn is_lagging(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let lagging = broker_observations(broker, snapshot, policy)
+        .filter(|observation| observation.metadata_lag.state.is_lagging())
+        .count();
+    lagging >= votes_needed(snapshot) || catch_up(broker, snapshot, policy).state.is_lagging()
+}
+
+/// Returns `true` if the broker has fetched a metadata record since a majority saw it as
+/// unreachable.
+///
+/// A single node may have seen it as unreachable for much longer, while the broker still worked. If
+/// no node counts records, the count in `catch_up` decides.
+pub(super) fn caught_up_since_failure(
+    catch_up: &CatchUpResult,
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
+    let mut records: Vec<u32> = broker_observations(broker, snapshot, policy)
+        .filter(|observation| observation.reachability.is_unreachable())
+        .map(|own| own.metadata_lag)
+        .filter(|metadata_lag| metadata_lag.state != MetadataLagState::Unknown)
+        .map(|metadata_lag| metadata_lag.records_since_unreachable)
+        .collect();
+    records.sort_unstable_by(|a, b| b.cmp(a));
+
+    let last_needed = votes_needed(snapshot).minus(1);
+    let since = records
+        .get(last_needed)
+        .or(records.last())
+        .copied()
+        .unwrap_or(catch_up.records_since_unreachable);
+
+    catch_up.state == MetadataLagState::CaughtUp && since > 0
+}
+
+/// Returns the gray failure that a majority sees, and for how long that majority has seen its
+/// signs.
+pub(super) fn gray_failure(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<(FindingKind, Duration)> {
+    let seen: Vec<_> = broker_observations(broker, snapshot, policy)
+        .filter_map(|own| own.gray_failure)
+        .collect();
+
+    for one in &seen {
+        let times = seen
+            .iter()
+            .filter(|other| other.kind == one.kind)
+            .map(|other| other.lasts);
+        if let Some(lasts) = reached_by_majority(times, snapshot) {
+            return Some((one.kind, lasts));
+        }
+    }
+    None
+}
+
+/// Returns for how long a broker has answered a majority without a failure or a long pause. `None`
+/// if it does not now.
+pub fn healthy_for(broker: BrokerId, snapshot: &Snapshot) -> Option<Duration> {
+    let times = snapshot
+        .reports
+        .values()
+        .filter_map(|received| received.report.brokers.get(&broker)?.healthy_for);
+    reached_by_majority(times, snapshot)
+}
+
+/// Returns how many long pauses of the broker a majority has seen recently.
+pub fn long_pauses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> u32 {
+    reached_by_majority(
+        broker_observations(broker, snapshot, policy).map(|own| own.long_pauses),
+        snapshot,
+    )
+    .unwrap_or(0)
+}
+
+/// Returns whether the broker has been in no ISR since it returned, according to a majority.
+pub(super) fn is_catching_up(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    broker_observations(broker, snapshot, policy)
+        .filter(|own| own.is_catching_up)
+        .count()
+        >= votes_needed(snapshot)
+}
+
+/// Returns how long the broker's answers take, if a majority finds them slow.
+pub fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Duration> {
+    reached_by_majority(
+        broker_observations(broker, snapshot, policy).filter_map(|own| own.slow_answers),
+        snapshot,
+    )
+}
+
+/// Returns the highest value that a majority has seen or exceeded.
+fn reached_by_majority<T: Ord + Copy>(
+    values: impl Iterator<Item = T>,
+    snapshot: &Snapshot,
+) -> Option<T> {
+    let mut seen: Vec<T> = values.collect();
+    seen.sort_unstable_by(|a, b| b.cmp(a));
+    seen.get(votes_needed(snapshot).minus(1)).copied()
+}
+
+/// Returns why new connections to the broker fail, if a majority cannot open one.
+pub(super) fn new_connection_error(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<ProbeError> {
+    let errors: Vec<ProbeError> = broker_observations(broker, snapshot, policy)
+        .filter_map(|own| own.new_connection_error)
+        .collect();
+    if errors.len() < votes_needed(snapshot) {
+        return None;
+    }
+    errors.into_iter().max()
+}
+
+/// Returns whether clients still write to the broker. If any node sees growth, they do.
+pub(super) fn client_traffic(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> ClientTraffic {
+    broker_observations(broker, snapshot, policy)
+        .map(|observation| observation.client_traffic)
+        .max()
+        .unwrap_or_default()
+}
+
+/// Counts the brokers that a majority reports as unreachable, even if another node contradicts.
+/// Leaves out brokers in maintenance.
+pub(super) fn unreachable_brokers(snapshot: &Snapshot, policy: &Policy) -> u32 {
+    let unreachable = snapshot
+        .topology
+        .brokers
+        .keys()
+        .filter(|broker| !snapshot.constraints.maintenance.contains(broker))
+        .filter(|broker| count_votes(**broker, snapshot, policy).is_unreachable_for_majority());
+    u32::try_from(unreachable.count()).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,427 @@
+//! What the tasks of one node know about the cluster. The lock is never held across an `await`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
+use std::time::Duration;
+
+use futures::future::{AbortHandle, AbortRegistration};
+use futures::task::AtomicWaker;
+
+use super::peer_selector;
+use super::rate_limiter::RateLimiter;
+use super::timing::{PollIntervals, TakeoverPause};
+use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::plan::ReplicaChange;
+use tanist_model::failover::fast_failover::KafkaRelease;
+use tanist_model::failover::observation::QuorumReading;
+use tanist_model::kafka::timeouts::METADATA_DELAY_MAX;
+use tanist_model::kafka::topology::{OngoingReassignment, Topology, has_same_brokers};
+
+/// After this time without a reading of the metadata log, the list of its followers is too old.
+const LOG_FOLLOWERS_AGE_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(super) struct KnownCluster(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    brokers: BTreeMap<BrokerId, KnownBroker>,
+    topology: Option<Arc<Topology>>,
+    min_isr: Arc<BTreeMap<TopicId, u16>>,
+    /// The topics without `min.insync.replicas` whose settings this node has asked for.
+    asked_topics: BTreeSet<TopicId>,
+    reassigning: Arc<BTreeSet<PartitionId>>,
+    /// The reassignments whose end late metadata may not show yet, and when Kafka last listed or
+    /// accepted them.
+    recent_reassignments: BTreeMap<PartitionId, (OngoingReassignment, Timestamp)>,
+    takeover: TakeoverPause,
+    log_followers: Option<LogFollowers>,
+}
+
+/// Who follows the metadata log, according to the newest reading.
+#[derive(Debug)]
+struct LogFollowers {
+    read_at: Timestamp,
+    high_watermark: Offset,
+    /// They have all records that were committed at the reading before.
+    brokers: BTreeSet<BrokerId>,
+}
+
+#[derive(Debug)]
+struct KnownBroker {
+    /// Whether it has answered the last ping. Other requests prefer such brokers.
+    answers: bool,
+    /// Of its last answer to a ping, with the throttle time.
+    round_trip: Duration,
+    /// `None` until it has answered for the first time.
+    release: Option<KafkaRelease>,
+    rate_limiter: RateLimiter,
+    ping_wanted: Arc<Wakeup>,
+    /// The tasks that watch it.
+    tasks: Vec<AbortHandle>,
+}
+
+impl KnownBroker {
+    fn new(now: Timestamp) -> Self {
+        Self {
+            answers: true,
+            round_trip: Duration::ZERO,
+            release: None,
+            rate_limiter: RateLimiter::new(now),
+            ping_wanted: Arc::default(),
+            tasks: Vec::new(),
+        }
+    }
+
+    /// Returns what stops one more task when this broker is dropped.
+    fn register_task(&mut self) -> AbortRegistration {
+        let (handle, registration) = AbortHandle::new_pair();
+        self.tasks.push(handle);
+        registration
+    }
+}
+
+impl Drop for KnownBroker {
+    fn drop(&mut self) {
+        for task in &self.tasks {
+            task.abort();
+        }
+    }
+}
+
+impl KnownCluster {
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn add_brokers(&self, brokers: impl Iterator<Item = BrokerId>, now: Timestamp) {
+        for broker in brokers {
+            self.known()
+                .brokers
+                .entry(broker)
+                .or_insert_with(|| KnownBroker::new(now));
+        }
+    }
+
+    pub(super) fn brokers(&self) -> Vec<BrokerId> {
+        self.known().brokers.keys().copied().collect()
+    }
+
+    /// Returns the brokers that no task watches yet, each with what stops `COUNT` tasks when it
+    /// leaves the cluster.
+    pub(super) fn take_unwatched<const COUNT: usize>(
+        &self,
+    ) -> Vec<(BrokerId, [AbortRegistration; COUNT])> {
+        self.known()
+            .brokers
+            .iter_mut()
+            .filter(|(_, broker)| broker.tasks.is_empty())
+            .map(|(id, broker)| (*id, std::array::from_fn(|_| broker.register_task())))
+            .collect()
+    }
+
+    /// Returns what asks for a ping of this broker at once.
+    pub(super) fn ping_wanted(&self, broker: BrokerId) -> Option<Arc<Wakeup>> {
+        self.known()
+            .brokers
+            .get(&broker)
+            .map(|known| Arc::clone(&known.ping_wanted))
+    }
+
+    pub(super) fn answers(&self, broker: BrokerId) -> bool {
+        self.known()
+            .brokers
+            .get(&broker)
+            .is_some_and(|known| known.answers)
+    }
+
+    /// Returns how long the last ping took. `None` if the broker has not answered it.
+    pub(super) fn round_trip(&self, broker: BrokerId) -> Option<Duration> {
+        let known = self.known();
+        let known = known.brokers.get(&broker)?;
+        known.answers.then_some(known.round_trip)
+    }
+
+    pub(super) fn note_answer(&self, broker: BrokerId, round_trip: Duration) {
+        if let Some(known) = self.known().brokers.get_mut(&broker) {
+            known.answers = true;
+            known.round_trip = round_trip;
+        }
+    }
+
+    pub(super) fn learn_release(&self, broker: BrokerId, release: KafkaRelease) {
+        if let Some(known) = self.known().brokers.get_mut(&broker) {
+            known.release = Some(release);
+        }
+    }
+
+    /// Returns whether the project has tested the releases of all brokers that have answered.
+    pub(super) fn are_releases_tested(&self) -> bool {
+        let known = self.known();
+        let mut releases = known
+            .brokers
+            .values()
+            .filter_map(|broker| broker.release)
+            .peekable();
+        releases.peek().is_some() && releases.all(KafkaRelease::is_tested)
+    }
+
+    /// Notes an unanswered ping. If the broker answered before, other brokers may now be taking
+    /// over its leaderships.
+    pub(super) fn note_silence(&self, broker: BrokerId, now: Timestamp, intervals: &PollIntervals) {
+        let mut known = self.known();
+        let Some(silent) = known.brokers.get_mut(&broker) else {
+            return;
+        };
+
+        if silent.answers {
+            silent.answers = false;
+            known.takeover.broker_lost(now, intervals);
+        }
+    }
+
+    /// Returns how long routine requests must still wait, because brokers may be taking over
+    /// leaderships.
+    pub(super) fn takeover_remaining(&self, now: Timestamp) -> Duration {
+        self.known().takeover.remaining(now)
+    }
+
+    /// Counts a request that is sent at once.
+    pub(super) fn count_request(&self, broker: BrokerId, now: Timestamp) {
+        if let Some(known) = self.known().brokers.get_mut(&broker) {
+            known.rate_limiter.take_urgent(now);
+        }
+    }
+
+    /// Returns whether the broker answers pings, and its rate limit has room for a routine request.
+    pub(super) fn is_free(&self, broker: BrokerId, now: Timestamp) -> bool {
+        self.known()
+            .brokers
+            .get_mut(&broker)
+            .is_some_and(|known| known.answers && known.rate_limiter.has_room(now))
+    }
+
+    /// Returns whether a routine request may be sent now, and counts it.
+    pub(super) fn may_ask(&self, broker: BrokerId, now: Timestamp) -> bool {
+        self.known()
+            .brokers
+            .get_mut(&broker)
+            .is_some_and(|known| known.rate_limiter.try_take_routine(now))
+    }
+
+    /// Returns the brokers that are not excluded: those that answer first, then by ID, starting at
+    /// `offset`.
+    pub(super) fn candidate_brokers(
+        &self,
+        offset: usize,
+        excluded: &BTreeSet<BrokerId>,
+    ) -> Vec<BrokerId> {
+        let known = self.known();
+        let brokers = known
+            .brokers
+            .keys()
+            .filter(|id| !excluded.contains(id))
+            .copied()
+            .collect();
+
+        peer_selector::candidate_brokers(brokers, offset, |id| {
+            known.brokers.get(id).is_some_and(|broker| broker.answers)
+        })
+    }
+
+    pub(super) fn topology(&self) -> Option<Arc<Topology>> {
+        self.known().topology.clone()
+    }
+
+    /// Stores the topology, and forgets the brokers that have left the cluster. Returns these.
+    ///
+    /// They are neither registered nor in any replica list, and they do not answer. If one of them
+    /// comes back, the metadata contains its address again.
+    pub(super) fn learn_topology(&self, topology: &Arc<Topology>) -> Vec<BrokerId> {
+        let mut known = self.known();
+        known.topology = Some(Arc::clone(topology));
+
+        let left = known.brokers.extract_if(.., |id, broker| {
+            !topology.brokers.contains_key(id) && !broker.answers
+        });
+        left.map(|(id, _)| id).collect()
+    }
+
+    /// Notes which brokers follow the metadata log.
+    pub(super) fn learn_log_followers(&self, reading: &QuorumReading) {
+        let mut known = self.known();
+        let committed = match &known.log_followers {
+            Some(last) if reading.sent_at < last.read_at => return,
+            Some(last) => last.high_watermark,
+            None => reading.high_watermark,
+        };
+
+        let brokers = reading
+            .log_ends
+            .iter()
+            .filter(|(_, end)| end.0 >= committed.0)
+            .map(|(broker, _)| *broker)
+            .collect();
+        known.log_followers = Some(LogFollowers {
+            read_at: reading.sent_at,
+            high_watermark: reading.high_watermark,
+            brokers,
+        });
+    }
+
+    /// Returns whether others are known to follow the metadata log, and this broker does not.
+    pub(super) fn lags(&self, broker: BrokerId, now: Timestamp) -> bool {
+        let known = self.known();
+        known.log_followers.as_ref().is_some_and(|followers| {
+            now.since(followers.read_at) < LOG_FOLLOWERS_AGE_MAX
+                && !followers.brokers.is_empty()
+                && !followers.brokers.contains(&broker)
+        })
+    }
+
+    /// Returns `min.insync.replicas` of the topics whose settings are known.
+    pub(super) fn min_isr(&self) -> Arc<BTreeMap<TopicId, u16>> {
+        Arc::clone(&self.known().min_isr)
+    }
+
+    /// Returns the topics without `min.insync.replicas` that no earlier call has returned.
+    pub(super) fn take_new_topics(&self, topology: &Topology) -> BTreeSet<TopicId> {
+        let lacking: BTreeSet<TopicId> = topology
+            .topics
+            .iter()
+            .filter(|(_, topic)| topic.min_isr.is_none())
+            .map(|(id, _)| *id)
+            .collect();
+
+        let mut known = self.known();
+        let new = &lacking - &known.asked_topics;
+        known.asked_topics = lacking;
+        new
+    }
+
+    /// Lets [`Self::take_new_topics`] return these topics again.
+    pub(super) fn keep_new_topics(&self, topics: &BTreeSet<TopicId>) {
+        self.known().asked_topics.retain(|id| !topics.contains(id));
+    }
+
+    pub(super) fn learn_min_isr(&self, min_isr: BTreeMap<TopicId, u16>) {
+        self.known().min_isr = Arc::new(min_isr);
+    }
+
+    pub(super) fn reassigning(&self) -> Arc<BTreeSet<PartitionId>> {
+        Arc::clone(&self.known().reassigning)
+    }
+
+    pub(super) fn add_reassigning(&self, partitions: Vec<PartitionId>) {
+        Arc::make_mut(&mut self.known().reassigning).extend(partitions);
+    }
+
+    pub(super) fn learn_reassigning(
+        &self,
+        ongoing: &BTreeMap<PartitionId, OngoingReassignment>,
+        now: Timestamp,
+    ) {
+        let mut known = self.known();
+        known.reassigning = Arc::new(ongoing.keys().copied().collect());
+
+        known
+            .recent_reassignments
+            .retain(|id, (_, at)| !ongoing.contains_key(id) && now.since(*at) < METADATA_DELAY_MAX);
+        for (id, reassignment) in ongoing {
+            if !reassignment.adding.is_empty() {
+                known
+                    .recent_reassignments
+                    .insert(*id, (reassignment.clone(), now));
+            }
+        }
+    }
+
+    /// Notes a reassignment of this node that Kafka has accepted.
+    ///
+    /// If it only removes replicas, it ends at once, and Kafka never lists it. A failover that is
+    /// planned with late metadata would name the removed replicas, and so add them again.
+    pub(super) fn learn_accepted(&self, change: &ReplicaChange, now: Timestamp) {
+        let mut known = self.known();
+        known.recent_reassignments.remove(&change.partition);
+
+        let only_removes = change.moves_replicas() && !change.copies_data();
+        if only_removes {
+            let reassignment = OngoingReassignment {
+                replicas: change.from.clone(),
+                adding: Vec::new(),
+                removing: change.removed().collect(),
+            };
+            known
+                .recent_reassignments
+                .insert(change.partition, (reassignment, now));
+        }
+    }
+
+    /// Returns the partitions that are being reassigned, as far as this topology knows.
+    ///
+    /// The controller lists reassignments, and a broker's metadata can be older. It then still
+    /// shows old and new replicas together, or a new replica whose copy was cancelled. A failover
+    /// would take these for the regular ones, and keep them.
+    pub(super) fn reassigning_in(
+        &self,
+        topology: &Topology,
+        now: Timestamp,
+    ) -> Arc<BTreeSet<PartitionId>> {
+        let known = self.known();
+        let mut reassigning = Arc::clone(&known.reassigning);
+        for (id, (listed, listed_at)) in &known.recent_reassignments {
+            if known.reassigning.contains(id) {
+                continue;
+            }
+            let Some(shown) = topology.partitions.get(id) else {
+                continue;
+            };
+
+            let has_ended = listed.removing.is_empty()
+                && listed.adding.iter().all(|new| shown.isr.contains(new));
+            let is_outdated = has_same_brokers(&shown.replicas, &listed.replicas) && !has_ended;
+            if is_outdated && now.since(*listed_at) < METADATA_DELAY_MAX {
+                Arc::make_mut(&mut reassigning).insert(*id);
+            }
+        }
+
+        reassigning
+    }
+}
+
+/// Wakes a task that waits for something to do. Only one task at a time may wait for it.
+#[derive(Debug, Default)]
+pub(super) struct Wakeup {
+    is_wanted: AtomicBool,
+    waker: AtomicWaker,
+}
+
+impl Wakeup {
+    /// Wakes the task, or lets it continue at once when it waits the next time.
+    pub(super) fn notify(&self) {
+        self.is_wanted.store(true, Ordering::Release);
+        self.waker.wake();
+    }
+
+    /// Does not wake the task for earlier calls of [`Self::notify`].
+    pub(super) fn forget(&self) {
+        self.is_wanted.store(false, Ordering::Release);
+    }
+
+    /// Waits for [`Self::notify`]. Returns at once if that was called before.
+    pub(super) async fn notified(&self) {
+        poll_fn(|context| {
+            self.waker.register(context.waker());
+            if self.is_wanted.swap(false, Ordering::AcqRel) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+    }
+}

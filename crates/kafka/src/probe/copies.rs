@@ -1,0 +1,285 @@
+//! Reads the surviving copies of partitions without a leader, so that people can recover them.
+//!
+//! Only a leader tells its epochs when asked. Other replicas reveal them in their answer to a
+//! `Fetch`, one epoch at a time (`docs/internals/kafka-behaviour.md`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+
+use crate::{Client, FetchedEpochEnd, Network, Purpose, Reply, Request, is_denial};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::recovery::SurvivingCopy;
+use tanist_model::failover::observation::{
+    CopiesReading, CopyAnswer, Fact, LogEnd, OffsetsReading,
+};
+
+/// What a broker has told about its copies, with the leader epoch for which each answer holds.
+pub(super) type KnownCopies = BTreeMap<PartitionId, (LeaderEpoch, CopyAnswer)>;
+
+/// One broker's partitions without a leader.
+pub(super) struct LeaderlessLogs {
+    epochs: BTreeMap<PartitionId, LeaderEpoch>,
+    /// `None` if the broker has not answered.
+    log_ends: Option<BTreeMap<PartitionId, LogEnd>>,
+}
+
+impl<N: Network> Client<N> {
+    /// Picks a broker's partitions without a leader from its answer. `None` if it has none.
+    pub(super) fn leaderless_logs(
+        &self,
+        broker: BrokerId,
+        reading: Option<&OffsetsReading>,
+    ) -> Option<LeaderlessLogs> {
+        let topology = self.known.topology()?;
+        let epochs: BTreeMap<PartitionId, LeaderEpoch> = topology
+            .partitions
+            .iter()
+            .filter(|(_, partition)| {
+                partition.leader.is_none() && partition.replicas.contains(&broker)
+            })
+            .map(|(id, partition)| (*id, partition.leader_epoch))
+            .collect();
+        if epochs.is_empty() {
+            return None;
+        }
+
+        let log_ends = reading.map(|reading| reading.log_ends.clone());
+        Some(LeaderlessLogs { epochs, log_ends })
+    }
+
+    /// Reports and returns a broker's copies of the partitions without a leader. Their log ends
+    /// were requested at `sent_at`.
+    ///
+    /// No log grows without a leader, so the copies in `known` are not read again.
+    pub(super) async fn read_copies(
+        &self,
+        broker: BrokerId,
+        sent_at: Timestamp,
+        logs: LeaderlessLogs,
+        known: &KnownCopies,
+    ) -> Arc<KnownCopies> {
+        let mut copies = KnownCopies::new();
+        let mut searches = BTreeMap::new();
+        for (id, epoch) in logs.epochs {
+            let earlier = known.get(&id).filter(|(read_in, _)| *read_in == epoch);
+            let Some(log_ends) = &logs.log_ends else {
+                // A broker that is slow for a moment still has its copy. If that were forgotten, a
+                // plan would elect a worse one, and Kafka would erase the better one.
+                copies.insert(
+                    id,
+                    earlier.cloned().unwrap_or((epoch, CopyAnswer::NoAnswer)),
+                );
+                continue;
+            };
+            let Some(log_end) = log_ends.get(&id) else {
+                copies.insert(id, (epoch, CopyAnswer::NoAnswer));
+                continue;
+            };
+            // A broker that knows another epoch may still copy or accept records.
+            if log_end.leader_epoch.is_some_and(|applied| applied != epoch) {
+                continue;
+            }
+
+            match earlier {
+                Some(same @ (_, CopyAnswer::Described(copy))) if copy.log_end == log_end.offset => {
+                    copies.insert(id, same.clone());
+                }
+                _ => {
+                    searches.insert(id, EpochSearch::new(broker, epoch, log_end.offset));
+                }
+            }
+        }
+
+        copies.extend(self.search_epochs(broker, searches).await);
+        if logs.log_ends.is_some() {
+            self.add_open_transactions(broker, &mut copies).await;
+        }
+
+        let copies = Arc::new(copies);
+        let reading = CopiesReading {
+            broker,
+            sent_at,
+            copies: Arc::clone(&copies),
+        };
+        self.network.report(Fact::Copies(reading)).await;
+        copies
+    }
+
+    /// Runs all searches together, with one request for each round. Leaves out those that fail.
+    async fn search_epochs(
+        &self,
+        broker: BrokerId,
+        mut searches: BTreeMap<PartitionId, EpochSearch>,
+    ) -> KnownCopies {
+        let mut copies = KnownCopies::new();
+        loop {
+            let mut questions = BTreeMap::new();
+            for (id, search) in &searches {
+                if let Some(epoch) = search.next_question() {
+                    questions.insert(*id, epoch);
+                } else {
+                    let answer = CopyAnswer::Described(search.copy.clone());
+                    copies.insert(*id, (search.present_epoch, answer));
+                }
+            }
+            if questions.is_empty() {
+                return copies;
+            }
+
+            self.known.count_request(broker, self.network.now());
+            let request = Request::FetchEpochEnds(questions);
+            let Ok(Reply::FetchedEpochEnds(answers)) =
+                self.probe(broker, Purpose::Offsets, request).await
+            else {
+                return copies;
+            };
+
+            searches.retain(|id, search| {
+                match answers.get(id) {
+                    Some(Ok(end)) => search.take_answer(Some(*end)),
+                    Some(Err(ResponseError::OffsetOutOfRange)) => search.take_answer(None),
+                    Some(Err(code)) if is_denial(*code) => {
+                        copies.insert(*id, (search.present_epoch, CopyAnswer::Denied));
+                        return false;
+                    }
+                    Some(Err(_)) | None => return false,
+                }
+                true
+            });
+        }
+    }
+
+    /// Without an answer, the transactions stay unknown until the next round, and plans say so.
+    async fn add_open_transactions(&self, broker: BrokerId, copies: &mut KnownCopies) {
+        let described: Vec<PartitionId> = copies
+            .iter()
+            .filter(|(_, (_, answer))| matches!(answer, CopyAnswer::Described(copy) if copy.open_transactions.is_none()))
+            .map(|(id, _)| *id)
+            .collect();
+        if described.is_empty() {
+            return;
+        }
+
+        self.known.count_request(broker, self.network.now());
+        let request = Request::OpenTransactions(described);
+        let Ok(Reply::OpenTransactions(open)) = self.probe(broker, Purpose::Offsets, request).await
+        else {
+            return;
+        };
+
+        for (id, starts) in open {
+            if let Some((_, CopyAnswer::Described(copy))) = copies.get_mut(&id) {
+                copy.open_transactions = Some(starts.into_iter().collect());
+            }
+        }
+    }
+}
+
+/// A binary search for the newest epoch of a log. A replica tells the end of every epoch up to that
+/// one, and refuses all later ones.
+#[derive(Debug)]
+struct EpochSearch {
+    present_epoch: LeaderEpoch,
+    /// What is known so far. Its `last_epoch` is the highest one whose end the replica has told.
+    copy: SurvivingCopy,
+    /// The lowest epoch that is known to be newer than the log.
+    too_new: i32,
+    has_epoch_start: bool,
+}
+
+impl EpochSearch {
+    /// No log contains the present epoch, because it has had no leader.
+    fn new(broker: BrokerId, present_epoch: LeaderEpoch, log_end: Offset) -> Self {
+        Self {
+            present_epoch,
+            copy: SurvivingCopy {
+                broker,
+                last_epoch: None,
+                last_epoch_start: Offset(0),
+                log_end,
+                high_watermark: Offset(0),
+                open_transactions: None,
+            },
+            // An empty log must rank last, even if it has led for a moment.
+            too_new: if log_end == Offset(0) {
+                0
+            } else {
+                present_epoch.0
+            },
+            has_epoch_start: false,
+        }
+    }
+
+    /// Returns the epoch whose end is needed next, or `None` when the copy is known.
+    fn next_question(&self) -> Option<LeaderEpoch> {
+        let lowest_open = self.copy.last_epoch.map_or(0, |epoch| epoch.0 + 1);
+        if lowest_open < self.too_new {
+            return Some(LeaderEpoch(lowest_open.midpoint(self.too_new)));
+        }
+
+        // The last epoch begins where the one before ends.
+        let last = self.copy.last_epoch?;
+        (last.0 > 0 && !self.has_epoch_start).then_some(LeaderEpoch(last.0 - 1))
+    }
+
+    /// Takes the answer to the next question. `None` means that the epoch is newer than the log.
+    fn take_answer(&mut self, answer: Option<FetchedEpochEnd>) {
+        let Some(asked) = self.next_question() else {
+            return;
+        };
+
+        if self.copy.last_epoch.is_some_and(|last| asked < last) {
+            self.copy.last_epoch_start = answer.map_or(self.copy.log_end, |answer| answer.end);
+            self.has_epoch_start = true;
+        } else if let Some(answer) = answer {
+            self.copy.last_epoch = Some(asked);
+            self.copy.high_watermark = answer.high_watermark;
+        } else {
+            self.too_new = asked.0;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Searches a log whose epoch `last` has the offsets from 70 to 100.
+    fn search(last: i32, present: i32) -> (SurvivingCopy, usize) {
+        let mut search = EpochSearch::new(BrokerId(1), LeaderEpoch(present), Offset(100));
+        let mut rounds = 0;
+        while let Some(LeaderEpoch(asked)) = search.next_question() {
+            let end = Offset(if asked == last { 100 } else { 70 });
+            let answer = FetchedEpochEnd {
+                end,
+                high_watermark: Offset(90),
+            };
+            search.take_answer((asked <= last).then_some(answer));
+            rounds += 1;
+        }
+        (search.copy, rounds)
+    }
+
+    #[test]
+    fn every_last_epoch_is_found_in_a_few_rounds() {
+        for present in 1..64 {
+            for last in 0..present {
+                let (copy, rounds) = search(last, present);
+                assert_eq!(copy.last_epoch, Some(LeaderEpoch(last)));
+                assert_eq!(copy.last_epoch_start.0, if last == 0 { 0 } else { 70 });
+                assert_eq!(copy.high_watermark, Offset(90));
+                assert!(rounds <= 7, "{rounds} rounds for {last} of {present}");
+            }
+        }
+    }
+
+    #[test]
+    fn empty_log_has_no_epoch() {
+        let search = EpochSearch::new(BrokerId(1), LeaderEpoch(9), Offset(0));
+        assert_eq!(search.next_question(), None);
+        assert_eq!(search.copy.last_epoch, None);
+    }
+}

@@ -1,0 +1,410 @@
+//! Finds the partitions that do not serve clients now, since when, and why.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Monitor;
+use tanist_model::answer::impact::{Availability, BrokerTrouble, Impact, PartitionsAtRisk};
+use tanist_model::answer::status::{BrokerView, StatusView};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::{Timestamp, millis};
+use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::kafka::lost_records::brokers_with_lost_records;
+use tanist_model::kafka::topology::Topology;
+use tanist_observe::partition_health::{Blame, FreshFailures, UnhealthyPartition};
+use tanist_observe::readings::Readings;
+
+/// A broker that is merely slow fails and recovers several times a minute. So a failure counts as
+/// over only after this time.
+const CALM_AFTER: Duration = Duration::from_secs(30);
+
+/// Kafka notices within this time that a broker or a follower has failed. Clients notice it at
+/// once.
+const KAFKA_NOTICES_WITHIN: Duration = Duration::from_secs(60);
+
+/// When partitions stopped accepting writes, according to Kafka's metadata and to the log ends of
+/// the followers.
+#[derive(Debug, Default)]
+pub(super) struct StoppedPartitions {
+    /// `None` if a partition had stopped before this node read anything.
+    since: BTreeMap<PartitionId, Option<Timestamp>>,
+    checked: Option<Arc<Topology>>,
+    /// The partitions whose writes waited then, although Kafka's metadata was in order.
+    waiting: BTreeSet<PartitionId>,
+    /// When this node last knew that clients notice a failure.
+    noticed_at: Option<Timestamp>,
+}
+
+impl StoppedPartitions {
+    pub(super) fn note(&mut self, readings: &Readings, now: Timestamp) {
+        let Some(topology) = readings.topology.as_ref().map(|current| &current.topology) else {
+            return;
+        };
+        if !self.since.is_empty() {
+            self.noticed_at = Some(now);
+        }
+
+        let waiting: BTreeMap<PartitionId, Timestamp> = readings
+            .partitions_that_wait()
+            .map(|waiting| (waiting.id, waiting.since))
+            .collect();
+        let is_same = self
+            .checked
+            .as_ref()
+            .is_some_and(|checked| Arc::ptr_eq(checked, topology));
+        if is_same && waiting.keys().eq(&self.waiting) {
+            return;
+        }
+
+        self.waiting = waiting.keys().copied().collect();
+        let began = self.checked.is_some().then_some(now);
+        let failures = FreshFailures::of([], readings);
+        let stopped = topology
+            .partitions_with_topics()
+            .filter(|row| !failures.outlook(topology, *row).now.accepts_writes());
+        let stopped = stopped.map(|(id, ..)| *id);
+        let since = |id: PartitionId| {
+            let began = waiting.get(&id).copied().or(began);
+            (id, self.since.get(&id).copied().unwrap_or(began))
+        };
+
+        self.since = stopped.map(since).collect();
+        self.checked = Some(Arc::clone(topology));
+    }
+}
+
+impl Monitor {
+    /// Adds to the controller's status what clients feel, and what they would feel next.
+    /// `leaders_impacts` are those of Tanist's leader, which alone knows whether followers still
+    /// copy.
+    pub fn complete_status(
+        &mut self,
+        status: &mut StatusView,
+        leaders_impacts: Option<Vec<Impact>>,
+        now: Timestamp,
+    ) {
+        status.impacts = leaders_impacts.unwrap_or_else(|| self.impacts(status, now));
+        status.at_risk = self.partitions_at_risk(status);
+        if status.impacts.is_empty() {
+            status.works_again_for = self
+                .stopped
+                .noticed_at
+                .map(|at| now.since(at))
+                .filter(|calm| *calm < CALM_AFTER);
+        } else {
+            self.stopped.noticed_at = Some(now);
+        }
+    }
+
+    fn partitions_at_risk(&self, status: &StatusView) -> PartitionsAtRisk {
+        let mut at_risk = PartitionsAtRisk::default();
+        let Some(topology) = self.readings.topology() else {
+            return at_risk;
+        };
+
+        let failures = FreshFailures::of(&status.brokers, &self.readings);
+        for row in topology.partitions_with_topics() {
+            match (failures.outlook(topology, row).now, row.1.replicas.len()) {
+                (Availability::AtMinIsr, 1) => at_risk.one_replica += 1,
+                (Availability::AtMinIsr, _) => at_risk.no_copy_to_spare += 1,
+                _ => {}
+            }
+        }
+
+        at_risk
+    }
+
+    /// Returns what clients feel now, the worst first. `status` says which brokers do not answer,
+    /// and since when.
+    pub fn impacts(&self, status: &StatusView, now: Timestamp) -> Vec<Impact> {
+        let Some(topology) = self.readings.topology() else {
+            return Vec::new();
+        };
+
+        let failures = FreshFailures::of(&status.brokers, &self.readings);
+        let failed_at =
+            |broker: &BrokerView| Some((broker.id, now.minus(trouble_time(broker, status)?)));
+        let failed_since: BTreeMap<BrokerId, Timestamp> =
+            status.brokers.iter().filter_map(failed_at).collect();
+        let hung = status
+            .incidents
+            .iter()
+            .filter(|incident| incident.kind.hangs());
+
+        let hung: BTreeSet<BrokerId> = hung.map(|incident| incident.broker).collect();
+        let fenced_but_running: BTreeSet<BrokerId> = status
+            .brokers
+            .iter()
+            .filter(|broker| broker.is_fenced_but_running())
+            .map(|broker| broker.id)
+            .collect();
+        let stalled_disks: BTreeSet<BrokerId> = status
+            .brokers
+            .iter()
+            .filter(|broker| broker.trouble == Some(BrokerTrouble::DiskHangs))
+            .map(|broker| broker.id)
+            .collect();
+        let with_lost_records = brokers_with_lost_records(&self.readings.lost_records);
+
+        let mut impacts: BTreeMap<(Availability, Blame), Impact> = BTreeMap::new();
+        for UnhealthyPartition {
+            id,
+            availability,
+            blame,
+            ..
+        } in failures.unhealthy_partitions(topology)
+        {
+            if availability.accepts_writes() {
+                continue;
+            }
+
+            let since = self.stopped_since(&id, &blame.down, &failed_since);
+            let since_wall_ms = since.map(|since| wall_ms_of(since, now, status.now_wall_ms));
+            let impact =
+                impacts
+                    .entry((availability, blame))
+                    .or_insert_with_key(|(effect, blame)| Impact {
+                        effect: *effect,
+                        down: blame.down.clone(),
+                        hung: &blame.down & &hung,
+                        fenced_but_running: &blame.down & &fenced_but_running,
+                        stalled_disks: &blame.down & &stalled_disks,
+                        with_lost_records: &blame.down & &with_lost_records,
+                        trouble: shared_trouble(&blame.down, &failures),
+                        followers: blame.followers.clone(),
+                        leaders: BTreeSet::new(),
+                        topics: BTreeMap::new(),
+                        since_wall_ms,
+                    });
+
+            // `None` is earlier than any time.
+            impact.since_wall_ms = impact.since_wall_ms.min(since_wall_ms);
+            // If the same followers copy from no leader, the leaders are not the reason.
+            if impact.followers.is_disjoint(&failures.culprits.followers) {
+                impact.leaders.extend(
+                    topology
+                        .partitions
+                        .get(&id)
+                        .and_then(|partition| partition.leader),
+                );
+            }
+
+            let name = topology
+                .topics
+                .get(&id.topic)
+                .map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
+            *impact.topics.entry(name).or_default() += 1;
+        }
+
+        // The recorded beginning counts, unless these partitions have stopped clearly later.
+        for ((_, blame), impact) in &mut impacts {
+            let mut blamed = &blame.down | &blame.followers;
+            blamed.extend(blame.leader);
+            if let Some(began_ms) = self.write_outages.began_wall_ms(&blamed)
+                && impact
+                    .since_wall_ms
+                    .is_none_or(|own_ms| own_ms < began_ms + millis(LOG_END_INTERVAL))
+            {
+                impact.since_wall_ms = Some(began_ms);
+            }
+        }
+
+        impacts.into_values().collect()
+    }
+
+    /// Returns when clients noticed that a partition had stopped. `None` if this was before the
+    /// node started.
+    fn stopped_since(
+        &self,
+        id: &PartitionId,
+        down: &BTreeSet<BrokerId>,
+        failed_since: &BTreeMap<BrokerId, Timestamp>,
+    ) -> Option<Timestamp> {
+        // The last failure has stopped it. The ones before left enough replicas.
+        let failed = down
+            .iter()
+            .filter_map(|broker| failed_since.get(broker))
+            .max()
+            .copied();
+        match self.stopped.since.get(id) {
+            None => failed,
+            Some(None) => None,
+            Some(Some(noticed)) => {
+                let is_the_reason = |failed: &Timestamp| {
+                    *failed <= *noticed && noticed.since(*failed) < KAFKA_NOTICES_WITHIN
+                };
+                Some(failed.filter(is_the_reason).unwrap_or(*noticed))
+            }
+        }
+    }
+}
+
+/// Returns for how long a broker has not served clients. A disk that hangs stops writes before the
+/// broker stops to answer.
+fn trouble_time(broker: &BrokerView, status: &StatusView) -> Option<Duration> {
+    let incident = status
+        .incidents
+        .iter()
+        .find(|incident| incident.broker == broker.id);
+    let open_for = incident.map(|incident| incident.open_for);
+    match broker.trouble? {
+        BrokerTrouble::Down | BrokerTrouble::CutOff => Some(broker.unreachable_for()),
+        BrokerTrouble::Unresponsive => open_for.max(Some(broker.unreachable_for())),
+        BrokerTrouble::DiskHangs => open_for,
+    }
+}
+
+/// Returns the trouble that all these brokers have. If they differ, they count as down.
+fn shared_trouble(brokers: &BTreeSet<BrokerId>, failures: &FreshFailures) -> BrokerTrouble {
+    let troubles = brokers
+        .iter()
+        .map(|broker| failures.troubles.get(broker).copied().unwrap_or_default());
+    troubles
+        .reduce(|shared, next| {
+            if shared == next {
+                shared
+            } else {
+                BrokerTrouble::Down
+            }
+        })
+        .unwrap_or_default()
+}
+
+fn wall_ms_of(at: Timestamp, now: Timestamp, now_wall_ms: u64) -> u64 {
+    let ago = u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX);
+    now_wall_ms.saturating_sub(ago)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::note_topology;
+    use tanist_text::render::impact_text;
+
+    const BROKERS: &str = "broker b1\nbroker b2\nbroker b3\n";
+    /// 02:46:40 UTC.
+    const START_WALL_MS: u64 = 1_795_315_600_000;
+
+    fn at(seconds: u64) -> Timestamp {
+        Timestamp(1_000_000 * seconds)
+    }
+
+    /// Reads one topology after the other, 10 s apart. Asks 5 s after the last one, with brokers
+    /// that have been silent for some seconds.
+    fn impacts(topologies: &[&str], silent: &[(i32, u64)]) -> Vec<String> {
+        let mut monitor = Monitor::default();
+        let mut now = at(0);
+        for text in topologies {
+            note_topology(&mut monitor, now, &format!("{BROKERS}{text}"));
+            now = now.plus(Duration::from_secs(10));
+        }
+
+        let now = now.minus(Duration::from_secs(5));
+        let brokers = silent
+            .iter()
+            .map(|(id, seconds)| BrokerView::silent(BrokerId(*id), Duration::from_secs(*seconds)));
+        let status = StatusView {
+            brokers: brokers.collect(),
+            now_wall_ms: START_WALL_MS + now.0 / 1000,
+            ..StatusView::empty()
+        };
+
+        monitor
+            .impacts(&status, now)
+            .iter()
+            .map(|impact| impact_text(impact, status.now_wall_ms).plain())
+            .collect()
+    }
+
+    #[test]
+    fn impact_begins_when_the_broker_failed() {
+        let healthy = "p0..p3 led b1 of 1,2 isr 1,2 min 2";
+        assert!(impacts(&[healthy], &[]).is_empty());
+        let refused = "4 partitions of t1 refuse writes with acks=all since 02:46:42 UTC, \
+            because b2 is down. Start b2.";
+
+        // Kafka needs some seconds to notice it.
+        assert_eq!(impacts(&[healthy], &[(2, 3)]), [refused]);
+        assert_eq!(
+            impacts(
+                &[
+                    healthy,
+                    "broker b2 fenced\np0..p3 led b1 of 1,2 isr 1 min 2"
+                ],
+                &[(2, 13)]
+            ),
+            [refused]
+        );
+    }
+
+    #[test]
+    fn status_counts_what_the_next_failure_stops_and_calms_down_slowly() {
+        let mut monitor = Monitor::default();
+        let mut status_after = |seconds, partitions: &str| {
+            note_topology(
+                &mut monitor,
+                at(seconds),
+                &format!("{BROKERS}{partitions}\np9 led b1 of 1 isr 1"),
+            );
+            let mut status = StatusView::empty();
+            if seconds > 0 {
+                monitor.complete_status(&mut status, None, at(seconds + 1));
+            }
+
+            (
+                status.at_risk,
+                status.works_again_for.map(|calm| calm.as_secs()),
+            )
+        };
+
+        let at_risk = |no_copy_to_spare| PartitionsAtRisk {
+            no_copy_to_spare,
+            one_replica: 1,
+        };
+
+        // No one asks during the outage.
+        status_after(0, "p0..p2 led b1 of 1,2,3 isr 1 min 2");
+        assert_eq!(
+            status_after(10, "p0..p2 led b1 of 1,2,3 isr 1,2 min 2"),
+            (at_risk(3), Some(1))
+        );
+        assert_eq!(
+            status_after(40, "p0..p2 led b1 of 1,2,3 isr 1,2,3 min 2"),
+            (at_risk(0), None)
+        );
+    }
+
+    #[test]
+    fn last_failure_has_stopped_the_writes() {
+        let one_down = "broker b3 fenced\np0 led b1 of 1,2,3 isr 1,2 min 2";
+        let two_down = "broker b2 fenced\nbroker b3 fenced\np0 led b1 of 1,2,3 isr 1 min 2";
+        let expected = "1 partition of t1 refuses writes with acks=all since 02:46:45 UTC, \
+            because b2 and b3 are down. Start b2 and b3.";
+        assert_eq!(
+            impacts(&[one_down, two_down], &[(3, 3600), (2, 10)]),
+            [expected]
+        );
+    }
+
+    #[test]
+    fn partition_without_leader_needs_its_last_copy() {
+        let last_copy = "broker b2 fenced\nbroker b3 fenced\np0 led none of 2,3 isr 3";
+        let expected = "1 partition of t1 has no leader, so clients can neither write nor read, \
+            because b3 is down. Start b3 with its disks if you can. Otherwise, recover first \
+            (`tanist recover --broker b3`), and replace brokers or disks only afterwards.";
+        assert_eq!(impacts(&[last_copy], &[]), [expected]);
+    }
+
+    #[test]
+    fn followers_that_run_but_are_not_in_sync_are_named() {
+        let expected = "1 partition of t1 refuses writes with acks=all since 02:46:50 UTC, \
+            because b2 and b3 are not in sync with b1. If this lasts, check their disks and the \
+            network between them.";
+        let topologies = [
+            "p0 led b1 of 1,2,3 isr 1,2,3 min 2",
+            "p0 led b1 of 1,2,3 isr 1 min 2",
+        ];
+        assert_eq!(impacts(&topologies, &[]), [expected]);
+    }
+}

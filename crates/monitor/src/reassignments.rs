@@ -1,0 +1,74 @@
+//! Tells reassignments that make progress from those that are stuck.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_observe::readings::Readings;
+
+/// The reassignments in progress, and when each of them last made progress.
+#[derive(Debug, Default)]
+pub(super) struct Reassignments(BTreeMap<PartitionId, (CopyState, Timestamp)>);
+
+/// As long as this stays the same, nothing is copied.
+#[derive(Debug, PartialEq, Eq)]
+struct CopyState {
+    replicas: Vec<BrokerId>,
+    isr: BTreeSet<BrokerId>,
+    /// The log ends of the replicas that are not in sync.
+    copied: Vec<Option<u64>>,
+}
+
+impl Reassignments {
+    pub(super) fn note(&mut self, readings: &Readings, at: Timestamp) {
+        let (Some((_, partitions)), Some(current)) = (&readings.reassigning, &readings.topology)
+        else {
+            return;
+        };
+        if partitions.is_empty() {
+            return self.0.clear();
+        }
+
+        let log_ends = readings.log_ends_since(Timestamp(0));
+        self.0.retain(|id, _| partitions.contains_key(id));
+        for id in partitions.keys() {
+            let Some(partition) = current.topology.partitions.get(id) else {
+                continue;
+            };
+
+            let behind = partition
+                .replicas
+                .iter()
+                .filter(|broker| !partition.isr.contains(broker));
+            let copied = behind
+                .map(|broker| log_ends.get(id, *broker).map(|end| end.offset.0))
+                .collect();
+            let state = CopyState {
+                replicas: partition.replicas.clone(),
+                isr: partition.isr.clone(),
+                copied,
+            };
+
+            if self.0.get(id).is_none_or(|(before, _)| *before != state) {
+                self.0.insert(*id, (state, at));
+            }
+        }
+    }
+
+    /// Returns the partitions without progress for at least `limit`, and the longest such time.
+    pub(super) fn stalled(&self, now: Timestamp, limit: Duration) -> (Vec<PartitionId>, Duration) {
+        let idle = self
+            .0
+            .iter()
+            .map(|(id, (_, since))| (*id, now.since(*since)));
+        let stalled: Vec<(PartitionId, Duration)> =
+            idle.filter(|(_, idle_for)| *idle_for >= limit).collect();
+        let longest = stalled
+            .iter()
+            .map(|(_, idle_for)| *idle_for)
+            .max()
+            .unwrap_or_default();
+        (stalled.into_iter().map(|(id, _)| id).collect(), longest)
+    }
+}

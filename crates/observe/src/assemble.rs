@@ -1,0 +1,372 @@
+//! Combines the nodes' reports and the leader's own readings into one snapshot.
+//!
+//! All durations are rounded to milliseconds, so that a record contains exactly what the decision
+//! was based on.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::readings::{BrokerLogEnds, Readings, per_replica};
+use tanist_failover::detect::BrokerHealth;
+use tanist_failover::policy::{METADATA_LAG_AGE_MAX, Policy};
+use tanist_failover::votes;
+use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
+use tanist_model::basics::time::{LogTime, Timestamp, truncate_to_ms};
+use tanist_model::failover::copying::{CopyObstacle, Cure};
+use tanist_model::failover::fast_failover::KafkaRelease;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{BrokerObservation, ProbeError, ProbeKind, Report};
+use tanist_model::failover::snapshot::{
+    ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot,
+};
+use tanist_model::kafka::per_replica::PerReplica;
+use tanist_model::kafka::topology::{PartitionSet, Topology};
+
+/// A broker opens its client ports right after Kafka has unfenced it. This leaves time for a busy
+/// machine.
+const PORTS_OPEN_WITHIN: Duration = Duration::from_secs(10);
+
+/// What the node that takes a snapshot knows at that moment.
+#[derive(Debug, Clone, Copy)]
+pub struct SnapshotInputs<'a> {
+    pub now: Timestamp,
+    pub log_time: LogTime,
+    pub taken_by: NodeId,
+    pub voters: &'a BTreeSet<NodeId>,
+    /// The latest report of each node, with the time of its arrival.
+    pub reports: &'a BTreeMap<NodeId, (Timestamp, &'a Report)>,
+    pub readings: &'a Readings,
+    pub constraints: &'a ActiveConstraints,
+}
+
+/// Takes the snapshot on which decisions are based.
+///
+/// Leaves out the reports of nodes that are not voters, and log end offsets that are too old.
+/// Absent or stale data is no error: [`Snapshot::missing`] lists it. The caller adds
+/// [`Snapshot::fresh_log_ends`], which only the Raft leader has.
+pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
+    let reports: BTreeMap<NodeId, ReceivedReport> = inputs
+        .reports
+        .iter()
+        .filter(|(node, _)| inputs.voters.contains(node))
+        .map(|(node, (arrived, report))| {
+            let age = inputs.now.since(*arrived);
+            (*node, received_report(*node, age, report))
+        })
+        .collect();
+
+    let readings = inputs.readings;
+    let topology = readings.topology.as_ref();
+    let controller = readings
+        .controller
+        .filter(|(_, at)| inputs.now.since(*at) <= METADATA_LAG_AGE_MAX);
+
+    let mut snapshot = Snapshot {
+        taken_at: inputs.log_time,
+        taken_by: inputs.taken_by,
+        controller: controller.map(|(id, _)| id),
+        reports,
+        voters: inputs.voters.clone(),
+        topology: topology.map_or_else(
+            || Arc::new(Topology::default()),
+            |current| Arc::clone(&current.topology),
+        ),
+        topology_age: truncate_to_ms(topology.map_or(Duration::MAX, |current| {
+            inputs.now.since(current.confirmed_at)
+        })),
+        topology_sources: topology
+            .map(|current| current.sources.clone())
+            .unwrap_or_default(),
+        loads: loads(readings),
+        log_ends: readings.log_ends_since(inputs.now.minus(policy.limits.log_end_age_max)),
+        fresh_log_ends: PerReplica::default(),
+        records_in_per_sec: per_replica(&readings.log_ends, BrokerLogEnds::rates),
+        bytes_in_per_sec: per_replica(&readings.log_dirs, |dirs| dirs.rates()),
+        reassigning: readings.moving_partitions(),
+        cordoned: cordoned(readings),
+        just_unfenced: BTreeSet::new(),
+        throttled_topics: readings.tightly_throttled_topics(),
+        exhausted_throttles: readings.exhausted_throttles(),
+        stalled_followers: stalled_followers(readings),
+        stuck: stuck_by_cure(readings),
+        not_copying: BTreeMap::new(),
+        known_directories: known_directories(readings),
+        untested_releases: untested_releases(readings),
+        constraints: inputs.constraints.clone(),
+        missing: BTreeSet::new(),
+    };
+
+    snapshot.just_unfenced = just_unfenced(&snapshot, readings, inputs.now, policy);
+    snapshot.missing = missing(&snapshot, inputs, policy);
+    drop_accepted_stops(&mut snapshot);
+    snapshot.not_copying = not_copying(&snapshot, policy);
+    snapshot
+}
+
+/// Removes the votes about writes that have stopped on purpose, according to a person.
+fn drop_accepted_stops(snapshot: &mut Snapshot) {
+    for (broker, record) in &snapshot.constraints.brokers {
+        let Some(accepted_at) = record.stopped_writes_accepted_at else {
+            continue;
+        };
+
+        let accepted_for = snapshot.taken_at.since(accepted_at);
+        for received in snapshot.reports.values_mut() {
+            let Some(seen) = received.report.brokers.get_mut(broker) else {
+                continue;
+            };
+            let accepted = seen.gray_failure.take_if(|gray| {
+                gray.kind == FindingKind::ClientWritesStopped && gray.lasts >= accepted_for
+            });
+            if accepted.is_some() {
+                seen.healthy_for = Some(accepted_for);
+            }
+        }
+    }
+}
+
+fn received_report(node: NodeId, age: Duration, report: &Report) -> ReceivedReport {
+    let mut report = report.clone();
+    for observation in report.brokers.values_mut() {
+        round_to_ms(observation);
+    }
+    ReceivedReport {
+        node,
+        age: truncate_to_ms(age),
+        report,
+    }
+}
+
+fn round_to_ms(observation: &mut BrokerObservation) {
+    observation.unchanged_for = truncate_to_ms(observation.unchanged_for);
+    observation.timeout = truncate_to_ms(observation.timeout);
+    observation.last_success_sent_ago = observation.last_success_sent_ago.map(truncate_to_ms);
+    observation.silent_for = observation.silent_for.map(truncate_to_ms);
+}
+
+fn stalled_followers(readings: &Readings) -> BTreeMap<BrokerId, PartitionSet> {
+    let mut stalled: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
+    for waiting in readings.partitions_that_wait() {
+        if !waiting.are_behind {
+            continue;
+        }
+        for follower in waiting.followers {
+            stalled.entry(follower).or_default().push(waiting.id);
+        }
+    }
+
+    stalled
+        .into_iter()
+        .map(|(follower, ids)| (follower, ids.into_iter().collect()))
+        .collect()
+}
+
+fn stuck_by_cure(readings: &Readings) -> Vec<(Cure, PartitionSet)> {
+    let mut stuck: BTreeMap<Cure, Vec<PartitionId>> = BTreeMap::new();
+    for (id, cures) in readings.cures_by_partition() {
+        for cure in cures {
+            stuck.entry(cure).or_default().push(id);
+        }
+    }
+
+    stuck
+        .into_iter()
+        .map(|(cure, ids)| (cure, ids.into_iter().collect()))
+        .collect()
+}
+
+/// This needs all partitions, which the snapshot in a record no longer has.
+fn not_copying(snapshot: &Snapshot, policy: &Policy) -> BTreeMap<BrokerId, BTreeSet<CopyObstacle>> {
+    let mut brokers = BTreeMap::new();
+    for (&broker, load) in &snapshot.loads {
+        let mut causes = BTreeSet::new();
+        if let Some(kind) = failure_as_follower(broker, snapshot, policy) {
+            causes.insert(CopyObstacle::Finding(kind));
+        }
+
+        let gets_writes =
+            load.partitions_led > 0 && load.bytes_in_per_sec.is_some_and(|rate| rate > 0);
+        if gets_writes && has_left_isrs(broker, load, snapshot) {
+            causes.insert(CopyObstacle::LeftIsrs);
+        }
+
+        if !causes.is_empty() {
+            brokers.insert(broker, causes);
+        }
+    }
+    brokers
+}
+
+fn failure_as_follower(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<FindingKind> {
+    // Snapshots are taken all the time, so healthy brokers get no diagnosis here.
+    let has_sign = snapshot
+        .reports
+        .values()
+        .filter_map(|received| received.report.brokers.get(&broker))
+        .any(|seen| seen.gray_failure.is_some() || seen.metadata_lag.state.is_lagging());
+    if !has_sign {
+        return None;
+    }
+
+    let kind = BrokerHealth::judge(broker, snapshot, policy).finding?.kind;
+    matches!(
+        kind,
+        FindingKind::MetadataLagging | FindingKind::DiskStalled | FindingKind::SlowFollower
+    )
+    .then_some(kind)
+}
+
+/// Returns whether a broker has dropped out of ISRs, and is an in-sync follower only of idle
+/// partitions, from which Kafka never drops it.
+fn has_left_isrs(broker: BrokerId, load: &BrokerLoad, snapshot: &Snapshot) -> bool {
+    // If Tanist has taken it out for another reason, the ISRs do not show whether it can copy.
+    let was_taken_out = snapshot.outage(broker).is_some_and(|outage| {
+        outage.cause != FindingKind::SlowFollower && !outage.removed_from_isr.is_empty()
+    });
+    if was_taken_out || load.shared_isrs == load.replicas {
+        return false;
+    }
+
+    let mut in_sync: u32 = 0;
+    for (id, partition) in &snapshot.topology.partitions {
+        if !partition.isr.contains(&broker) {
+            continue;
+        }
+        if let Some(leader) = partition.leader
+            && leader != broker
+            && snapshot.records_in_per_sec.get(id, leader).is_some()
+        {
+            return false;
+        }
+        in_sync = in_sync.saturating_add(1);
+    }
+
+    in_sync < load.replicas
+}
+
+fn loads(readings: &Readings) -> BTreeMap<BrokerId, BrokerLoad> {
+    let mut loads = readings
+        .topology
+        .as_ref()
+        .map(|topology| (*topology.loads).clone())
+        .unwrap_or_default();
+    for (broker, (bytes, bytes_in)) in &readings.disk_usage {
+        if let Some(load) = loads.get_mut(broker) {
+            load.bytes = Some(*bytes);
+            load.bytes_in_per_sec = *bytes_in;
+        }
+    }
+    loads
+}
+
+fn known_directories(readings: &Readings) -> BTreeMap<BrokerId, Arc<PartitionSet>> {
+    let registered = readings
+        .topology
+        .iter()
+        .flat_map(|topology| topology.topology.brokers.keys());
+    registered
+        .filter_map(|broker| match readings.log_dirs.get(broker) {
+            Some(dirs) => Some((*broker, Arc::clone(dirs.certain_replicas()?))),
+            None => Some((*broker, Arc::default())),
+        })
+        .collect()
+}
+
+fn untested_releases(readings: &Readings) -> BTreeSet<KafkaRelease> {
+    readings
+        .broker_releases()
+        .filter(|release| !release.is_tested())
+        .collect()
+}
+
+/// Returns the brokers that may not have opened their client ports yet. A broker that has answered
+/// has opened them: if it refuses connections now, it has stopped again.
+fn just_unfenced(
+    snapshot: &Snapshot,
+    readings: &Readings,
+    now: Timestamp,
+    policy: &Policy,
+) -> BTreeSet<BrokerId> {
+    let mut brokers = BTreeSet::new();
+    for (&broker, &at) in &readings.unfenced_at {
+        let unfenced_ago = now.since(at);
+        if unfenced_ago >= PORTS_OPEN_WITHIN {
+            continue;
+        }
+
+        let last_answer = votes::last_success_sent_ago(broker, snapshot, policy);
+        if last_answer.is_none_or(|ago| ago > unfenced_ago) {
+            brokers.insert(broker);
+        }
+    }
+
+    brokers
+}
+
+fn cordoned(readings: &Readings) -> BTreeSet<BrokerId> {
+    readings
+        .log_dirs
+        .iter()
+        .filter(|(_, dirs)| dirs.all_cordoned())
+        .map(|(broker, _)| *broker)
+        .collect()
+}
+
+fn missing(
+    snapshot: &Snapshot,
+    inputs: &SnapshotInputs<'_>,
+    policy: &Policy,
+) -> BTreeSet<MissingData> {
+    let mut missing = BTreeSet::new();
+    for node in &snapshot.voters {
+        let recent = snapshot
+            .reports
+            .get(node)
+            .is_some_and(|received| received.age <= policy.limits.report_age_max);
+        if !recent {
+            missing.insert(MissingData::Report(*node));
+        }
+    }
+
+    if inputs.readings.topology.is_none() || snapshot.topology_age > policy.limits.topology_age_max
+    {
+        missing.insert(MissingData::Topology);
+    }
+
+    let answered: BTreeSet<BrokerId> = snapshot.log_ends.brokers().collect();
+    for broker in snapshot.topology.brokers.keys() {
+        let holds = snapshot
+            .loads
+            .get(broker)
+            .is_some_and(|load| load.replicas > 0);
+        if holds && !answered.contains(broker) {
+            missing.insert(MissingData::LogEnds(*broker));
+        }
+    }
+
+    let topics = &snapshot.topology.topics;
+    if topics.values().any(|topic| topic.min_isr.is_none()) {
+        missing.insert(MissingData::MinIsr);
+    }
+
+    let probe_errors = &inputs.readings.probe_errors;
+    if snapshot.controller.is_none() {
+        missing.insert(MissingData::Controller);
+        // DescribeQuorum names the active controller. If no answer does, this node cannot read the
+        // metadata lag either.
+        if !probe_errors.contains_key(&ProbeKind::Quorum) {
+            missing.insert(MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer));
+        }
+    }
+
+    for (probe, (_, error)) in probe_errors {
+        missing.insert(MissingData::Probe(*probe, *error));
+    }
+
+    missing
+}

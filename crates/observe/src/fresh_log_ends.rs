@@ -1,0 +1,351 @@
+//! Reads the log ends of a failed leader's followers, so that lag can decide who takes over.
+//!
+//! The regular readings are up to 5 s old, and each broker is read at another moment. A follower
+//! that has just fallen behind looks healthy in them. So Tanist's leader asks all followers at once
+//! at the first sign of a failure, while the nodes still vote (decision 4).
+//!
+//! The answers are kept apart from the regular readings, and stay as they are while the failure
+//! lasts. Otherwise each regular reading could change a plan that waits for an approval.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::tracker::BrokerTracker;
+use tanist_failover::detect::ClusterHealth;
+use tanist_failover::plan::failover_kind;
+use tanist_failover::policy::Policy;
+use tanist_failover::score::ineligible_broker;
+use tanist_failover::timing::NOTICED_TOGETHER_WITHIN;
+use tanist_failover::votes::broker_observations;
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{
+    FreshLogEndsReading, LOG_END_INTERVAL, LogEnd, ProbeRequest,
+};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::per_replica::PerReplica;
+use tanist_model::kafka::topology::Topology;
+
+/// A failover waits for a follower for this many of its usual round trips, and for
+/// [`ANSWER_MARGIN`].
+const ROUND_TRIPS_MAX: u32 = 3;
+
+/// A broker is busier than usual when another one has just died.
+const ANSWER_MARGIN: Duration = Duration::from_millis(100);
+
+/// The margin if no older log end can stand in, as in a new topic. Without an answer, the follower
+/// cannot lead at all.
+const FIRST_ANSWER_MARGIN: Duration = Duration::from_millis(400);
+
+/// No failover waits longer, however slow the followers are, and however many reads follow each
+/// other.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Idle partitions fill the first request up to this size. They cost little, and their traffic may
+/// have begun since the last regular reading.
+const FIRST_REQUEST_PARTITIONS_MIN: usize = 200;
+
+/// The reads of one Raft leader.
+#[derive(Debug, Default)]
+pub struct FreshLogEnds {
+    /// The leaders that show signs of a failure, and whose followers were asked.
+    leaders: BTreeMap<BrokerId, FailingLeader>,
+    /// When the followers of each broker were last asked. A connection that closes again and again
+    /// must not cause more reads than the regular probe makes.
+    recent_reads: BTreeMap<BrokerId, Timestamp>,
+    partitions: BTreeMap<PartitionId, AskedPartition>,
+    /// The metadata that `partitions` belongs to.
+    topology: Arc<Topology>,
+    /// Until when a failover waits for each read and follower.
+    deadlines: BTreeMap<(u64, BrokerId), Timestamp>,
+    waiting_since: Option<Timestamp>,
+    last_read: u64,
+    /// All answers in the form of a snapshot. `None` if they have changed since the last one.
+    answers: Option<PerReplica<LogEnd>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct FailingLeader {
+    read_at: Timestamp,
+    /// `None` until a majority has confirmed the failure.
+    finding: Option<FindingKind>,
+}
+
+#[derive(Debug)]
+struct AskedPartition {
+    leader: BrokerId,
+    leader_epoch: LeaderEpoch,
+    read: u64,
+    ends: BTreeMap<BrokerId, LogEnd>,
+}
+
+impl FreshLogEnds {
+    /// Returns the reads that this snapshot makes necessary, and forgets the answers about brokers
+    /// that work again or lead nothing.
+    pub fn probe_missing_log_ends(
+        &mut self,
+        now: Timestamp,
+        health: &ClusterHealth,
+        snapshot: &Snapshot,
+        policy: &Policy,
+        tracker: &BrokerTracker,
+    ) -> Vec<ProbeRequest> {
+        let leaders_before = self.leaders.len();
+        let to_read = self.update_leaders(now, health, snapshot, policy);
+        let is_unchanged = to_read.is_empty()
+            && self.leaders.len() == leaders_before
+            && (self.leaders.is_empty() || Arc::ptr_eq(&self.topology, &snapshot.topology));
+        if is_unchanged {
+            return Vec::new();
+        }
+
+        self.topology = Arc::clone(&snapshot.topology);
+        self.answers = None;
+        self.partitions.retain(|id, asked| {
+            let partition = snapshot.topology.partitions.get(id);
+            self.leaders.contains_key(&asked.leader)
+                && !to_read.contains(&asked.leader)
+                && partition.is_some_and(|known| known.leader_epoch == asked.leader_epoch)
+        });
+
+        let unreachable: BTreeSet<BrokerId> = tracker.unreachable_brokers().collect();
+        let mut probes = Vec::new();
+        for (follower, partitions) in self.add_missing_partitions() {
+            if unreachable.contains(&follower) {
+                continue;
+            }
+
+            let has_older_ends = partitions
+                .iter()
+                .all(|id| snapshot.log_ends.get(id, follower).is_some());
+            let margin = if has_older_ends {
+                ANSWER_MARGIN
+            } else {
+                FIRST_ANSWER_MARGIN
+            };
+            let timeout = tracker.usual_response_time(follower) * ROUND_TRIPS_MAX + margin;
+            self.deadlines
+                .insert((self.last_read, follower), now.plus(timeout));
+
+            probes.push(ProbeRequest::FreshLogEnds {
+                read: self.last_read,
+                follower,
+                requests: busy_partitions_first(partitions, follower, snapshot),
+            });
+        }
+        probes
+    }
+
+    /// Notes which leaders are failing. Returns those whose followers must be asked now.
+    fn update_leaders(
+        &mut self,
+        now: Timestamp,
+        health: &ClusterHealth,
+        snapshot: &Snapshot,
+        policy: &Policy,
+    ) -> BTreeSet<BrokerId> {
+        let failing = failing_leaders(health, snapshot, policy);
+        self.leaders
+            .retain(|broker, _| failing.contains_key(broker));
+        self.recent_reads
+            .retain(|_, at| now.since(*at) < LOG_END_INTERVAL);
+
+        let mut to_read = BTreeSet::new();
+        for (broker, finding) in failing {
+            let is_due = match self.leaders.get_mut(&broker) {
+                Some(known) => {
+                    let is_outdated = known.is_outdated_by(finding, now);
+                    known.finding = finding;
+                    is_outdated
+                }
+                None => finding.is_some() || !self.recent_reads.contains_key(&broker),
+            };
+
+            if is_due {
+                let read_at = now;
+                self.leaders
+                    .insert(broker, FailingLeader { read_at, finding });
+                self.recent_reads.insert(broker, now);
+                to_read.insert(broker);
+            }
+        }
+        to_read
+    }
+
+    /// Begins a read of the partitions that failing brokers lead, and that were not asked for yet.
+    /// Returns them by in-sync follower.
+    fn add_missing_partitions(&mut self) -> BTreeMap<BrokerId, Vec<PartitionId>> {
+        self.last_read += 1;
+
+        let mut by_follower: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
+        for (id, partition) in &self.topology.partitions {
+            let Some(leader) = partition.leader else {
+                continue;
+            };
+            if !self.leaders.contains_key(&leader) || self.partitions.contains_key(id) {
+                continue;
+            }
+
+            let asked = AskedPartition {
+                leader,
+                leader_epoch: partition.leader_epoch,
+                read: self.last_read,
+                ends: BTreeMap::new(),
+            };
+            self.partitions.insert(*id, asked);
+            for follower in partition.isr.iter().filter(|member| **member != leader) {
+                by_follower.entry(*follower).or_default().push(*id);
+            }
+        }
+        by_follower
+    }
+
+    /// Stores an answer. Returns whether a failover has waited for it.
+    pub fn note(&mut self, reading: &FreshLogEndsReading) -> bool {
+        for (id, end) in &reading.log_ends {
+            if let Some(asked) = self.partitions.get_mut(id)
+                && asked.read == reading.read
+            {
+                asked.ends.insert(reading.follower, *end);
+                self.answers = None;
+            }
+        }
+
+        self.deadlines.remove(&(reading.read, reading.follower));
+        self.waiting_since.is_some() && self.deadlines.is_empty()
+    }
+
+    /// Returns whether a failure is confirmed, and a follower that could lead is about to answer.
+    /// Call it after [`Self::probe_missing_log_ends`], with the same snapshot.
+    pub fn awaits_log_ends(
+        &mut self,
+        now: Timestamp,
+        snapshot: &Snapshot,
+        policy: &Policy,
+    ) -> bool {
+        let failed: BTreeSet<BrokerId> = self
+            .leaders
+            .iter()
+            .filter(|(_, leader)| leader.finding.is_some())
+            .map(|(broker, _)| *broker)
+            .collect();
+        self.deadlines.retain(|(_, follower), deadline| {
+            now < *deadline && ineligible_broker(*follower, &failed, snapshot, policy).is_none()
+        });
+
+        let since = self.waiting_since.take().unwrap_or(now);
+        if now.since(since) >= WAIT_MAX {
+            self.deadlines.clear();
+        }
+        if !failed.is_empty() && !self.deadlines.is_empty() {
+            self.waiting_since = Some(since);
+        }
+        self.waiting_since.is_some()
+    }
+
+    /// Forgets all reads. Answers that are still on their way belong to none.
+    pub fn clear(&mut self) {
+        *self = Self {
+            last_read: self.last_read,
+            ..Self::default()
+        };
+    }
+
+    /// Returns the value for [`Snapshot::fresh_log_ends`].
+    pub fn answers(&mut self) -> PerReplica<LogEnd> {
+        let answers = self.answers.get_or_insert_with(|| {
+            let mut replicas = Vec::new();
+            for (id, asked) in &self.partitions {
+                replicas.extend(asked.ends.iter().map(|(broker, end)| (*id, *broker, *end)));
+            }
+            replicas.into_iter().collect()
+        });
+        answers.clone()
+    }
+}
+
+impl FailingLeader {
+    /// Returns whether this finding is about a failure that may have begun after the read. One node
+    /// can miss a broker for hours before that broker really dies.
+    fn is_outdated_by(&self, finding: Option<FindingKind>, now: Timestamp) -> bool {
+        let only_names_the_cause = self.finding == Some(FindingKind::LeaderUnreachable);
+        let is_new_failure = finding.is_some() && finding != self.finding && !only_names_the_cause;
+
+        is_new_failure && now.since(self.read_at) >= NOTICED_TOGETHER_WITHIN
+    }
+}
+
+/// Returns the leaders that any node sees fail, each with its finding if that needs new leaders.
+///
+/// A late ping is no such sign. Late pings are common, and a silent broker is replaced only seconds
+/// later.
+fn failing_leaders(
+    health: &ClusterHealth,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> BTreeMap<BrokerId, Option<FindingKind>> {
+    let mut failing = BTreeMap::new();
+    for (broker, load) in &snapshot.loads {
+        let has_sign = broker_observations(*broker, snapshot, policy).any(|seen| {
+            seen.was_closed
+                || seen.reachability.is_unreachable()
+                || seen
+                    .gray_failure
+                    .is_some_and(|gray| needs_new_leaders(gray.kind))
+        });
+        if has_sign && load.partitions_led > 0 {
+            failing.insert(*broker, None);
+        }
+    }
+    if failing.is_empty() {
+        return failing;
+    }
+
+    for finding in health.findings() {
+        if let Some(confirmed) = failing.get_mut(&finding.broker)
+            && needs_new_leaders(finding.kind)
+            && health.of(finding.broker).fails_as(finding.kind)
+        {
+            *confirmed = Some(finding.kind);
+        }
+    }
+    failing
+}
+
+fn needs_new_leaders(kind: FindingKind) -> bool {
+    failover_kind(kind).is_some() && kind != FindingKind::SlowFollower
+}
+
+/// Splits a follower's partitions into the request that the failover waits for, and one for the
+/// idle rest.
+fn busy_partitions_first(
+    mut partitions: Vec<PartitionId>,
+    follower: BrokerId,
+    snapshot: &Snapshot,
+) -> Vec<Vec<PartitionId>> {
+    partitions.sort_by_cached_key(|id| Reverse(may_have_traffic(id, follower, snapshot)));
+    let busy = partitions.partition_point(|id| may_have_traffic(id, follower, snapshot));
+
+    let first_len = busy.max(FIRST_REQUEST_PARTITIONS_MIN);
+    if first_len >= partitions.len() {
+        return vec![partitions];
+    }
+
+    let idle = partitions.split_off(first_len);
+    vec![partitions, idle]
+}
+
+fn may_have_traffic(id: &PartitionId, follower: BrokerId, snapshot: &Snapshot) -> bool {
+    let Some(partition) = snapshot.topology.partitions.get(id) else {
+        return false;
+    };
+
+    let has_rate = partition
+        .replicas
+        .iter()
+        .any(|replica| snapshot.records_in_per_sec.get(id, *replica).is_some());
+    has_rate || snapshot.log_ends.get(id, follower).is_none()
+}

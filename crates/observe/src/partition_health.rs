@@ -1,0 +1,546 @@
+//! The one judgement of each partition: how well it serves clients, which replicas it lacks, and
+//! which broker is to blame.
+//!
+//! Answers, alerts and forecasts all choose from it, so they cannot contradict each other. Only the
+//! guard and the simulator's checks have rules of their own, on purpose.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::readings::Readings;
+use tanist_model::answer::impact::{Availability, BrokerTrouble};
+use tanist_model::answer::status::BrokerView;
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::pairs;
+use tanist_model::kafka::topology::{Partition, PartitionSet, PartitionWithTopic, Topology};
+
+/// Failures that Tanist has noticed, but that Kafka's metadata may not show yet. The default judges
+/// by the metadata alone.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct FreshFailures {
+    pub troubles: BTreeMap<BrokerId, BrokerTrouble>,
+    /// Followers for which writes with `acks=all` wait.
+    #[serde(with = "pairs")]
+    pub not_copying: BTreeMap<PartitionId, BTreeSet<BrokerId>>,
+    pub culprits: ReplicationCulprits,
+}
+
+/// The state of a partition now, and when Kafka has noticed all failures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Outlook {
+    pub now: Availability,
+    pub settled: Availability,
+}
+
+/// A partition that does not serve clients, or will not after one more failure.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnhealthyPartition {
+    pub id: PartitionId,
+    pub availability: Availability,
+    /// The replicas that are not in sync or do not work.
+    pub missing: Vec<BrokerId>,
+    /// The brokers with all acknowledged records.
+    pub copies: BTreeSet<BrokerId>,
+    pub blame: Blame,
+}
+
+/// The brokers because of which a partition is unhealthy. All are empty if its settings are the
+/// reason.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct Blame {
+    /// They have to come back.
+    pub down: BTreeSet<BrokerId>,
+    /// They run, but are not in sync.
+    pub followers: BTreeSet<BrokerId>,
+    /// The leader, if no broker copies from it.
+    pub leader: Option<BrokerId>,
+}
+
+/// The brokers that are to blame if followers do not copy, although all of them run.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct ReplicationCulprits {
+    /// Other brokers do not copy from these leaders.
+    pub leaders: BTreeSet<BrokerId>,
+    /// These followers do not copy from other brokers.
+    pub followers: BTreeSet<BrokerId>,
+}
+
+impl ReplicationCulprits {
+    /// Finds them, given the pairs of a leader and a follower that does not copy from it: each is
+    /// the broker with more such partners than the other. If both have equally many, either may be
+    /// the reason.
+    fn of(pairs: &BTreeSet<(BrokerId, BrokerId)>) -> Self {
+        let mut culprits = Self::default();
+        let mut of_leaders = BTreeMap::<_, usize>::new();
+        let mut of_followers = BTreeMap::<_, usize>::new();
+        for (leader, follower) in pairs {
+            *of_leaders.entry(leader).or_default() += 1;
+            *of_followers.entry(follower).or_default() += 1;
+        }
+
+        for (leader, follower) in pairs {
+            let leader_partners = of_leaders.get(leader).copied().unwrap_or(0);
+            let follower_partners = of_followers.get(follower).copied().unwrap_or(0);
+            match leader_partners.cmp(&follower_partners) {
+                Ordering::Less => culprits.followers.insert(*follower),
+                Ordering::Equal => false,
+                Ordering::Greater => culprits.leaders.insert(*leader),
+            };
+        }
+
+        culprits
+    }
+}
+
+impl FreshFailures {
+    /// Collects the troubles of these brokers, and what the log ends show about replication.
+    pub fn of<'a>(brokers: impl IntoIterator<Item = &'a BrokerView>, readings: &Readings) -> Self {
+        let troubles = brokers
+            .into_iter()
+            .filter_map(|broker| Some((broker.id, broker.trouble?)))
+            .collect();
+        let not_copying = readings
+            .partitions_that_wait()
+            .map(|waiting| (waiting.id, waiting.followers.into_iter().collect()))
+            .collect();
+        let mut failures = Self {
+            troubles,
+            not_copying,
+            culprits: ReplicationCulprits::default(),
+        };
+
+        let mut pairs = readings.broken_pairs();
+        pairs.retain(|(leader, follower)| {
+            !failures.is_down(*leader) && !failures.is_down(*follower)
+        });
+        failures.culprits = ReplicationCulprits::of(&pairs);
+        failures
+    }
+
+    /// Returns whether a broker has stopped to replicate. One that only its clients cannot reach
+    /// has not.
+    pub fn is_down(&self, broker: BrokerId) -> bool {
+        self.troubles
+            .get(&broker)
+            .is_some_and(|trouble| *trouble != BrokerTrouble::CutOff)
+    }
+
+    /// Returns whether clients cannot write to the partitions that a broker leads.
+    pub(super) fn is_unusable(&self, leader: BrokerId) -> bool {
+        self.troubles.contains_key(&leader)
+    }
+
+    /// Returns whether a replica is in sync and works.
+    pub fn is_in_sync(&self, id: &PartitionId, partition: &Partition, replica: BrokerId) -> bool {
+        partition.isr.contains(&replica) && !self.is_down(replica) && !self.is_stuck(id, replica)
+    }
+
+    fn is_stuck(&self, id: &PartitionId, follower: BrokerId) -> bool {
+        self.not_copying
+            .get(id)
+            .is_some_and(|stuck| stuck.contains(&follower))
+    }
+
+    /// Returns all unhealthy partitions. A single replica is healthy as long as it works.
+    pub fn unhealthy_partitions(&self, topology: &Topology) -> Vec<UnhealthyPartition> {
+        topology
+            .partitions_with_topics()
+            .filter_map(|row| self.unhealthy_partition(topology, row))
+            .collect()
+    }
+
+    /// Returns `None` if the partition is healthy.
+    fn unhealthy_partition(
+        &self,
+        topology: &Topology,
+        row: PartitionWithTopic<'_>,
+    ) -> Option<UnhealthyPartition> {
+        let (id, partition, _) = row;
+        let availability = self.outlook(topology, row).now;
+        let has_one_replica = partition.replicas.len() == 1;
+        if availability == Availability::Full
+            || (availability == Availability::AtMinIsr && has_one_replica)
+        {
+            return None;
+        }
+
+        let missing: Vec<BrokerId> = partition
+            .replicas
+            .iter()
+            .copied()
+            .filter(|broker| !self.is_in_sync(id, partition, *broker))
+            .collect();
+        let blame = self.blame(topology, partition, &missing);
+        Some(UnhealthyPartition {
+            id: *id,
+            availability,
+            missing,
+            copies: partition.complete_copies().clone(),
+            blame,
+        })
+    }
+
+    /// Returns how well a partition serves clients now, and how well it will when Kafka has noticed
+    /// these failures and has elected another leader where it can.
+    pub fn outlook(&self, topology: &Topology, row: PartitionWithTopic<'_>) -> Outlook {
+        let settled = self.settled(topology, row, |_| false);
+        let now = match row.1.leader.map(|leader| self.troubles.get(&leader)) {
+            None => Availability::NoLeader,
+            Some(Some(
+                BrokerTrouble::Down | BrokerTrouble::Unresponsive | BrokerTrouble::CutOff,
+            )) => Availability::LeaderUnreachable,
+            // It still answers reads.
+            Some(Some(BrokerTrouble::DiskHangs)) => Availability::RefusesWrites,
+            Some(None) if !settled.accepts_writes() || self.writes_wait(row, |_| false) => {
+                Availability::RefusesWrites
+            }
+            Some(None) => settled,
+        };
+
+        Outlook { now, settled }
+    }
+
+    /// Returns the state of a partition when Kafka has noticed these failures, and those of the
+    /// brokers for which `fails` is true.
+    pub(super) fn settled(
+        &self,
+        topology: &Topology,
+        (id, partition, topic): PartitionWithTopic<'_>,
+        fails: impl Fn(BrokerId) -> bool,
+    ) -> Availability {
+        let Some(leader) = partition.leader else {
+            return Availability::NoLeader;
+        };
+
+        let works = |broker: &&BrokerId| !fails(**broker) && !self.is_down(**broker);
+        let left = partition.isr.iter().filter(works);
+        let copying = left.clone().filter(|broker| !self.is_stuck(id, **broker));
+        let eligible = partition
+            .elr
+            .iter()
+            .filter(works)
+            .filter(|broker| topology.is_active(**broker));
+        let mut successors = partition
+            .replicas
+            .iter()
+            .filter(works)
+            .filter(|broker| partition.isr.contains(broker));
+        let mut followers = partition.isr.iter().filter(|broker| **broker != leader);
+
+        let in_sync = if works(&&leader) {
+            copying.count()
+        } else if let Some(successor) = successors.next()
+            && self.culprits.leaders.contains(successor)
+        {
+            1
+        } else if self.culprits.leaders.contains(&leader) {
+            left.chain(eligible.clone()).collect::<BTreeSet<_>>().len()
+        } else if followers.any(|follower| self.is_in_sync(id, partition, *follower)) {
+            copying.count()
+        } else {
+            // No follower copies, so the leader is the reason. They can copy again when another
+            // broker leads.
+            left.count()
+        };
+
+        // If the ISR is empty, Kafka elects an eligible replica, which is then the only one in the
+        // ISR.
+        let in_sync = if in_sync == 0 {
+            eligible.take(1).count()
+        } else {
+            in_sync
+        };
+        if in_sync == 0 {
+            return Availability::NoLeader;
+        }
+
+        match in_sync.cmp(&partition.min_isr(topic).unwrap_or(1)) {
+            Ordering::Less => Availability::RefusesWrites,
+            Ordering::Equal => Availability::AtMinIsr,
+            Ordering::Greater => Availability::Full,
+        }
+    }
+
+    /// Returns whether writes with `acks=all` wait for a follower in the ISR that hangs or does not
+    /// copy, also if the brokers fail for which `fails` is true. If it still sends heartbeats,
+    /// Kafka removes it from the ISR only after 30 to 45 s.
+    ///
+    /// A leader also waits for a follower that is about to join the ISR. Under a replication
+    /// throttle, that can last for `replica.lag.time.max.ms`.
+    pub(super) fn writes_wait(
+        &self,
+        (id, partition, _): PartitionWithTopic<'_>,
+        fails: impl Fn(BrokerId) -> bool,
+    ) -> bool {
+        if self.troubles.is_empty() && self.not_copying.is_empty() {
+            return false;
+        }
+
+        let has_working_leader = partition
+            .leader
+            .is_some_and(|leader| !fails(leader) && !self.is_down(leader));
+        if !has_working_leader {
+            return false;
+        }
+
+        partition.replicas.iter().any(|follower| {
+            let is_awaited = partition.isr.contains(follower) || self.is_stuck(id, *follower);
+
+            // A crashed follower leaves the ISR within seconds. If the ISR has it later, it is back
+            // before the nodes notice it.
+            let is_gone =
+                fails(*follower) || self.troubles.get(follower) == Some(&BrokerTrouble::Down);
+            is_awaited && !is_gone && !self.is_in_sync(id, partition, *follower)
+        })
+    }
+
+    fn blame(&self, topology: &Topology, partition: &Partition, missing: &[BrokerId]) -> Blame {
+        let is_down = |broker: &BrokerId| self.is_down(*broker) || !topology.is_active(*broker);
+        let mut blame = Blame::default();
+        match partition.leader {
+            // Only a broker with all records can lead again. If Kafka knows none, any of them may
+            // have to.
+            None => {
+                blame.down = partition
+                    .complete_copies()
+                    .iter()
+                    .copied()
+                    .filter(is_down)
+                    .collect();
+                if blame.down.is_empty() {
+                    blame.down = partition.replicas.iter().copied().filter(is_down).collect();
+                }
+            }
+            Some(leader) if self.is_unusable(leader) => blame.down = [leader].into(),
+            // Brokers that return could not copy from this leader either.
+            Some(leader) if self.culprits.leaders.contains(&leader) => blame.leader = Some(leader),
+            Some(_) => {
+                for broker in missing {
+                    if is_down(broker) {
+                        blame.down.insert(*broker);
+                    } else {
+                        blame.followers.insert(*broker);
+                    }
+                }
+                if !blame.followers.is_disjoint(&self.culprits.followers) {
+                    blame
+                        .followers
+                        .retain(|broker| self.culprits.followers.contains(broker));
+                }
+            }
+        }
+
+        blame
+    }
+}
+
+/// Returns the partitions that have fewer replicas than most of their topic, with the number that
+/// most have.
+///
+/// Kafka gives all partitions of a topic the same number of replicas, so these have lost some.
+/// Leaves out topics that somebody is reassigning, because that takes one partition after the
+/// other.
+pub fn partitions_with_lost_replicas(topology: &Topology) -> BTreeMap<PartitionId, usize> {
+    let mut lost: BTreeMap<PartitionId, usize> = partitions_with_fewer_replicas(topology)
+        .into_iter()
+        .collect();
+    if !lost.is_empty() {
+        let reassigning: BTreeSet<TopicId> = topology
+            .partitions
+            .iter()
+            .filter(|(_, partition)| partition.reassigning)
+            .map(|(id, _)| id.topic)
+            .collect();
+        lost.retain(|id, _| !reassigning.contains(&id.topic));
+    }
+    lost
+}
+
+/// Returns for each broker the partitions that have lost their replica on it. `before` are the
+/// replicas from before an incident.
+pub fn lost_replicas_by_broker<'a>(
+    topology: &Topology,
+    before: impl IntoIterator<Item = (&'a PartitionId, &'a [BrokerId])>,
+) -> BTreeMap<BrokerId, PartitionSet> {
+    let mut lost: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
+    for (id, before) in before {
+        if !has_only_some_of(before, id, topology) {
+            continue;
+        }
+
+        let now = topology
+            .partitions
+            .get(id)
+            .map(|partition| partition.replicas.as_slice())
+            .unwrap_or_default();
+        for broker in before.iter().filter(|broker| !now.contains(broker)) {
+            lost.entry(*broker).or_default().push(*id);
+        }
+    }
+
+    lost.into_iter()
+        .map(|(broker, partitions)| (broker, partitions.into_iter().collect()))
+        .collect()
+}
+
+/// Returns whether a partition lacks some of these replicas, and has no others instead.
+pub fn has_only_some_of(replicas: &[BrokerId], id: &PartitionId, topology: &Topology) -> bool {
+    topology.partitions.get(id).is_some_and(|partition| {
+        partition.replicas.len() < replicas.len()
+            && partition
+                .replicas
+                .iter()
+                .all(|broker| replicas.contains(broker))
+    })
+}
+
+/// Returns the partitions with fewer replicas than most of their topic, with the number that most
+/// have.
+fn partitions_with_fewer_replicas(topology: &Topology) -> Vec<(PartitionId, usize)> {
+    let mut counts: BTreeMap<TopicId, BTreeMap<usize, u32>> = BTreeMap::new();
+    for (id, partition) in &topology.partitions {
+        let partitions = counts
+            .entry(id.topic)
+            .or_default()
+            .entry(partition.replicas.len())
+            .or_default();
+        *partitions = partitions.saturating_add(1);
+    }
+
+    counts.retain(|_, counts| counts.len() > 1);
+    if counts.is_empty() {
+        return Vec::new();
+    }
+
+    let mut fewer = Vec::new();
+    for (id, partition) in &topology.partitions {
+        if let Some(usual) = counts.get(&id.topic).and_then(usual_replica_count)
+            && partition.replicas.len() < usual
+        {
+            fewer.push((*id, usual));
+        }
+    }
+    fewer
+}
+
+/// Returns the number of replicas that most partitions have, and the higher one in a tie.
+fn usual_replica_count(partitions_by_count: &BTreeMap<usize, u32>) -> Option<usize> {
+    partitions_by_count
+        .iter()
+        .max_by_key(|(_, partitions)| **partitions)
+        .map(|(count, _)| *count)
+}
+
+/// Returns whether all replicas on a broker are in sync.
+pub fn is_in_sync(broker: BrokerId, topology: &Topology) -> bool {
+    !topology.partitions.values().any(|partition| {
+        partition.replicas.contains(&broker)
+            && !partition.isr.contains(&broker)
+            && !partition.reassigning
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_failover::fixture::parse;
+
+    #[test]
+    fn partition_health_depends_on_leader_and_isr() {
+        let health = |line: &str| {
+            let (snapshot, _) = parse(&format!("broker b1\nbroker b2\nbroker b3\n{line}\n"));
+            FreshFailures::default()
+                .unhealthy_partitions(&snapshot.topology)
+                .first()
+                .map(|found| (found.availability, found.missing.clone()))
+        };
+        let b = BrokerId;
+        assert_eq!(health("p0 led b1 of 1,2,3 isr 1,2,3 min 2"), None);
+        assert_eq!(
+            health("p0 led b1 of 1,2,3 isr 1,2 min 2"),
+            Some((Availability::AtMinIsr, vec![b(3)]))
+        );
+
+        assert_eq!(
+            health("p0 led b1 of 1,2 isr 1,2 min 2"),
+            Some((Availability::AtMinIsr, vec![]))
+        );
+        assert_eq!(
+            health("p0 led b1 of 1,2,3 isr 1 min 2"),
+            Some((Availability::RefusesWrites, vec![b(2), b(3)]))
+        );
+        assert_eq!(
+            health("p0 led none of 1,2 isr 2 min 1"),
+            Some((Availability::NoLeader, vec![b(1)]))
+        );
+
+        assert_eq!(
+            health("p0 led b1 of 1 isr 1 min 2"),
+            None,
+            "Kafka limits min.insync.replicas"
+        );
+    }
+
+    #[test]
+    fn broker_with_the_most_broken_partners_is_the_culprit() {
+        let culprits = |pairs: &[(i32, i32)]| {
+            let pairs = pairs
+                .iter()
+                .map(|(leader, follower)| (BrokerId(*leader), BrokerId(*follower)))
+                .collect();
+            let ReplicationCulprits { leaders, followers } = ReplicationCulprits::of(&pairs);
+            [leaders, followers]
+                .map(|brokers| brokers.iter().map(|broker| broker.0).collect::<Vec<_>>())
+        };
+        assert_eq!(culprits(&[(1, 2), (1, 3), (1, 4)]), [vec![1], vec![]]);
+        assert_eq!(culprits(&[(1, 3), (2, 3), (4, 3)]), [vec![], vec![3]]);
+        assert_eq!(culprits(&[(1, 2)]), [Vec::<i32>::new(), vec![]]);
+    }
+
+    #[test]
+    fn partition_with_fewer_replicas_than_others_of_its_topic_has_lost_some() {
+        let lost = |lines: &str| {
+            let (snapshot, _) = parse(&format!("broker b1\nbroker b2\nbroker b3\n{lines}\n"));
+            let lost = partitions_with_lost_replicas(&snapshot.topology);
+            lost.into_iter()
+                .map(|(id, count)| (id.number, count))
+                .collect::<Vec<_>>()
+        };
+        let three = "p0..p1 led b1 of 1,2,3 isr 1,2,3\n";
+        assert_eq!(
+            lost(&format!(
+                "{three}p2 led b1 of 1 isr 1\np3 led b1 of 1,2 isr 1"
+            )),
+            [(2, 3), (3, 3)]
+        );
+
+        assert_eq!(
+            lost("p0 led b1 of 1,2,3 isr 1,2,3\np1 led b1 of 1 isr 1"),
+            [(1, 3)]
+        );
+        assert_eq!(
+            lost("p0 led b1 of 1,2,3 isr 1,2,3\np1..p3 led b1 of 1,2 isr 1,2"),
+            [],
+            "p0 has one more than usual"
+        );
+
+        assert_eq!(lost("p0 led b1 of 1 isr 1\np1 led b2 of 2 isr 2"), []);
+    }
+
+    #[test]
+    fn partition_with_only_some_of_its_earlier_replicas_has_lost_the_others() {
+        let (snapshot, _) = parse("broker b1\nbroker b2\nbroker b3\np0 led b2 of 2,3 isr 2,3\n");
+        let id = snapshot.topology.partitions.keys().next().unwrap();
+        let lost = |before: &[i32]| {
+            let before: Vec<BrokerId> = before.iter().copied().map(BrokerId).collect();
+            lost_replicas_by_broker(&snapshot.topology, [(id, before.as_slice())])
+                .into_keys()
+                .next()
+        };
+        assert_eq!(lost(&[1, 2, 3]), Some(BrokerId(1)));
+        assert_eq!(lost(&[3, 2]), None);
+        assert_eq!(lost(&[1, 2, 4]), None, "somebody has moved it");
+    }
+}

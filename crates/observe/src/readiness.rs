@@ -1,0 +1,59 @@
+//! Whether a failover could work now. `status` and dry runs tell people; no decision depends on it.
+
+use tanist_failover::policy::Policy;
+use tanist_model::answer::status::FailoverObstacle;
+use tanist_model::basics::ids::NodeId;
+use tanist_model::failover::observation::Reachability;
+use tanist_model::failover::snapshot::Snapshot;
+
+/// Returns what would keep this leader from replacing a broker that failed now.
+pub fn failover_obstacle(
+    leader: NodeId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<FailoverObstacle> {
+    let limits = &policy.limits;
+    let reports: Vec<_> = snapshot
+        .reports
+        .values()
+        .filter(|received| received.age <= limits.report_age_max)
+        .map(|received| &received.report)
+        .collect();
+    let voting = reports
+        .iter()
+        .filter(|report| report.local_health < limits.abstain_at_health_score)
+        .count();
+
+    if voting < reports.len() && voting <= snapshot.voters.len() / 2 {
+        Some(FailoverObstacle::NodesAbstain)
+    } else if !reports.iter().any(|report| report.reaches_controller) {
+        Some(FailoverObstacle::ControllerUnreachable)
+    } else if are_survivors_too_slow(leader, 1, snapshot) {
+        Some(FailoverObstacle::BrokersTooSlow)
+    } else {
+        None
+    }
+}
+
+/// Returns whether only brokers that are too slow for a plan would answer a node, if this many of
+/// the fastest ones failed.
+pub fn are_survivors_too_slow(node: NodeId, failures: usize, snapshot: &Snapshot) -> bool {
+    let Some(received) = snapshot.reports.get(&node) else {
+        return false;
+    };
+
+    let (slow, fast): (Vec<_>, Vec<_>) = received
+        .report
+        .brokers
+        .values()
+        .filter(|seen| seen.gray_failure.is_none())
+        .filter(|seen| {
+            matches!(
+                seen.reachability,
+                Reachability::Reachable | Reachability::Late | Reachability::Recovering
+            )
+        })
+        .partition(|seen| seen.is_too_slow_for_plans);
+
+    !slow.is_empty() && fast.len() <= failures
+}

@@ -1,0 +1,733 @@
+//! The newest readings of the whole cluster that one node has.
+
+mod daily_traffic;
+mod disks;
+mod last_isrs;
+mod log_dirs;
+mod log_ends;
+mod lost_records;
+mod stuck;
+mod throttles;
+mod waiting_writes;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use self::lost_records::Acknowledged;
+use self::waiting_writes::WaitingWrites;
+use tanist_model::answer::advice::KafkaTimeout;
+use tanist_model::answer::risk::{NoOffsetsTopic, UnavailableProbe};
+use tanist_model::basics::ids::{
+    BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
+};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::recovery::SurvivingCopy;
+use tanist_model::failover::fast_failover::KafkaRelease;
+use tanist_model::failover::observation::{
+    BrokerSettings, CopiesReading, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading,
+    ProbeError, ProbeKind, ProbeRequest, QuorumReading, TopicSettings, TopologyReading,
+};
+use tanist_model::failover::snapshot::{BrokerLoad, broker_loads};
+use tanist_model::kafka::lost_records::{LeaderEpochEnd, LostRecords};
+use tanist_model::kafka::per_replica::{BrokerValues, PerReplica};
+use tanist_model::kafka::throttle::THROTTLED_REPLICAS;
+use tanist_model::kafka::timeouts::{BrokerTimeout, DEFAULT_SESSION_TIMEOUT};
+use tanist_model::kafka::topology::{OngoingReassignment, Topology};
+
+pub use self::daily_traffic::DailyTraffic;
+pub use self::disks::{Disks, Volume};
+pub use self::last_isrs::LastIsrs;
+pub use self::log_dirs::BrokerLogDirs;
+pub(super) use self::log_ends::ReplicaLogEnd;
+pub use self::log_ends::{BrokerLogEnds, IDLE_AFTER};
+pub(super) use self::waiting_writes::UncopiedRecords;
+pub use self::waiting_writes::WaitingPartition;
+
+/// An alert shows lost records for this time.
+const LOST_RECORDS_KEPT_FOR: Duration = Duration::from_hours(1);
+
+/// A controller fetches at least every 0.5 s. Kafka itself waits for 2 s before it elects a new
+/// active controller.
+const SILENT_CONTROLLER_AFTER: Duration = Duration::from_secs(5);
+
+/// What one node has last read from Kafka. Each part comes from its own probe, so the parts differ
+/// in age.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Readings {
+    /// The newest metadata. For each partition, the highest leader epoch so far counts.
+    pub topology: Option<CurrentTopology>,
+    pub log_ends: BTreeMap<BrokerId, BrokerLogEnds>,
+    /// The replicas of partitions without a leader.
+    pub copies: BTreeMap<BrokerId, CopiesReading>,
+    pub last_isrs: LastIsrs,
+    /// By leader.
+    waiting_writes: BTreeMap<BrokerId, WaitingWrites>,
+    /// Followers for which writes have waited, until they copy again.
+    stuck_followers: BTreeMap<PartitionId, BTreeSet<BrokerId>>,
+    /// Stuck partitions that have had their election, with the high watermark of that time.
+    elected_while_stuck: BTreeMap<PartitionId, Offset>,
+    acknowledged: Acknowledged,
+    /// The newest loss of each partition. A restart of this node forgets them.
+    pub lost_records: BTreeMap<PartitionId, LostRecords>,
+    /// Shared, so that copying the readings costs little.
+    pub log_dirs: BTreeMap<BrokerId, Arc<BrokerLogDirs>>,
+    pub daily_traffic: Arc<DailyTraffic>,
+    /// With the time of the request.
+    pub reassigning: Option<(Timestamp, BTreeMap<PartitionId, OngoingReassignment>)>,
+    /// With the time of the request that named the controller.
+    pub controller: Option<(ControllerId, Timestamp)>,
+    /// See [`QuorumReading::voters`].
+    pub voters: BTreeMap<ControllerId, Option<Duration>>,
+    /// The monitored settings, with defaults.
+    pub topic_settings: TopicSettings,
+    /// The settings that people can change through Tanist. Contains only values that a topic itself
+    /// has.
+    pub own_topic_settings: TopicSettings,
+    pub broker_settings: BTreeMap<BrokerId, Arc<BrokerSettings>>,
+    throttled_fetches: BTreeMap<BrokerId, throttles::ThrottledFetches>,
+    /// The most bytes per second that the logs of one broker have recently gained, and when.
+    peak_traffic: Option<(u64, Timestamp)>,
+    /// When a topic last lost a tight throttle. Older offsets can still show its effect.
+    throttle_eased_at: Timestamp,
+    /// The release that each broker ran when it last answered.
+    pub releases: BTreeMap<BrokerId, KafkaRelease>,
+    /// When this node last saw each broker become active. Brokers that were active from the start
+    /// are missing.
+    pub unfenced_at: BTreeMap<BrokerId, Timestamp>,
+    /// Cluster-wide probes without a result, and since when.
+    pub probe_errors: BTreeMap<ProbeKind, (Timestamp, ProbeError)>,
+    pub broker_probe_errors: BTreeMap<(ProbeKind, BrokerId), ProbeError>,
+    /// For each broker, the bytes on its disks and the incoming bytes per second of the partitions
+    /// that it leads.
+    pub disk_usage: BTreeMap<BrokerId, (u64, Option<u64>)>,
+}
+
+/// The newest metadata, with its sources and its age.
+#[derive(Debug, Clone, PartialEq)]
+pub struct CurrentTopology {
+    pub topology: Arc<Topology>,
+    /// The brokers that have sent it.
+    pub sources: BTreeSet<BrokerId>,
+    /// When it was requested.
+    pub confirmed_at: Timestamp,
+    /// The load of each broker, without bytes.
+    pub loads: Arc<BTreeMap<BrokerId, BrokerLoad>>,
+}
+
+impl Readings {
+    /// Returns the newest metadata, or `None` before the first reading.
+    pub fn topology(&self) -> Option<&Topology> {
+        self.topology
+            .as_ref()
+            .map(|current| current.topology.as_ref())
+    }
+
+    /// Returns the log ends of all brokers that were requested at `oldest` or later.
+    pub fn log_ends_since(&self, oldest: Timestamp) -> PerReplica<LogEnd> {
+        per_replica(&self.log_ends, |own| own.since(oldest))
+    }
+
+    /// Returns the last high watermark that this node has read of a partition, also if it has no
+    /// leader now. More records may have been acknowledged in the seconds after that reading.
+    pub fn last_high_watermark(&self, partition: &PartitionId) -> Option<Offset> {
+        self.acknowledged.high_watermark(partition)
+    }
+
+    /// Returns how many records below [`Self::last_high_watermark`] a copy certainly lacks.
+    pub fn acknowledged_but_missing(&self, partition: &PartitionId, copy: &SurvivingCopy) -> u64 {
+        // A log without epochs is compared only by its end.
+        let epoch = copy.last_epoch.unwrap_or(LeaderEpoch(i32::MAX));
+        self.acknowledged.lacking(
+            partition,
+            LeaderEpochEnd {
+                epoch,
+                end: copy.log_end,
+            },
+        )
+    }
+
+    /// Returns Kafka's `broker.session.timeout.ms`, or its default if Tanist may not read it.
+    pub fn session_timeout(&self) -> Duration {
+        self.broker_setting(KafkaTimeout::BrokerSession.name())
+            .and_then(|ms| ms.parse().ok())
+            .map_or(DEFAULT_SESSION_TIMEOUT, Duration::from_millis)
+    }
+
+    /// Returns Kafka's `replica.lag.time.max.ms`, or its default if Tanist may not read it.
+    pub fn replica_lag_time_max(&self) -> Duration {
+        self.broker_setting(KafkaTimeout::ReplicaLag.name())
+            .and_then(|ms| ms.parse().ok())
+            .map_or(
+                tanist_failover::timing::REPLICA_LAG_TIME_MAX,
+                Duration::from_millis,
+            )
+    }
+
+    /// Returns the value of a setting that is the same on all brokers. `None` if Tanist may not
+    /// read it.
+    pub fn broker_setting(&self, name: &str) -> Option<&str> {
+        self.broker_settings
+            .values()
+            .find_map(|settings| settings.effective.get(name))
+            .map(String::as_str)
+    }
+
+    /// Returns the Kafka release of each broker of the cluster that has answered this node.
+    pub fn broker_releases(&self) -> impl Iterator<Item = KafkaRelease> {
+        self.topology()
+            .into_iter()
+            .flat_map(|topology| topology.brokers.keys())
+            .filter_map(|broker| self.releases.get(broker).copied())
+    }
+
+    /// Compares the values of all brokers with these recommended ones.
+    pub fn compare_timeouts(&self, recommended: &[(&str, u32)]) -> Vec<BrokerTimeout> {
+        let value = |broker: BrokerId, name: &str| -> Option<u64> {
+            let settings = self.broker_settings.get(&broker)?;
+            settings.effective.get(name)?.parse().ok()
+        };
+
+        let mut compared = Vec::new();
+        for &(name, ms) in recommended {
+            let values = self
+                .topology()
+                .into_iter()
+                .flat_map(|topology| topology.brokers.keys())
+                .map(|broker| (*broker, value(*broker, name)));
+            compared.push(BrokerTimeout::compare((name, ms), values));
+        }
+        compared
+    }
+
+    /// Returns the problem if there are too few brokers to create `__consumer_offsets`. Also `None`
+    /// while the metadata or the topic's replication factor is unknown.
+    pub fn no_offsets_topic(&self) -> Option<NoOffsetsTopic> {
+        let topology = self.topology()?;
+        let topics = topology.topics.values().map(|topic| topic.name.as_str());
+        NoOffsetsTopic::find(
+            topics,
+            self.broker_setting(NoOffsetsTopic::SETTING)?,
+            topology.brokers.len(),
+        )
+    }
+
+    /// Stores an observation about the cluster. Ignores observations about connections.
+    pub fn note(&mut self, observation: &Observation) {
+        let throttled = match observation.fact {
+            Fact::TopicSettings { .. } | Fact::BrokerSettings { .. } => {
+                self.tightly_throttled_topics()
+            }
+            _ => BTreeSet::new(),
+        };
+
+        self.store(observation);
+        if !throttled.is_empty() && !throttled.is_subset(&self.tightly_throttled_topics()) {
+            self.throttle_eased_at = observation.at;
+        }
+    }
+
+    fn store(&mut self, observation: &Observation) {
+        match &observation.fact {
+            Fact::Topology(reading) => self.note_topology(reading),
+            Fact::Quorum(reading) => self.note_quorum(reading),
+            Fact::Offsets(reading) => self.note_offsets(reading),
+            Fact::Sample(reading) => self.note_sample(reading),
+            Fact::LogDirs(reading) => self.note_log_dirs(reading),
+            Fact::Copies(reading) => {
+                self.copies.insert(reading.broker, reading.clone());
+            }
+            Fact::Reassignments {
+                sent_at,
+                partitions,
+            } => self.note_reassignments(*sent_at, partitions),
+            Fact::TopicSettings { effective, own } => {
+                self.note_topic_settings(effective, own);
+                self.throttled_fetches = self.sum_throttled_fetches();
+            }
+            Fact::BrokerSettings { broker, settings } => {
+                self.broker_settings.insert(*broker, Arc::clone(settings));
+                if let Some(current) = &self.topology {
+                    self.broker_settings
+                        .retain(|broker, _| current.topology.brokers.contains_key(broker));
+                }
+            }
+            Fact::LeaderEpochEnds(reading) => {
+                let lost = self.acknowledged.note_epoch_ends(reading, observation.at);
+                self.lost_records.extend(lost);
+            }
+            Fact::Release { broker, release } => {
+                self.releases.insert(*broker, *release);
+            }
+            Fact::Unavailable {
+                broker: Some(_),
+                probe: ProbeKind::Connection | ProbeKind::Ping,
+                ..
+            } => {}
+            Fact::Unavailable {
+                broker,
+                probe,
+                error,
+            } => {
+                self.note_probe_error(observation.at, *broker, *probe, *error);
+            }
+            Fact::Ping { .. }
+            | Fact::Connection { .. }
+            | Fact::NewConnection { .. }
+            | Fact::Forwarded { .. }
+            | Fact::FreshLogEnds(_)
+            | Fact::LateAnswer(_)
+            | Fact::LocalHealth(_) => {}
+        }
+    }
+
+    /// Stores new metadata.
+    ///
+    /// If it is older than the newest metadata, only later elections count. The result must not
+    /// depend on the order in which two brokers answer.
+    pub fn note_topology(&mut self, reading: &TopologyReading) {
+        let (topology, sources, confirmed_at) = match &self.topology {
+            Some(known) if reading.sent_at < known.confirmed_at => (
+                known.topology.completed_by(&reading.topology),
+                known.sources.clone(),
+                known.confirmed_at,
+            ),
+            known => {
+                self.probe_errors.remove(&ProbeKind::Metadata);
+                // The answer of a lagging broker must not undo an election that is already known.
+                let completed = match known {
+                    Some(known) => reading.topology.completed_by(&known.topology),
+                    None => Arc::clone(&reading.topology),
+                };
+                (completed, reading.sources.clone(), reading.sent_at)
+            }
+        };
+
+        let loads = match &self.topology {
+            Some(current) if Arc::ptr_eq(&current.topology, &topology) => {
+                Arc::clone(&current.loads)
+            }
+            _ => Arc::new(broker_loads(&topology)),
+        };
+
+        self.note_elections(&topology);
+        self.log_ends.retain(|broker, _| loads.contains_key(broker));
+        self.copies.retain(|broker, _| loads.contains_key(broker));
+        for (leader, writes) in &mut self.waiting_writes {
+            writes.retain_led(*leader, &topology);
+        }
+        self.unfenced_at
+            .retain(|broker, _| topology.is_active(*broker));
+
+        if let Some(before) = &self.topology {
+            if !Arc::ptr_eq(&before.topology, &topology) {
+                self.last_isrs.note(&before.topology, &topology);
+            }
+
+            for &broker in topology.brokers.keys() {
+                if topology.is_active(broker) && !before.topology.is_active(broker) {
+                    self.unfenced_at.insert(broker, confirmed_at);
+                }
+            }
+        }
+
+        self.topology = Some(CurrentTopology {
+            topology,
+            sources,
+            confirmed_at,
+            loads,
+        });
+    }
+
+    fn note_probe_error(
+        &mut self,
+        at: Timestamp,
+        broker: Option<BrokerId>,
+        probe: ProbeKind,
+        error: ProbeError,
+    ) {
+        if let Some(broker) = broker {
+            // Only the broker itself knows what it stores. For all other data, other brokers can be
+            // asked.
+            if matches!(probe, ProbeKind::Offsets | ProbeKind::LogDirs) {
+                self.broker_probe_errors.insert((probe, broker), error);
+            }
+            return;
+        }
+
+        let (_, last_error) = self.probe_errors.entry(probe).or_insert((at, error));
+        *last_error = error;
+    }
+
+    fn note_quorum(&mut self, reading: &QuorumReading) {
+        self.probe_errors.remove(&ProbeKind::Quorum);
+        if self.controller.is_none_or(|(_, at)| reading.sent_at >= at) {
+            self.controller = Some((reading.controller, reading.sent_at));
+            self.voters.clone_from(&reading.voters);
+        }
+    }
+
+    /// Returns the partitions that Kafka moves to other brokers.
+    ///
+    /// The list of them is read every 30 s, and a failover must not wait for the next one. Newer
+    /// metadata shows which moves have ended: Kafka ends a move as soon as all replicas are in
+    /// sync.
+    pub fn moving_partitions(&self) -> BTreeSet<PartitionId> {
+        let Some((listed_at, listed)) = &self.reassigning else {
+            return BTreeSet::new();
+        };
+
+        let mut moving: BTreeSet<PartitionId> = listed.keys().copied().collect();
+        if let Some(current) = &self.topology
+            && current.confirmed_at > *listed_at
+        {
+            moving.retain(|id| {
+                let partition = current.topology.partitions.get(id);
+                partition.is_some_and(|partition| partition.isr.len() != partition.replicas.len())
+            });
+        }
+
+        moving
+    }
+
+    /// Returns the data that this node cannot read, and why.
+    pub fn unavailable_probes(&self) -> impl Iterator<Item = UnavailableProbe> {
+        let by_cluster = self
+            .probe_errors
+            .iter()
+            .map(|(&probe, &(_, error))| UnavailableProbe {
+                error,
+                probe,
+                broker: None,
+            });
+        let by_broker = self
+            .broker_probe_errors
+            .iter()
+            .map(|(&(probe, broker), &error)| UnavailableProbe {
+                error,
+                probe,
+                broker: Some(broker),
+            });
+
+        by_cluster.chain(by_broker)
+    }
+
+    /// Returns the controllers that do not follow the active one.
+    pub fn silent_controllers(&self) -> Vec<ControllerId> {
+        self.voters
+            .iter()
+            .filter(|(_, ago)| ago.is_none_or(|ago| ago > SILENT_CONTROLLER_AFTER))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// Returns the topics whose replication is slowed down.
+    pub fn throttled_topics(&self) -> impl Iterator<Item = &TopicId> {
+        self.topic_settings
+            .iter()
+            .filter(|(_, settings)| has_throttle(settings))
+            .map(|(id, _)| id)
+    }
+
+    /// Returns whether a majority of Kafka's controllers works without this one. `false` if they
+    /// are not known.
+    pub fn keeps_majority_without(&self, own: ControllerId) -> bool {
+        let silent = self.silent_controllers();
+        let working = self
+            .voters
+            .keys()
+            .filter(|id| **id != own && !silent.contains(id))
+            .count();
+
+        working > self.voters.len() / 2
+    }
+
+    /// Returns the time since a request last reached the active controller.
+    pub fn controller_ok_ago(&self, now: Timestamp) -> Option<Duration> {
+        self.controller.map(|(_, at)| now.since(at))
+    }
+
+    pub(super) fn note_offsets(&mut self, reading: &OffsetsReading) {
+        self.probe_errors.remove(&ProbeKind::Offsets);
+        self.broker_probe_errors
+            .remove(&(ProbeKind::Offsets, reading.broker));
+
+        self.note_lost_records(reading);
+        self.note_log_ends(reading);
+        self.note_high_watermarks(reading, true);
+    }
+
+    /// Notes which acknowledged records a leader lacks, and forgets old losses.
+    fn note_lost_records(&mut self, reading: &OffsetsReading) {
+        let Some(current) = &self.topology else {
+            return;
+        };
+        if reading.high_watermarks.is_empty() {
+            return;
+        }
+
+        let lost = self.acknowledged.note(reading, &current.topology);
+        self.lost_records.extend(lost);
+
+        self.lost_records.retain(|id, loss| {
+            let is_recent = reading.sent_at.since(loss.noticed_at) < LOST_RECORDS_KEPT_FOR;
+            is_recent && current.topology.partitions.contains_key(id)
+        });
+    }
+
+    /// Returns the probe that shows what the broker of a reading has kept through its elections.
+    /// `None` if all of them are checked.
+    pub(super) fn epoch_probe_after(&self, reading: &OffsetsReading) -> Option<ProbeRequest> {
+        let queries = self.acknowledged.open_queries(reading);
+        (!queries.is_empty()).then_some(ProbeRequest::LeaderEpochEnds {
+            leader: reading.broker,
+            queries,
+        })
+    }
+
+    /// Stores the log ends of a broker, and forgets those of replicas that it no longer has.
+    fn note_log_ends(&mut self, reading: &OffsetsReading) {
+        let log_ends = self.log_ends.entry(reading.broker).or_default();
+        log_ends.note(reading);
+
+        let Some(current) = &self.topology else {
+            return;
+        };
+        let replicas = current
+            .loads
+            .get(&reading.broker)
+            .map_or(0, |load| load.replicas);
+        if log_ends.len() > usize::try_from(replicas).unwrap_or(usize::MAX) {
+            log_ends.retain_replicas(reading.broker, &current.topology);
+        }
+    }
+
+    fn note_sample(&mut self, reading: &OffsetsReading) {
+        self.broker_probe_errors
+            .remove(&(ProbeKind::Offsets, reading.broker));
+        self.log_ends
+            .entry(reading.broker)
+            .or_default()
+            .note(reading);
+        self.note_high_watermarks(reading, false);
+    }
+
+    fn note_high_watermarks(&mut self, reading: &OffsetsReading, is_regular: bool) {
+        if let Some(current) = &self.topology
+            && !(reading.high_watermarks.is_empty() && reading.withheld.is_empty())
+        {
+            self.waiting_writes.entry(reading.broker).or_default().note(
+                reading,
+                &current.topology,
+                is_regular,
+            );
+            self.note_stuck_followers();
+            self.note_progress(reading);
+        }
+    }
+
+    /// Returns the partitions whose leader had records after the high watermark when it was read
+    /// last.
+    pub(super) fn uncopied_records(&self) -> impl Iterator<Item = UncopiedRecords> {
+        self.waiting_writes
+            .iter()
+            .flat_map(|(leader, writes)| writes.uncopied(*leader))
+    }
+
+    /// Returns the newest reading of each replica of a broker.
+    pub(super) fn replicas_of(&self, broker: BrokerId) -> impl Iterator<Item = ReplicaLogEnd> {
+        self.log_ends
+            .get(&broker)
+            .into_iter()
+            .flat_map(BrokerLogEnds::replicas)
+    }
+
+    /// Returns the partitions that a broker has copied from their present leader after this time,
+    /// each with that leader.
+    pub fn copied_by(
+        &self,
+        follower: BrokerId,
+        after: Timestamp,
+    ) -> impl Iterator<Item = (PartitionId, BrokerId)> {
+        self.replicas_of(follower)
+            .filter(move |replica| replica.has_grown_after(after))
+            .filter_map(move |replica| {
+                let partition = self.topology()?.partitions.get(&replica.id)?;
+                let leader = partition.leader.filter(|leader| *leader != follower)?;
+                replica
+                    .has_copied_after(after, partition)
+                    .then_some((replica.id, leader))
+            })
+    }
+
+    fn note_stuck_followers(&mut self) {
+        let Some(CurrentTopology { topology, .. }) = &self.topology else {
+            return;
+        };
+
+        let waiting: Vec<(PartitionId, Vec<BrokerId>)> = self
+            .partitions_that_wait()
+            .map(|waiting| (waiting.id, waiting.followers))
+            .collect();
+
+        // A broker that has failed may only need time to copy records when it returns.
+        self.stuck_followers.retain(|id, followers| {
+            let isr = topology.partitions.get(id).map(|partition| &partition.isr);
+            followers.retain(|broker| {
+                topology.is_active(*broker) && isr.is_some_and(|isr| !isr.contains(broker))
+            });
+            !followers.is_empty()
+        });
+
+        for (id, followers) in waiting {
+            self.stuck_followers.entry(id).or_default().extend(
+                followers
+                    .into_iter()
+                    .filter(|broker| topology.is_active(*broker)),
+            );
+        }
+    }
+
+    /// Returns whether the follower runs but does not copy the partition.
+    pub fn is_stuck(&self, partition: &PartitionId, follower: BrokerId) -> bool {
+        self.stuck_followers
+            .get(partition)
+            .is_some_and(|followers| followers.contains(&follower))
+    }
+
+    /// Returns each leader with a follower that runs but does not copy from it.
+    pub(super) fn broken_pairs(&self) -> BTreeSet<(BrokerId, BrokerId)> {
+        let mut pairs = BTreeSet::new();
+        let Some(topology) = self.topology() else {
+            return pairs;
+        };
+
+        for (id, followers) in &self.stuck_followers {
+            if let Some(partition) = topology.partitions.get(id)
+                && let Some(leader) = partition.leader
+            {
+                pairs.extend(followers.iter().map(|follower| (leader, *follower)));
+            }
+        }
+
+        // The log end of a follower can show that writes wait, seconds before the next reading of
+        // the leader.
+        for waiting in self.partitions_that_wait() {
+            if let Some(leader) = waiting.partition.leader {
+                pairs.extend(waiting.followers.iter().map(|follower| (leader, *follower)));
+            }
+        }
+
+        pairs.retain(|(leader, follower)| leader != follower && topology.is_active(*follower));
+        pairs
+    }
+
+    /// Returns the partitions whose writes with acks=all wait for followers that do not copy.
+    pub fn partitions_that_wait(&self) -> impl Iterator<Item = WaitingPartition<'_>> {
+        let mut waiting: Vec<WaitingPartition<'_>> = Vec::new();
+        if let Some(topology) = self.topology() {
+            for (leader, writes) in &self.waiting_writes {
+                waiting.extend(writes.partitions(*leader, topology, &self.log_ends));
+            }
+        }
+
+        waiting_writes::blame_common_follower(&mut waiting);
+        waiting.into_iter()
+    }
+
+    pub fn note_log_dirs(&mut self, reading: &LogDirsReading) {
+        self.probe_errors.remove(&ProbeKind::LogDirs);
+        self.broker_probe_errors
+            .remove(&(ProbeKind::LogDirs, reading.broker));
+
+        let fresh =
+            BrokerLogDirs::new(reading, self.log_dirs.get(&reading.broker).map(Arc::as_ref));
+
+        // Calculated here because log directories are read only every 30 s, but snapshots are taken
+        // all the time.
+        let growth = self
+            .topology()
+            .and_then(|topology| fresh.led_growth_bytes_per_s(reading.broker, topology));
+        self.disk_usage
+            .insert(reading.broker, (fresh.total_replica_bytes(), growth));
+        if let Some(current) = &self.topology {
+            Arc::make_mut(&mut self.daily_traffic).note(
+                reading.broker,
+                reading.sent_at,
+                &fresh,
+                &current.topology,
+            );
+        }
+
+        self.log_dirs.insert(reading.broker, Arc::new(fresh));
+        self.note_peak_traffic(reading.sent_at);
+    }
+
+    /// Returns whether Kafka can end a move although a replica that stays is out of sync. Before
+    /// 4.3, it waits for that replica (KAFKA-19975).
+    pub fn moves_end_without_other_replicas(&self) -> bool {
+        !self.log_dirs.is_empty()
+            && self
+                .log_dirs
+                .values()
+                .all(|dirs| dirs.is_kafka_4_3_or_later())
+    }
+
+    pub(super) fn note_reassignments(
+        &mut self,
+        sent_at: Timestamp,
+        partitions: &BTreeMap<PartitionId, OngoingReassignment>,
+    ) {
+        self.probe_errors.remove(&ProbeKind::Reassignments);
+        if self
+            .reassigning
+            .as_ref()
+            .is_none_or(|(at, _)| sent_at >= *at)
+        {
+            self.reassigning = Some((sent_at, partitions.clone()));
+        }
+    }
+
+    /// Stores the settings of these topics, and forgets those of deleted topics.
+    fn note_topic_settings(&mut self, effective: &TopicSettings, own: &TopicSettings) {
+        for (known, fresh) in [
+            (&mut self.topic_settings, effective),
+            (&mut self.own_topic_settings, own),
+        ] {
+            let known = Arc::make_mut(known);
+            known.extend(fresh.iter().map(|(topic, values)| (*topic, values.clone())));
+            if let Some(current) = &self.topology {
+                known.retain(|topic, _| current.topology.topics.contains_key(topic));
+            }
+        }
+    }
+}
+
+fn has_throttle(topic_settings: &BTreeMap<String, String>) -> bool {
+    THROTTLED_REPLICAS
+        .iter()
+        .filter_map(|name| topic_settings.get(*name))
+        .any(|replicas| !replicas.is_empty())
+}
+
+fn is_led_by(id: &PartitionId, broker: BrokerId, topology: &Topology) -> bool {
+    topology
+        .partitions
+        .get(id)
+        .is_some_and(|partition| partition.leader == Some(broker))
+}
+
+/// Collects one kind of value from the readings of all brokers.
+pub fn per_replica<R, T: Copy>(
+    readings: &BTreeMap<BrokerId, R>,
+    values: impl Fn(&R) -> BrokerValues<T>,
+) -> PerReplica<T> {
+    let mut all = PerReplica::default();
+    for (broker, own) in readings {
+        all.set_broker(*broker, values(own));
+    }
+    all
+}

@@ -1,0 +1,283 @@
+//! The log end offsets of one broker's replicas, and how fast each log grows.
+//!
+//! The offsets are in a shared list, so snapshots do not have to copy them while all of them are
+//! recent.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tanist_failover::timing::READING_GAP_MIN;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
+use tanist_model::kafka::per_replica::BrokerValues;
+use tanist_model::kafka::topology::{Partition, Topology};
+
+/// The shortest interval from which a rate is calculated. In a shorter one, a single batch changes
+/// the rate too much.
+pub(super) const RATE_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// The newest log end offset of each replica of one broker, with the time of its request and the
+/// growth of the log.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct BrokerLogEnds {
+    log_ends: BrokerValues<LogEnd>,
+    /// When the request for each offset was sent.
+    requested_at: Vec<Timestamp>,
+    growth: Vec<Growth>,
+    oldest: Timestamp,
+    newest: Timestamp,
+    /// Only replicas that are not idle.
+    records_per_s: BrokerValues<u64>,
+}
+
+/// A log without a record for this long is idle. A shorter gap can come from a failure, which
+/// stalls producers.
+pub const IDLE_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(6);
+
+/// The newest reading of one replica.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReplicaLogEnd {
+    pub(crate) id: PartitionId,
+    end: LogEnd,
+    pub(crate) requested_at: Timestamp,
+    pub(crate) records_per_s: u64,
+    pub(crate) growth: Growth,
+}
+
+/// When a log has last grown. All times are those of readings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Growth {
+    /// From here on, it has grown without a gap.
+    pub(crate) steady_since: Timestamp,
+    /// It has grown after this time. `None` if it never has.
+    pub(crate) grew_after: Option<Timestamp>,
+    /// It has had its present end since this time.
+    pub(crate) still_since: Timestamp,
+    /// Whether it last grew between two readings of its present leader epoch. Other growth may be
+    /// the work of an earlier leader.
+    is_of_present_epoch: bool,
+    /// Like `grew_after`, for several records a second. The very last growth can be slower, if
+    /// writes stop just after a reading.
+    pub(crate) grew_fast_after: Option<Timestamp>,
+}
+
+impl ReplicaLogEnd {
+    pub(crate) fn has_grown_after(&self, time: Timestamp) -> bool {
+        self.growth
+            .grew_after
+            .is_some_and(|grew_after| grew_after >= time)
+    }
+
+    /// Returns whether the replica has got records from the present leader of its partition after
+    /// this time.
+    pub(crate) fn has_copied_after(&self, time: Timestamp, partition: &Partition) -> bool {
+        let follows_present_leader = self
+            .end
+            .leader_epoch
+            .is_none_or(|epoch| epoch == partition.leader_epoch);
+        follows_present_leader && self.growth.is_of_present_epoch && self.has_grown_after(time)
+    }
+
+    /// Returns for how long the readings have shown the same end.
+    pub(crate) fn still_for(&self) -> Duration {
+        self.requested_at.since(self.growth.still_since)
+    }
+
+    /// Returns how the log has grown, after a new reading of it.
+    fn growth_until(&self, fresh: &Self) -> Growth {
+        let is_same_epoch = fresh.end.leader_epoch == self.end.leader_epoch;
+        if fresh.end.offset <= self.end.offset {
+            return Growth {
+                is_of_present_epoch: self.growth.is_of_present_epoch && is_same_epoch,
+                ..self.growth
+            };
+        }
+
+        let is_steady = self.growth.grew_after.is_some() && self.still_for() < READING_GAP_MIN;
+        Growth {
+            steady_since: if is_steady {
+                self.growth.steady_since
+            } else {
+                self.requested_at
+            },
+            grew_after: Some(self.requested_at),
+            still_since: fresh.requested_at,
+            is_of_present_epoch: is_same_epoch,
+            // Slower logs have a rate of 1, too.
+            grew_fast_after: if growth_rate(self, fresh) > 1 {
+                Some(self.requested_at)
+            } else {
+                self.growth.grew_fast_after
+            },
+        }
+    }
+}
+
+impl BrokerLogEnds {
+    /// Stores a reading of all or some replicas. For each replica, the newest request counts.
+    pub(super) fn note(&mut self, reading: &OffsetsReading) {
+        let requested_at = reading.sent_at;
+        let rows = reading.log_ends.iter().map(|(id, end)| ReplicaLogEnd {
+            id: *id,
+            end: *end,
+            requested_at,
+            records_per_s: 0,
+            growth: Growth {
+                steady_since: requested_at,
+                grew_after: None,
+                still_since: requested_at,
+                is_of_present_epoch: false,
+                grew_fast_after: None,
+            },
+        });
+
+        let mut fresh = rows.peekable();
+        let mut merged = Vec::with_capacity(self.requested_at.len().max(reading.log_ends.len()));
+        for known in self.replicas() {
+            while let Some(row) = fresh.next_if(|row| row.id < known.id) {
+                merged.push(row);
+            }
+
+            let same = fresh
+                .next_if(|row| row.id == known.id)
+                .filter(|row| row.requested_at >= known.requested_at);
+            merged.push(match same {
+                Some(row) => ReplicaLogEnd {
+                    records_per_s: growth_rate(&known, &row),
+                    growth: known.growth_until(&row),
+                    ..row
+                },
+                None => known,
+            });
+        }
+
+        merged.extend(fresh);
+        self.replace(&merged);
+    }
+
+    /// Forgets replicas that the broker no longer has, for example after a topic was deleted.
+    pub(super) fn retain_replicas(&mut self, broker: BrokerId, topology: &Topology) {
+        let kept: Vec<ReplicaLogEnd> = self
+            .replicas()
+            .filter(|row| {
+                let partition = topology.partitions.get(&row.id);
+                partition.is_some_and(|partition| partition.replicas.contains(&broker))
+            })
+            .collect();
+        self.replace(&kept);
+    }
+
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = ReplicaLogEnd> {
+        let mut rates = self.records_per_s.iter().peekable();
+        self.log_ends
+            .iter()
+            .zip(&self.requested_at)
+            .zip(&self.growth)
+            .map(move |(((id, end), at), growth)| {
+                let rate = rates
+                    .next_if(|(of, _)| of == id)
+                    .map_or(0, |(_, rate)| *rate);
+                ReplicaLogEnd {
+                    id: *id,
+                    end: *end,
+                    requested_at: *at,
+                    records_per_s: rate,
+                    growth: *growth,
+                }
+            })
+    }
+
+    fn replace(&mut self, rows: &[ReplicaLogEnd]) {
+        let rates = Arc::new(
+            rows.iter()
+                .filter(|row| row.records_per_s > 0)
+                .map(|row| (row.id, row.records_per_s))
+                .collect(),
+        );
+
+        *self = Self {
+            log_ends: Arc::new(rows.iter().map(|row| (row.id, row.end)).collect()),
+            requested_at: rows.iter().map(|row| row.requested_at).collect(),
+            growth: rows.iter().map(|row| row.growth).collect(),
+            oldest: rows
+                .iter()
+                .map(|row| row.requested_at)
+                .min()
+                .unwrap_or_default(),
+            newest: rows
+                .iter()
+                .map(|row| row.requested_at)
+                .max()
+                .unwrap_or_default(),
+            records_per_s: rates,
+        };
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.requested_at.len()
+    }
+
+    /// Returns the offsets that were requested at `oldest` or later.
+    pub fn since(&self, oldest: Timestamp) -> BrokerValues<LogEnd> {
+        if self.oldest >= oldest {
+            return Arc::clone(&self.log_ends);
+        }
+        if self.newest < oldest {
+            return BrokerValues::default();
+        }
+
+        let recent = self
+            .log_ends
+            .iter()
+            .zip(&self.requested_at)
+            .filter(|(_, requested_at)| **requested_at >= oldest);
+        Arc::new(recent.map(|(end, _)| *end).collect())
+    }
+
+    /// Returns the log end of one replica, and when it was requested.
+    pub fn get(&self, partition: &PartitionId) -> Option<(LogEnd, Timestamp)> {
+        let index = self.index_of(partition)?;
+        Some((self.log_ends.get(index)?.1, *self.requested_at.get(index)?))
+    }
+
+    /// Returns for how long the readings have shown the same end of one replica.
+    pub fn still_for(&self, partition: &PartitionId) -> Option<Duration> {
+        let index = self.index_of(partition)?;
+        let still_since = self.growth.get(index)?.still_since;
+        Some(self.requested_at.get(index)?.since(still_since))
+    }
+
+    fn index_of(&self, partition: &PartitionId) -> Option<usize> {
+        self.log_ends
+            .binary_search_by_key(partition, |(id, _)| *id)
+            .ok()
+    }
+
+    /// Returns how fast each log grew in the newest interval in which it grew.
+    pub fn rates(&self) -> BrokerValues<u64> {
+        Arc::clone(&self.records_per_s)
+    }
+}
+
+/// Keeps the old rate until the log is idle, because all logs of a partition stop when its leader
+/// fails.
+fn growth_rate(known: &ReplicaLogEnd, fresh: &ReplicaLogEnd) -> u64 {
+    let interval = fresh.requested_at.since(known.requested_at);
+    let gained = fresh.end.offset.0.saturating_sub(known.end.offset.0);
+    if gained == 0 && fresh.requested_at.since(known.growth.still_since) >= IDLE_AFTER {
+        return 0;
+    }
+
+    if interval < RATE_INTERVAL_MIN || gained == 0 {
+        known.records_per_s
+    } else {
+        per_second(gained, interval)
+    }
+}
+
+pub(super) fn per_second(gained: u64, span: Duration) -> u64 {
+    let rate = u128::from(gained) * 1000 / span.as_millis().max(1);
+    // A slow log must not look like one that does not grow at all.
+    u64::try_from(rate).unwrap_or(u64::MAX).max(1)
+}

@@ -1,0 +1,165 @@
+//! Finds stuck partitions, on which Tanist acts without a diagnosis.
+//!
+//! If too few followers copy, Kafka drops them from the ISR after `replica.lag.time.max.ms`. From
+//! then on, no clean election can help. So all reasons for patience end after half of that time.
+//! A slow partition is never stuck: its high watermark must not have moved at all.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{Readings, WaitingPartition};
+use tanist_failover::timing::{COPIED_WITHIN, SETTLES_WITHIN, STOPPED_AFTER};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::copying::Cure;
+use tanist_model::failover::observation::{LOG_END_INTERVAL, OffsetsReading};
+use tanist_model::kafka::topology::{Partition, Topology};
+
+impl Readings {
+    /// Returns how long writes may stand still before doubts no longer delay a failover. `None` if
+    /// followers need longer than that to find a new leader, so that only a person may decide.
+    pub(crate) fn stuck_deadline(&self) -> Option<Duration> {
+        let half = self.replica_lag_time_max() / 2;
+        (half >= SETTLES_WITHIN).then_some(half)
+    }
+
+    /// Returns the stuck partitions, each with what can end its wait.
+    pub(crate) fn stuck_partitions(
+        &self,
+    ) -> impl Iterator<Item = (WaitingPartition<'_>, Vec<Cure>)> {
+        // A reading that comes a moment too early must not cost a whole interval.
+        let still_min = self
+            .stuck_deadline()
+            .unwrap_or(SETTLES_WITHIN)
+            .saturating_sub(COPIED_WITHIN / 2);
+
+        self.partitions_that_wait()
+            .filter(move |waiting| waiting.confirmed_at.since(waiting.since) >= still_min)
+            // A new leader epoch, a smaller ISR or a lifted throttle may be about to end the wait.
+            .filter(|waiting| waiting.confirmed_at.since(waiting.unchanged_since) >= STOPPED_AFTER)
+            .filter(|waiting| waiting.confirmed_at.since(self.throttle_eased_at) >= STOPPED_AFTER)
+            .map(|waiting| {
+                let cures = self.cures(&waiting.id, waiting.partition, &waiting.followers);
+                (waiting, cures)
+            })
+    }
+
+    /// Returns what can end the wait of each stuck partition, and of those that wait behind it.
+    ///
+    /// A broker reads no further request of a producer while one waits. So the leader's other
+    /// partitions look idle, and would become stuck one after the other, 15 s each. They count too if
+    /// they depend on the same followers, and these have copied nothing of them since.
+    pub(crate) fn cures_by_partition(&self) -> BTreeMap<PartitionId, Vec<Cure>> {
+        let mut all = BTreeMap::new();
+        let mut stalled_since = BTreeMap::new();
+        for (waiting, cures) in self.stuck_partitions() {
+            if !cures.is_empty() {
+                for follower in &waiting.followers {
+                    stalled_since.insert((waiting.partition.leader, *follower), waiting.since);
+                }
+            }
+            all.insert(waiting.id, cures);
+        }
+
+        let Some(topology) = self.topology() else {
+            return all;
+        };
+        if stalled_since.is_empty() {
+            return all;
+        }
+
+        for (id, partition) in &topology.partitions {
+            let followers: Vec<BrokerId> = partition
+                .isr
+                .iter()
+                .copied()
+                .filter(|follower| {
+                    let since = stalled_since.get(&(partition.leader, *follower));
+                    since.is_some_and(|since| self.has_stood_still(*follower, id, *since))
+                })
+                .collect();
+            if !followers.is_empty()
+                && partition
+                    .leader
+                    .is_some_and(|leader| self.has_stood_still_briefly(leader, id))
+            {
+                all.entry(*id)
+                    .or_insert_with(|| self.cures(id, partition, &followers));
+            }
+        }
+        all
+    }
+
+    /// Returns whether a log has not grown since the first reading after this time.
+    fn has_stood_still(&self, broker: BrokerId, id: &PartitionId, since: Timestamp) -> bool {
+        let Some(own) = self.log_ends.get(&broker) else {
+            return false;
+        };
+        own.get(id)
+            .zip(own.still_for(id))
+            .is_some_and(|((_, read_at), still_for)| {
+                read_at.minus(still_for) <= since.plus(LOG_END_INTERVAL)
+            })
+    }
+
+    /// A leader's log that still grows has producers with acks=1, whose records no vote has counted.
+    fn has_stood_still_briefly(&self, leader: BrokerId, id: &PartitionId) -> bool {
+        let still_for = self.log_ends.get(&leader).and_then(|own| own.still_for(id));
+        still_for.is_some_and(|still_for| still_for >= STOPPED_AFTER)
+    }
+
+    fn cures(&self, id: &PartitionId, partition: &Partition, followers: &[BrokerId]) -> Vec<Cure> {
+        // A follower that only tries to join the ISR can neither lead nor be taken out.
+        if followers
+            .iter()
+            .any(|follower| !partition.isr.contains(follower))
+        {
+            return Vec::new();
+        }
+
+        let topic = self
+            .topology()
+            .and_then(|topology| topology.topics.get(&id.topic));
+        let working = partition.isr.len().saturating_sub(followers.len());
+        let are_enough = partition
+            .min_isr(topic)
+            .is_none_or(|min_isr| working >= min_isr);
+
+        match followers {
+            [only] if are_enough && working > 1 => vec![Cure::RemoveFromIsr(*only)],
+            // Kafka will drop them, and an election could restart its wait for all but one.
+            [_, _, ..] if are_enough => Vec::new(),
+            _ if self.elected_while_stuck.contains_key(id) => Vec::new(),
+            _ => followers.iter().copied().map(Cure::Elect).collect(),
+        }
+    }
+
+    /// Remembers the stuck partitions that have another leader in this new metadata.
+    ///
+    /// Each election restarts Kafka's wait for a bad follower. If one has not helped, further ones
+    /// could keep the partition from ever working.
+    pub(super) fn note_elections(&mut self, new: &Topology) {
+        let mut elected = Vec::new();
+        for (waiting, _) in self.stuck_partitions() {
+            if let Some(now) = new.partitions.get(&waiting.id)
+                && now.leader != waiting.partition.leader
+            {
+                elected.push((waiting.id, waiting.high_watermark));
+            }
+        }
+
+        self.elected_while_stuck.extend(elected);
+        self.elected_while_stuck
+            .retain(|id, _| new.partitions.contains_key(id));
+    }
+
+    /// Allows another election for the partitions whose writes have worked again.
+    pub(super) fn note_progress(&mut self, reading: &OffsetsReading) {
+        self.elected_while_stuck.retain(|id, stuck_at| {
+            reading
+                .high_watermarks
+                .get(id)
+                .is_none_or(|now| *now <= *stuck_at)
+        });
+    }
+}

@@ -1,0 +1,376 @@
+//! Tests of the readings.
+
+use super::*;
+use tanist_failover::fixture::{
+    PLAIN, log_dirs_reading, offsets_reading, parse, partition, topology_reading,
+};
+use tanist_model::basics::ids::{LeaderEpoch, Offset};
+use tanist_model::failover::copying::Cure;
+use tanist_model::failover::observation::LogEnd;
+
+fn at(ms: u64) -> Timestamp {
+    Timestamp(1000 * ms)
+}
+
+fn leader(readings: &Readings) -> (Option<BrokerId>, LeaderEpoch) {
+    let partition = &readings
+        .topology
+        .as_ref()
+        .expect("metadata")
+        .topology
+        .partitions[&partition(0)];
+    (partition.leader, partition.leader_epoch)
+}
+
+const MOVED: &str = "broker b1 rack a\n\
+                     broker b2 rack b\n\
+                     broker b3 rack c\n\
+                     p0..p5 led b2 of 1,2,3 isr 2,3 min 2 e 8\n";
+
+#[test]
+fn older_leader_epoch_does_not_undo_an_election() {
+    let mut readings = Readings::default();
+    readings.note_topology(&topology_reading(MOVED, at(1)));
+    readings.note_topology(&topology_reading(PLAIN, at(2)));
+    assert_eq!(leader(&readings), (Some(BrokerId(2)), LeaderEpoch(8)));
+}
+
+#[test]
+fn metadata_answer_older_than_the_last_one_is_ignored() {
+    let mut readings = Readings::default();
+    readings.note_topology(&topology_reading(PLAIN, at(2)));
+    let fewer = PLAIN.replace("p0..p5", "p0..p1");
+    readings.note_topology(&topology_reading(&fewer, at(1)));
+    assert_eq!(
+        readings
+            .topology
+            .expect("metadata")
+            .topology
+            .partitions
+            .len(),
+        6
+    );
+}
+
+#[test]
+fn answer_for_some_partitions_keeps_the_other_log_ends() {
+    let reading = |sent_at, number, offset| {
+        offsets_reading(
+            2,
+            sent_at,
+            [(
+                partition(number),
+                LogEnd {
+                    offset: Offset(offset),
+                    leader_epoch: None,
+                },
+            )]
+            .into(),
+        )
+    };
+
+    let mut readings = Readings::default();
+    readings.note_offsets(&reading(at(1), 0, 10));
+    readings.note_offsets(&reading(at(3), 1, 20));
+    readings.note_offsets(&reading(at(2), 1, 19));
+    let since = |ms| -> Vec<(i32, u64)> {
+        let ends = readings.log_ends[&BrokerId(2)].since(at(ms));
+        ends.iter()
+            .map(|(id, end)| (id.number, end.offset.0))
+            .collect()
+    };
+
+    assert_eq!(since(1), [(0, 10), (1, 20)]);
+    assert_eq!(since(2), [(1, 20)], "the newer of two readings counts");
+    assert_eq!(since(4), []);
+}
+
+#[test]
+fn log_ends_of_deleted_topics_are_dropped() {
+    let end = LogEnd {
+        offset: Offset(5),
+        leader_epoch: None,
+    };
+    let mut readings = Readings::default();
+    let reading_of = |numbers: std::ops::RangeInclusive<i32>| {
+        offsets_reading(
+            2,
+            at(1),
+            numbers.map(|number| (partition(number), end)).collect(),
+        )
+    };
+
+    readings.note_topology(&topology_reading(PLAIN, at(1)));
+    readings.note_offsets(&reading_of(0..=6));
+    let count = |readings: &Readings| readings.log_ends[&BrokerId(2)].since(at(0)).len();
+    assert_eq!(count(&readings), 6, "partition 6 does not exist yet");
+    readings.note_topology(&topology_reading(
+        &format!("{PLAIN}p6 led b1 of 1,2,3 isr 1,2,3\n"),
+        at(2),
+    ));
+    readings.note_offsets(&reading_of(6..=6));
+    assert_eq!(count(&readings), 7);
+}
+
+#[test]
+fn last_growth_rate_is_kept_when_a_log_stops_growing() {
+    let mut readings = Readings::default();
+    let mut rate = |ms, offset| {
+        let log_ends = [(
+            partition(0),
+            LogEnd {
+                offset: Offset(offset),
+                leader_epoch: None,
+            },
+        )]
+        .into();
+        readings.note_offsets(&offsets_reading(2, at(ms), log_ends));
+        readings.log_ends[&BrokerId(2)]
+            .rates()
+            .first()
+            .map(|(_, rate)| *rate)
+    };
+
+    assert_eq!(rate(1000, 10), None);
+    assert_eq!(rate(6000, 5010), Some(1000));
+    assert_eq!(rate(6300, 5011), Some(1000), "the interval is too short");
+    assert_eq!(rate(8300, 5012), Some(1), "slow growth is not zero");
+    assert_eq!(rate(10_300, 7012), Some(1000));
+    assert_eq!(
+        rate(15_300, 7012),
+        Some(1000),
+        "no growth, as after a leader failure"
+    );
+
+    assert_eq!(rate(20_300, 5), Some(1000), "the log was truncated");
+}
+
+#[test]
+fn incoming_bytes_need_two_log_dir_readings() {
+    let mut readings = Readings::default();
+    readings.note_topology(&topology_reading(
+        &format!("{PLAIN}p6 led b2 of 1,2,3 isr 1,2,3\n"),
+        at(1),
+    ));
+    let mut usage = |ms, broker, sizes: [u64; 2]| {
+        let bytes = [(partition(0), sizes[0]), (partition(6), sizes[1])].into();
+        readings.note_log_dirs(&log_dirs_reading(broker, at(ms), Vec::new(), bytes));
+        readings.disk_usage[&BrokerId(broker)]
+    };
+
+    assert_eq!(usage(1000, 1, [100, 1000]), (1100, None));
+    assert_eq!(usage(11_000, 1, [50_100, 2000]), (52_100, Some(5000)));
+    assert_eq!(
+        usage(21_000, 1, [10, 2000]),
+        (2010, Some(5000)),
+        "a deleted segment hides the growth"
+    );
+    assert_eq!(usage(31_000, 1, [10, 2000]), (2010, Some(0)));
+    usage(1000, 2, [100, 1000]);
+    assert_eq!(usage(11_000, 2, [100, 41_000]), (41_100, Some(4000)));
+}
+
+#[test]
+fn loads_count_leaders_replicas_and_shared_isrs() {
+    let loads = broker_loads(&parse(&format!("{PLAIN}p6 led b1 of 1 isr 1\n")).0.topology);
+    let of = |broker| loads[&BrokerId(broker)];
+    assert_eq!(
+        (of(1).partitions_led, of(1).replicas, of(1).shared_isrs),
+        (7, 7, 6)
+    );
+    assert_eq!(
+        [1, 2, 3].map(|broker| of(broker).internal_partitions_led),
+        [0; 3]
+    );
+
+    let own = broker_loads(
+        &parse(&format!(
+            "{PLAIN}p0..p3 led b2 of 1,2,3 isr 1,2,3 internal\n"
+        ))
+        .0
+        .topology,
+    );
+    assert_eq!(
+        (
+            own[&BrokerId(2)].partitions_led,
+            own[&BrokerId(2)].internal_partitions_led
+        ),
+        (4, 4)
+    );
+
+    assert_eq!(
+        (of(2).partitions_led, of(2).replicas, of(2).shared_isrs),
+        (0, 6, 6)
+    );
+}
+
+#[test]
+fn newer_metadata_shows_which_moves_have_ended() {
+    let cluster = PLAIN.replace("p0..p5 ", "p0 ") + "p1 led b1 of 1,2,3 isr 1,2 min 2\n";
+    let moving = |read_at: Timestamp| {
+        let mut readings = Readings::default();
+        readings.note_reassignments(
+            at(2),
+            &[0, 1, 9]
+                .map(|number| (partition(number), OngoingReassignment::default()))
+                .into(),
+        );
+        readings.note_topology(&topology_reading(&cluster, read_at));
+        readings
+            .moving_partitions()
+            .into_iter()
+            .map(|id| id.number)
+            .collect::<Vec<_>>()
+    };
+
+    assert_eq!(moving(at(1)), [0, 1, 9]);
+    assert_eq!(moving(at(3)), [1], "a replica is not in sync yet");
+}
+
+#[test]
+fn writes_wait_for_followers_that_stop_copying() {
+    let mut readings = Readings::default();
+    readings.note_topology(&topology_reading(PLAIN, at(0)));
+    let waits = |readings: &mut Readings, seconds: u64, ends: [u64; 3], high_watermark: u64| {
+        let sent_at = at(1000 * seconds);
+        for (broker, offset) in [1, 2, 3].map(BrokerId).into_iter().zip(ends) {
+            let end = LogEnd {
+                offset: Offset(offset),
+                leader_epoch: None,
+            };
+            let led = (broker == BrokerId(1)).then_some((partition(0), Offset(high_watermark)));
+            let log_ends = [(partition(0), end)].into();
+            let high_watermarks = led.into_iter().collect();
+            readings.note_offsets(&OffsetsReading {
+                broker,
+                sent_at,
+                log_ends,
+                high_watermarks,
+                withheld: [].into(),
+            });
+        }
+
+        readings
+            .partitions_that_wait()
+            .flat_map(|waiting| waiting.followers)
+            .collect::<Vec<_>>()
+    };
+
+    assert_eq!(waits(&mut readings, 0, [100, 100, 100], 100), []);
+    // The leader has just got a record. The followers may fetch it in a moment.
+    assert_eq!(waits(&mut readings, 5, [101, 100, 100], 100), []);
+    assert_eq!(
+        waits(&mut readings, 10, [200, 100, 150], 100),
+        [BrokerId(2)]
+    );
+    assert_eq!(
+        waits(&mut readings, 15, [300, 250, 150], 150),
+        [],
+        "the high watermark moves"
+    );
+
+    assert_eq!(
+        waits(&mut readings, 20, [300, 280, 150], 150),
+        [BrokerId(3)]
+    );
+    assert_eq!(waits(&mut readings, 25, [300, 300, 300], 299), []);
+
+    // Both have the last record, but the leader does not learn it.
+    assert_eq!(
+        waits(&mut readings, 30, [300, 300, 300], 299),
+        [BrokerId(2), BrokerId(3)]
+    );
+    assert_eq!(waits(&mut readings, 35, [300, 300, 300], 300), []);
+
+    // Both are cut off, but b3 has got one more record. The next one shows that it has stopped.
+    assert_eq!(waits(&mut readings, 40, [301, 300, 301], 300), []);
+    assert_eq!(
+        waits(&mut readings, 45, [302, 300, 301], 300),
+        [BrokerId(2)]
+    );
+    assert_eq!(
+        waits(&mut readings, 46, [302, 300, 301], 300),
+        [BrokerId(2), BrokerId(3)]
+    );
+
+    // Both logs end after the high watermark, but only b2 has stopped copying.
+    assert_eq!(waits(&mut readings, 50, [402, 401, 402], 400), []);
+    assert_eq!(
+        waits(&mut readings, 55, [402, 401, 402], 400),
+        [BrokerId(2)]
+    );
+}
+
+/// Reads p0 from its leader b1 and from both followers. `None` is a withheld high watermark.
+fn read_p0(readings: &mut Readings, seconds: u64, ends: [u64; 3], high_watermark: Option<u64>) {
+    let id = partition(0);
+    let known = readings.topology().unwrap().partitions[&id].clone();
+    for (broker, offset) in [1, 2, 3].map(BrokerId).into_iter().zip(ends) {
+        let end = LogEnd {
+            offset: Offset(offset),
+            leader_epoch: Some(known.leader_epoch),
+        };
+        let mut reading = OffsetsReading {
+            broker,
+            sent_at: at(1000 * seconds),
+            log_ends: [(id, end)].into(),
+            high_watermarks: [].into(),
+            withheld: [].into(),
+        };
+        match high_watermark {
+            _ if known.leader != Some(broker) => {}
+            Some(offset) => reading.high_watermarks = [(id, Offset(offset))].into(),
+            None => reading.withheld = [id].into(),
+        }
+        readings.note_offsets(&reading);
+    }
+}
+
+/// Returns the cures after one reading every 5 s, with these high watermarks.
+fn cures_after(min_isr: u8, ends: [u64; 3], high_watermarks: &[Option<u64>]) -> Vec<Cure> {
+    let cluster = PLAIN.replace("min 2", &format!("min {min_isr}"));
+    let mut readings = Readings::default();
+    readings.note_topology(&topology_reading(&cluster, at(0)));
+    for (turn, high_watermark) in (0..).zip(high_watermarks) {
+        read_p0(&mut readings, 5 * turn, ends, *high_watermark);
+    }
+
+    readings
+        .stuck_partitions()
+        .flat_map(|(_, cures)| cures)
+        .collect()
+}
+
+#[test]
+fn stuck_partition_gets_the_cure_that_its_logs_show() {
+    let [b2, b3] = [2, 3].map(BrokerId);
+    let still = [Some(100); 4];
+
+    assert_eq!(
+        cures_after(2, [110, 100, 100], &still),
+        [Cure::Elect(b2), Cure::Elect(b3)]
+    );
+    assert_eq!(
+        cures_after(2, [110, 110, 100], &still),
+        [Cure::RemoveFromIsr(b3)]
+    );
+    assert_eq!(cures_after(3, [110, 110, 100], &still), [Cure::Elect(b3)]);
+}
+
+#[test]
+fn slow_or_briefly_waiting_partition_is_not_stuck() {
+    assert_eq!(cures_after(2, [110, 100, 100], &[Some(100); 3]), []);
+    assert_eq!(
+        cures_after(
+            2,
+            [110, 100, 100],
+            &[98, 98, 99, 99, 99, 100, 100].map(Some)
+        ),
+        []
+    );
+}
+
+#[test]
+fn withheld_high_watermark_counts_as_standing_still() {
+    assert_eq!(cures_after(2, [110, 100, 100], &[None; 4]).len(), 2);
+}

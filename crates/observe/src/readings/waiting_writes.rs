@@ -1,0 +1,327 @@
+//! Finds partitions whose writes with acks=all wait, because an in-sync follower does not copy from
+//! the leader.
+//!
+//! Kafka removes such a follower from the ISR only after 30 to 45 s, and never if it misses no
+//! records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::{BrokerLogEnds, is_led_by};
+use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN, STOPPED_AFTER};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
+use tanist_model::kafka::topology::{Partition, Topology};
+
+/// Log ends are read every 5 s. A broker whose disk hangs does not answer.
+const LOG_ENDS_READ_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(2);
+
+/// A partition whose writes with acks=all wait.
+#[derive(Debug)]
+pub struct WaitingPartition<'a> {
+    pub id: PartitionId,
+    pub partition: &'a Partition,
+    /// The followers for which the leader waits.
+    pub followers: Vec<BrokerId>,
+    /// Whether one of them lacks the first record that waits. Otherwise, at least one of them has
+    /// not asked for more.
+    pub are_behind: bool,
+    pub since: Timestamp,
+    /// Since when it has waited with its present leader epoch and ISR.
+    pub unchanged_since: Timestamp,
+    pub high_watermark: Offset,
+    /// When the high watermark was read last.
+    pub confirmed_at: Timestamp,
+    /// The records that the leader has added since the high watermark stopped.
+    pub added_records: u64,
+    /// When a reading last showed more of them.
+    pub grew_at: Timestamp,
+}
+
+/// Names a single follower for the partitions whose log ends blame none, if its failure explains
+/// all that wait.
+///
+/// A follower that stops has usually asked for the next record already, and gets it. Its producer
+/// sends nothing more before the answer, so all replicas have the same records. If the followers
+/// were blamed together, each of their leaders would look cut off.
+pub(super) fn blame_common_follower(waiting: &mut [WaitingPartition<'_>]) {
+    let Some(first) = waiting.first() else { return };
+
+    let common: Vec<BrokerId> = first
+        .followers
+        .iter()
+        .filter(|broker| waiting.iter().all(|other| other.followers.contains(broker)))
+        .copied()
+        .collect();
+    let has_evidence = waiting
+        .iter()
+        .any(|other| other.are_behind || other.partition.leader != first.partition.leader);
+    let blames_other = waiting
+        .iter()
+        .any(|other| other.are_behind && other.followers != common);
+
+    if common.len() == 1 && has_evidence && !blames_other {
+        for partition in waiting {
+            partition.followers.clone_from(&common);
+        }
+    }
+}
+
+/// The partitions of one leader that have records after the high watermark.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct WaitingWrites(BTreeMap<PartitionId, WaitingWrite>);
+
+#[derive(Debug, Clone, PartialEq)]
+struct WaitingWrite {
+    high_watermark: Offset,
+    /// The leader's log end in the first and in the last reading with this high watermark.
+    first_log_end: Offset,
+    log_end: Offset,
+    /// When a reading last showed a longer log.
+    grew_at: Timestamp,
+    /// When the request was sent whose answer was the first with this high watermark.
+    since: Timestamp,
+    confirmed_at: Timestamp,
+    /// The leader epoch and the size of the ISR, and the first reading with both.
+    metadata: Option<(LeaderEpoch, usize)>,
+    unchanged_since: Timestamp,
+    /// Whether a regular reading has shown it first.
+    is_regular: bool,
+    /// The ISR when the high watermark was read. A change of the ISR can move it. Empty while it
+    /// may still move by itself.
+    isr: BTreeSet<BrokerId>,
+}
+
+/// A partition with records after its high watermark. On a busy partition, that is normal for some
+/// milliseconds.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct UncopiedRecords {
+    pub(crate) id: PartitionId,
+    pub(crate) leader: BrokerId,
+    pub(crate) since: Timestamp,
+    /// For how long the readings have shown the same high watermark.
+    pub(crate) still_for: Duration,
+    pub(crate) is_regular: bool,
+}
+
+impl WaitingWrites {
+    /// Stores a reading of all partitions of the leader (`is_regular`), or of some.
+    pub(super) fn note(&mut self, reading: &OffsetsReading, topology: &Topology, is_regular: bool) {
+        let told = reading
+            .high_watermarks
+            .iter()
+            .map(|(id, offset)| (id, *offset));
+        let withheld = reading
+            .withheld
+            .iter()
+            .filter_map(|id| Some((id, self.withheld_high_watermark(id, reading)?)));
+
+        let mut waiting = Vec::new();
+        for (id, high_watermark) in told.chain(withheld) {
+            let log_end = match reading.log_ends.get(id) {
+                Some(end) if end.offset > high_watermark => end.offset,
+                _ => continue,
+            };
+
+            let mut write = WaitingWrite {
+                high_watermark,
+                first_log_end: log_end,
+                log_end,
+                grew_at: reading.sent_at,
+                since: reading.sent_at,
+                confirmed_at: reading.sent_at,
+                metadata: topology
+                    .partitions
+                    .get(id)
+                    .map(|partition| (partition.leader_epoch, partition.isr.len())),
+                unchanged_since: reading.sent_at,
+                is_regular,
+                isr: BTreeSet::new(),
+            };
+            if let Some(known) = self.0.get(id)
+                && known.high_watermark == high_watermark
+            {
+                write.first_log_end = known.first_log_end;
+                write.since = known.since;
+                write.is_regular = known.is_regular;
+                if write.metadata == known.metadata {
+                    write.unchanged_since = known.unchanged_since;
+                }
+                if log_end == known.log_end {
+                    write.grew_at = known.grew_at;
+                }
+            }
+
+            let has_stopped = reading.sent_at.since(write.since) >= STOPPED_AFTER;
+            if has_stopped && let Some(partition) = topology.partitions.get(id) {
+                // With too few replicas in sync, the high watermark stands still although all of
+                // them copy (KIP-966). An unknown minimum counts as met.
+                let min_isr = partition.min_isr(topology.topics.get(&id.topic));
+                if min_isr.is_none_or(|min_isr| partition.isr.len() >= min_isr) {
+                    write.isr.clone_from(&partition.isr);
+                }
+            }
+
+            waiting.push((*id, write));
+        }
+
+        self.0
+            .retain(|id, _| !is_regular && !reading.log_ends.contains_key(id));
+        self.0.extend(waiting);
+    }
+
+    /// Stands in for a high watermark that a new leader does not tell. It is below the log end, and
+    /// counts as unchanged, because no producer gets an answer meanwhile.
+    fn withheld_high_watermark(
+        &self,
+        id: &PartitionId,
+        reading: &OffsetsReading,
+    ) -> Option<Offset> {
+        let end = reading.log_ends.get(id)?;
+        match self.0.get(id) {
+            Some(known) if known.metadata.map(|(epoch, _)| epoch) == end.leader_epoch => {
+                Some(known.high_watermark)
+            }
+            _ => end.offset.0.checked_sub(1).map(Offset),
+        }
+    }
+
+    /// Forgets the partitions that the broker no longer leads. If it leads them again, their old
+    /// writes are long gone.
+    pub(super) fn retain_led(&mut self, leader: BrokerId, topology: &Topology) {
+        self.0.retain(|id, _| is_led_by(id, leader, topology));
+    }
+
+    pub(super) fn uncopied(&self, leader: BrokerId) -> impl Iterator<Item = UncopiedRecords> {
+        self.0.iter().map(move |(id, write)| UncopiedRecords {
+            id: *id,
+            leader,
+            since: write.since,
+            still_for: write.confirmed_at.since(write.since),
+            is_regular: write.is_regular,
+        })
+    }
+
+    /// Returns the partitions whose high watermark has not moved for seconds, although their log
+    /// has more records.
+    pub(super) fn partitions<'a>(
+        &'a self,
+        leader: BrokerId,
+        topology: &'a Topology,
+        log_ends: &'a BTreeMap<BrokerId, BrokerLogEnds>,
+    ) -> impl Iterator<Item = WaitingPartition<'a>> {
+        self.0
+            .iter()
+            .filter(|(_, write)| !write.isr.is_empty())
+            .filter_map(move |(id, write)| {
+                let partition = topology.partitions.get(id)?;
+                if partition.leader != Some(leader) || partition.isr != write.isr {
+                    return None;
+                }
+
+                let log_end = |broker: BrokerId| log_ends.get(&broker).and_then(|own| own.get(id));
+                let has_stopped = |broker: BrokerId| {
+                    log_ends
+                        .get(&broker)
+                        .is_some_and(|own| write.has_stopped_copying(id, own))
+                };
+                let followers = write.delayed_by(leader, partition, log_end, has_stopped);
+                let are_behind = followers
+                    .iter()
+                    .any(|broker| write.is_lacked_at(log_end(*broker)));
+
+                (!followers.is_empty()).then_some(WaitingPartition {
+                    id: *id,
+                    partition,
+                    followers,
+                    are_behind,
+                    since: write.since,
+                    unchanged_since: write.unchanged_since,
+                    high_watermark: write.high_watermark,
+                    confirmed_at: write.confirmed_at,
+                    added_records: write.log_end.0.saturating_sub(write.first_log_end.0),
+                    grew_at: write.grew_at,
+                })
+            })
+    }
+}
+
+impl WaitingWrite {
+    fn is_lacked_at(&self, log_end: Option<(LogEnd, Timestamp)>) -> bool {
+        log_end.is_none_or(|(end, _)| end.offset <= self.high_watermark)
+    }
+
+    /// Returns whether a follower's log stands still, although it has had time to copy more.
+    fn has_stopped_copying(&self, id: &PartitionId, follower: &BrokerLogEnds) -> bool {
+        let (Some((end, read_at)), Some(still_for)) = (follower.get(id), follower.still_for(id))
+        else {
+            return false;
+        };
+
+        let expected_end = if read_at >= self.grew_at.plus(COPIED_WITHIN) {
+            self.log_end
+        } else if read_at >= self.since.plus(COPIED_WITHIN) {
+            self.first_log_end
+        } else {
+            return false;
+        };
+
+        end.offset < expected_end && still_for >= STILL_MIN
+    }
+
+    /// Returns the followers for which the leader waits. Empty until the log ends are new enough to
+    /// tell.
+    fn delayed_by(
+        &self,
+        leader: BrokerId,
+        partition: &Partition,
+        log_end: impl Fn(BrokerId) -> Option<(LogEnd, Timestamp)>,
+        has_stopped: impl Fn(BrokerId) -> bool,
+    ) -> Vec<BrokerId> {
+        let in_sync: Vec<BrokerId> = partition
+            .isr
+            .iter()
+            .copied()
+            .filter(|broker| *broker != leader)
+            .collect();
+
+        let copied_at = self.since.plus(COPIED_WITHIN);
+        let may_be_read_soon = self.confirmed_at.since(self.since) < LOG_ENDS_READ_WITHIN;
+        if may_be_read_soon
+            && in_sync
+                .iter()
+                .any(|broker| log_end(*broker).is_some_and(|(_, at)| at < copied_at))
+        {
+            return Vec::new();
+        }
+
+        // Followers that are cut off together can stop at different offsets. Only the one with the
+        // shortest log holds the high watermark, but it is no more to blame than the others.
+        // Even that log can end after the high watermark: a new leader does not know where it ends
+        // until the follower fetches.
+        let not_copying: Vec<BrokerId> = in_sync
+            .iter()
+            .copied()
+            .filter(|broker| self.is_lacked_at(log_end(*broker)) || has_stopped(*broker))
+            .collect();
+        if !not_copying.is_empty() {
+            return not_copying;
+        }
+
+        // The leader also waits for a follower that has almost caught up
+        // (`Partition.shouldWaitForReplicaToJoinIsr`). Samples cover only the ISR, so the last
+        // regular reading must show that such a follower runs.
+        let read_since = copied_at.min(self.confirmed_at.minus(LOG_END_INTERVAL));
+        let joining: Vec<BrokerId> = partition
+            .replicas
+            .iter()
+            .copied()
+            .filter(|broker| !partition.isr.contains(broker))
+            .filter(|broker| log_end(*broker).is_some_and(|(_, at)| at >= read_since))
+            .collect();
+
+        // If all followers have the last record, their next requests do not reach the leader.
+        if joining.is_empty() { in_sync } else { joining }
+    }
+}

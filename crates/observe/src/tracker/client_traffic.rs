@@ -1,0 +1,269 @@
+//! Checks whether clients still write to the partitions of an unreachable broker, from the log ends
+//! of all their replicas.
+//!
+//! Only readings from after the failure count. Two readings are compared only if the leader epoch
+//! is the same, because growth under a new leader says nothing about the old one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::readings::ReplicaLogEnd;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{
+    ClientTraffic, LOG_END_INTERVAL, LogEnd, OffsetsReading, Reachability,
+};
+use tanist_model::kafka::topology::Topology;
+
+/// If two readings are closer together and equal, they do not show yet that writing has stopped.
+const COMPARE_INTERVAL_MIN: Duration = Duration::from_millis(250);
+
+/// Time from the failure to the first request. By then, a dead broker is usually known to lag, and
+/// the other brokers are spared the request.
+const FIRST_PROBE_DELAY: Duration = Duration::from_millis(150);
+
+/// Time between two requests. It is longer than [`COMPARE_INTERVAL_MIN`], so that the readings can
+/// be compared.
+const PROBE_INTERVAL: Duration = Duration::from_millis(300);
+
+/// The most extra requests. After that, regular polling provides new readings.
+const PROBES_MAX: u32 = 10;
+
+/// The same if a failover waits for [`ClientTraffic::Stopped`].
+const PROBES_UNTIL_STOPPED_MAX: u32 = 20;
+
+/// A log is busy if each regular reading has shown it grow for this long. Its producers then pause
+/// for less than [`LOG_END_INTERVAL`], so a longer pause means that they have stopped.
+const BUSY_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(2);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ClientTrafficCheck {
+    unreachable_at: Timestamp,
+    led_partitions: BTreeSet<PartitionId>,
+    replicas: BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>,
+    probed_at: Timestamp,
+    probes: u32,
+    /// Cached, because it is read at every event.
+    progress: ClientTraffic,
+    /// Whether a failover waits for [`ClientTraffic::Stopped`].
+    looks_for_stop: bool,
+    /// Whether one of the partitions was busy until the failure, or later.
+    was_busy: bool,
+    /// For how long the readings have shown no replica grow.
+    still_for: Duration,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct ReplicaGrowth {
+    end: LogEnd,
+    sent_at: Timestamp,
+    growth: Growth,
+    /// The time of the first reading with this end.
+    still_since: Timestamp,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Growth {
+    NotCompared,
+    Unchanged,
+    Grew,
+}
+
+impl ClientTrafficCheck {
+    pub(super) fn new(
+        suspect: BrokerId,
+        unreachable_at: Timestamp,
+        topology: Option<&Topology>,
+    ) -> Self {
+        let led_partitions = topology
+            .map(|topology| led_user_partitions(suspect, topology))
+            .unwrap_or_default();
+        Self {
+            unreachable_at,
+            led_partitions,
+            replicas: BTreeMap::new(),
+            probed_at: unreachable_at,
+            probes: 0,
+            progress: ClientTraffic::Unknown,
+            looks_for_stop: false,
+            was_busy: false,
+            still_for: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn note_reachability(&mut self, reachability: Reachability) {
+        self.looks_for_stop = reachability == Reachability::Closed;
+    }
+
+    /// Looks for a busy partition of the unreachable broker among the logs of another one.
+    pub(super) fn note_busy_logs(&mut self, mut logs: impl Iterator<Item = ReplicaLogEnd>) {
+        if !self.looks_for_stop || self.was_busy {
+            return;
+        }
+
+        let recently = self.unreachable_at.minus(BUSY_AFTER);
+        self.was_busy = logs.any(|log| {
+            let growth = log.growth;
+            self.led_partitions.contains(&log.id)
+                && growth.still_since.since(growth.steady_since) >= BUSY_AFTER
+                && growth.grew_fast_after.is_some_and(|at| at >= recently)
+        });
+    }
+
+    /// Returns `true` if log ends should be requested now, and records the request.
+    pub(super) fn start_probe_if_due(&mut self, now: Timestamp) -> bool {
+        let delay = if self.probes == 0 {
+            FIRST_PROBE_DELAY
+        } else {
+            PROBE_INTERVAL
+        };
+        let probes_max = if self.looks_for_stop && self.was_busy {
+            PROBES_UNTIL_STOPPED_MAX
+        } else {
+            PROBES_MAX
+        };
+        let due = self.probes < probes_max
+            && !self.led_partitions.is_empty()
+            && now.since(self.probed_at) >= delay;
+
+        if due {
+            self.probed_at = now;
+            self.probes += 1;
+        }
+        due
+    }
+
+    /// Allows [`PROBES_MAX`] more requests.
+    pub(super) fn renew_probes(&mut self) {
+        self.probes = 0;
+    }
+
+    pub(super) fn led_partitions(&self) -> &BTreeSet<PartitionId> {
+        &self.led_partitions
+    }
+
+    /// Kafka's own rebalance can give an unreachable broker partitions again. These need new
+    /// requests.
+    pub(super) fn update_led(&mut self, broker: BrokerId, topology: &Topology) {
+        let led_now = led_user_partitions(broker, topology);
+        let has_gained = !led_now.is_subset(&self.led_partitions);
+        if has_gained {
+            self.renew_probes();
+        }
+        self.was_busy &= led_now == self.led_partitions;
+        self.led_partitions = led_now;
+
+        let led = &self.led_partitions;
+        self.replicas
+            .retain(|(partition, _), _| led.contains(partition));
+        self.progress = summarize_growth(&self.replicas);
+    }
+
+    pub(super) fn note(&mut self, reading: &OffsetsReading) {
+        if reading.sent_at < self.unreachable_at {
+            return;
+        }
+
+        // Both lists are sorted, so one pass over each is enough.
+        let mut led = self.led_partitions.iter().peekable();
+        for (partition, end) in &reading.log_ends {
+            while led.next_if(|id| *id < partition).is_some() {}
+            if led.next_if_eq(&partition).is_none() {
+                continue;
+            }
+
+            let new = ReplicaGrowth {
+                end: *end,
+                sent_at: reading.sent_at,
+                growth: Growth::NotCompared,
+                still_since: reading.sent_at,
+            };
+            self.replicas
+                .entry((*partition, reading.broker))
+                .or_insert(new)
+                .compare(*end, reading.sent_at);
+        }
+
+        self.progress = summarize_growth(&self.replicas);
+        self.still_for = still_for(&self.replicas).unwrap_or_default();
+    }
+
+    pub(super) fn progress(&self) -> ClientTraffic {
+        if self.looks_for_stop && self.was_busy && self.still_for >= LOG_END_INTERVAL {
+            self.progress.max(ClientTraffic::Stopped)
+        } else {
+            self.progress
+        }
+    }
+}
+
+/// Returns the time from the last growth of any replica to the newest reading. `None` without one.
+fn still_for(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>) -> Option<Duration> {
+    let grew_at = replicas.values().map(|replica| replica.still_since).max()?;
+    let read_at = replicas.values().map(|replica| replica.sent_at).max()?;
+    Some(read_at.since(grew_at))
+}
+
+/// Judges each partition by its longest log. A shorter one also grows while it catches up, and its
+/// last reading stays if its replica is removed or its broker fails.
+fn summarize_growth(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>) -> ClientTraffic {
+    let mut longest: BTreeMap<PartitionId, &ReplicaGrowth> = BTreeMap::new();
+    for ((partition, _), replica) in replicas {
+        if replica.growth != Growth::NotCompared {
+            let known = longest.entry(*partition).or_insert(replica);
+            *known = std::cmp::max_by_key(*known, replica, |log| {
+                (log.end.leader_epoch, log.end.offset, log.sent_at)
+            });
+        }
+    }
+
+    match longest
+        .values()
+        .filter(|log| log.growth == Growth::Grew)
+        .count()
+    {
+        0 if longest.is_empty() => ClientTraffic::Unknown,
+        0 => ClientTraffic::None,
+        grew => ClientTraffic::Active(u32::try_from(grew).unwrap_or(u32::MAX)),
+    }
+}
+
+impl ReplicaGrowth {
+    fn compare(&mut self, end: LogEnd, sent_at: Timestamp) {
+        let growth = if end.leader_epoch != self.end.leader_epoch {
+            Growth::NotCompared
+        } else if end.offset > self.end.offset {
+            Growth::Grew
+        } else if sent_at.since(self.sent_at) >= COMPARE_INTERVAL_MIN {
+            Growth::Unchanged
+        } else {
+            return;
+        };
+
+        let still_since = match growth {
+            Growth::Unchanged => self.still_since,
+            Growth::NotCompared | Growth::Grew => sent_at,
+        };
+        *self = Self {
+            end,
+            sent_at,
+            growth,
+            still_since,
+        };
+    }
+}
+
+fn led_user_partitions(leader: BrokerId, topology: &Topology) -> BTreeSet<PartitionId> {
+    topology
+        .partitions
+        .iter()
+        .filter(|(_, partition)| partition.leader == Some(leader))
+        .filter(|(id, _)| {
+            topology
+                .topics
+                .get(&id.topic)
+                .is_none_or(|topic| !topic.internal)
+        })
+        .map(|(id, _)| *id)
+        .collect()
+}

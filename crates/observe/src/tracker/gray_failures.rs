@@ -1,0 +1,474 @@
+//! Finds brokers that answer, but do not do their work. Kafka notices none of this.
+//!
+//! Tanist writes no test records. The clients' own traffic is the probe: where they do not write,
+//! they do not wait either. `rules` judges the log ends and high watermarks, and `samples` reads a
+//! few of them every second while they look suspicious. The result is this node's vote, not a
+//! finding.
+
+mod deadline;
+mod rules;
+mod samples;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::TrackerUpdate;
+use crate::readings::{Readings, WaitingPartition};
+use rules::{GrayEvidence, LagEpisode, STALLED_AFTER, WRITES_STOPPED_AFTER};
+use tanist_failover::timing::{COPIED_WITHIN, ROUND_INTERVAL, SETTLES_WITHIN};
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::time::{Timestamp, truncate_to_ms};
+use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
+use tanist_model::failover::observation::{Fact, MetadataLagState, Observation, ProbeRequest};
+use tanist_model::kafka::topology::Topology;
+
+/// How long healthy brokers may hold back high watermarks after a start, or after [`MANY_LEADERS`]
+/// have changed.
+const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
+const MANY_LEADERS: usize = 100;
+
+/// What the other probes show of a broker.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct BrokerSigns {
+    /// Since when it has answered pings without a long pause. `None` if it does not answer now.
+    pub(super) answers_since: Option<Timestamp>,
+    pub(super) metadata_lag: MetadataLagState,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct GrayFailures {
+    check_due_at: Timestamp,
+    sample_due_at: Timestamp,
+    /// The last metadata.
+    topology: Option<Arc<Topology>>,
+    /// For partitions with a new leader epoch: until then, their high watermark may stand still for
+    /// that reason.
+    partitions_settled_at: BTreeMap<PartitionId, Timestamp>,
+    /// The latest of these times for the partitions that each broker has gained.
+    leaders_settled_at: BTreeMap<BrokerId, Timestamp>,
+    lags: BTreeMap<BrokerId, LagEpisode>,
+    /// When each broker last had a lasting lag. Until then, that explains why it did not copy.
+    lagged_at: BTreeMap<BrokerId, Timestamp>,
+    /// When each topic last may have had a throttle. Until then, that explains why writes waited.
+    throttled_at: BTreeMap<TopicId, Timestamp>,
+    /// The brokers to which clients had stopped writing, according to their last regular reading.
+    without_writes: BTreeMap<BrokerId, GrayEvidence>,
+    current: BTreeMap<BrokerId, GrayEvidence>,
+    last_seen_at: BTreeMap<BrokerId, Timestamp>,
+}
+
+impl GrayFailures {
+    /// Must be called after `readings` has noted the observation.
+    pub(super) fn note(&mut self, observation: &Observation, readings: &Readings) {
+        match &observation.fact {
+            Fact::Topology(_) => self.note_leaders(observation.at, readings),
+            Fact::Offsets(reading) => {
+                let is_known = self.without_writes.remove(&reading.broker).is_some();
+                let stopped =
+                    rules::stopped_writes(reading.broker, is_known, observation.at, readings);
+                if let Some(evidence) = stopped {
+                    self.without_writes.insert(reading.broker, evidence);
+                }
+            }
+            Fact::Forwarded { broker, sent_at } => {
+                if let Some(lag) = self.lags.get_mut(broker) {
+                    lag.note_forwarded(*sent_at, observation.at);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Restarts the clock of each partition that is new or has a new leader epoch, and of no other.
+    fn note_leaders(&mut self, now: Timestamp, readings: &Readings) {
+        let Some(current) = &readings.topology else {
+            return;
+        };
+
+        self.partitions_settled_at
+            .retain(|_, at| now.since(*at) < samples::SAMPLED_FOR);
+        let before = self.topology.replace(Arc::clone(&current.topology));
+        let Some(before) = before.filter(|before| !Arc::ptr_eq(before, &current.topology)) else {
+            return;
+        };
+
+        let mut touched = Vec::new();
+        let mut new_leaders = Vec::new();
+        // Both lists are sorted, so one pass over each is enough.
+        let mut known = before.partitions.iter().peekable();
+        for (id, partition) in &current.topology.partitions {
+            while known.next_if(|(known_id, _)| *known_id < id).is_some() {}
+            let old = known
+                .next_if(|(known_id, _)| *known_id == id)
+                .map(|(_, old)| old);
+            if old.is_none_or(|old| old.leader_epoch != partition.leader_epoch) {
+                touched.push(*id);
+            }
+
+            let old_leader = old.and_then(|old| old.leader);
+            if old_leader != partition.leader {
+                new_leaders.extend(partition.leader);
+                if let Some(broker) = old_leader {
+                    self.forget_failure_as_leader(broker);
+                }
+            }
+        }
+
+        let settled_at = now.plus(if new_leaders.len() < MANY_LEADERS {
+            SETTLES_WITHIN
+        } else {
+            RECOVERS_WITHIN
+        });
+        for id in touched {
+            let at = self.partitions_settled_at.entry(id).or_default();
+            *at = settled_at.max(*at);
+        }
+
+        self.leaders_settled_at
+            .extend(new_leaders.into_iter().map(|broker| (broker, settled_at)));
+
+        let brokers = &current.loads;
+        self.leaders_settled_at
+            .retain(|broker, _| brokers.contains_key(broker));
+        self.last_seen_at
+            .retain(|broker, _| brokers.contains_key(broker));
+        self.without_writes
+            .retain(|broker, _| brokers.contains_key(broker));
+    }
+
+    /// Forgets evidence that may rest on partitions which the broker no longer leads.
+    fn forget_failure_as_leader(&mut self, broker: BrokerId) {
+        self.without_writes.remove(&broker);
+        if self
+            .current
+            .get(&broker)
+            .is_some_and(|evidence| evidence.kind != FindingKind::DiskStalled)
+        {
+            self.current.remove(&broker);
+        }
+    }
+
+    /// Judges the brokers, and returns the probes that the next check needs. Must be called
+    /// regularly.
+    pub(super) fn tick(
+        &mut self,
+        now: Timestamp,
+        signs: impl Iterator<Item = (BrokerId, BrokerSigns)>,
+        readings: &Readings,
+    ) -> TrackerUpdate {
+        if now < self.check_due_at {
+            return TrackerUpdate::default();
+        }
+
+        self.check_due_at = now.plus(ROUND_INTERVAL);
+        let signs: BTreeMap<BrokerId, BrokerSigns> = signs.collect();
+        self.note_lags(now, &signs);
+        self.note_throttles(now, readings);
+
+        let evidence = self.judge(now, &signs, readings);
+        let changed = !votes(&evidence).eq(votes(&self.current));
+        for broker in evidence.keys() {
+            self.last_seen_at.insert(*broker, now);
+        }
+        self.current = evidence;
+
+        TrackerUpdate {
+            changed,
+            probes: self.probes(now, &signs, readings),
+        }
+    }
+
+    /// A lag ends only when the broker is known to have caught up. It is unknown for a second after
+    /// each change of the active controller.
+    fn note_lags(&mut self, now: Timestamp, signs: &BTreeMap<BrokerId, BrokerSigns>) {
+        self.lags.retain(|broker, _| {
+            signs
+                .get(broker)
+                .is_some_and(|own| own.metadata_lag != MetadataLagState::CaughtUp)
+        });
+
+        for (broker, own) in signs {
+            if !own.metadata_lag.is_lagging() {
+                continue;
+            }
+
+            let lag = self.lags.entry(*broker).or_insert(LagEpisode {
+                began_at: now,
+                since: now,
+                forwards_since: None,
+            });
+            lag.since = lag.since.max(own.answers_since.unwrap_or_default());
+            lag.forwards_since = lag.forwards_since.filter(|at| lag.is_suspicious(*at));
+        }
+
+        self.lagged_at
+            .retain(|broker, _| signs.contains_key(broker));
+        for (broker, lag) in &self.lags {
+            if lag.is_suspicious(now) {
+                self.lagged_at.insert(*broker, now);
+            }
+        }
+    }
+
+    /// A throttle also slows down followers that are in sync. When it ends, the newest high
+    /// watermarks can be seconds old, and still show its effect.
+    fn note_throttles(&mut self, now: Timestamp, readings: &Readings) {
+        if let Some(topology) = readings.topology() {
+            self.throttled_at
+                .retain(|topic, _| topology.topics.contains_key(topic));
+        }
+
+        for topic in rules::maybe_throttled(readings) {
+            self.throttled_at.insert(topic, now);
+        }
+    }
+
+    fn judge(
+        &self,
+        now: Timestamp,
+        signs: &BTreeMap<BrokerId, BrokerSigns>,
+        readings: &Readings,
+    ) -> BTreeMap<BrokerId, GrayEvidence> {
+        let mut evidence = BTreeMap::new();
+
+        for (broker, stopped) in &self.without_writes {
+            let settled_at = self.writes_settled_at(*broker, signs, readings);
+            if settled_at.is_some_and(|at| now.since(at) >= WRITES_STOPPED_AFTER) {
+                evidence.insert(*broker, *stopped);
+            }
+        }
+
+        evidence.extend(rules::replication_failures(now, readings, |waiting| {
+            self.partition_settled_at(waiting, signs, readings)
+        }));
+
+        for (&broker, &lag) in &self.lags {
+            // If several brokers that answer begin to lag together, the controller or its network
+            // is the more likely cause. But the brokers of a rack can share their storage.
+            let is_overdue = readings
+                .stuck_deadline()
+                .is_some_and(|deadline| now.since(lag.since) >= deadline);
+            let has_other_cause = self
+                .lagging_with(broker, lag, now, signs)
+                .any(|other| !is_overdue || !share_rack(broker, other, readings));
+            if !answers(broker, signs) || has_other_cause {
+                continue;
+            }
+
+            let lags_now = signs
+                .get(&broker)
+                .is_some_and(|own| own.metadata_lag.is_lagging());
+            if (self.has_stalled_disk(broker) || lags_now)
+                && let Some(stalled) = rules::stalled_disk(broker, lag, now, readings)
+            {
+                evidence.insert(
+                    broker,
+                    GrayEvidence {
+                        is_overdue,
+                        ..stalled
+                    },
+                );
+            }
+        }
+
+        deadline::add_votes(
+            &mut evidence,
+            |broker| self.broker_settled_at(broker, signs),
+            readings,
+        );
+
+        evidence
+    }
+
+    /// Returns the other brokers that answer, and began to lag at about the same time.
+    fn lagging_with(
+        &self,
+        broker: BrokerId,
+        lag: LagEpisode,
+        now: Timestamp,
+        signs: &BTreeMap<BrokerId, BrokerSigns>,
+    ) -> impl Iterator<Item = BrokerId> {
+        self.lags.iter().filter_map(move |(&other, other_lag)| {
+            let apart = Duration::max(
+                lag.began_at.since(other_lag.began_at),
+                other_lag.began_at.since(lag.began_at),
+            );
+            let lags_too = other != broker && answers(other, signs) && other_lag.is_suspicious(now);
+            (lags_too && apart < STALLED_AFTER).then_some(other)
+        })
+    }
+
+    fn has_stalled_disk(&self, broker: BrokerId) -> bool {
+        self.current
+            .get(&broker)
+            .is_some_and(|evidence| evidence.kind == FindingKind::DiskStalled)
+    }
+
+    /// Returns from when on writes to a leader have no harmless reason to stop. `None` if the
+    /// leader does not answer.
+    fn writes_settled_at(
+        &self,
+        leader: BrokerId,
+        signs: &BTreeMap<BrokerId, BrokerSigns>,
+        readings: &Readings,
+    ) -> Option<Timestamp> {
+        let leads_since = self
+            .leaders_settled_at
+            .get(&leader)
+            .copied()
+            .unwrap_or_default();
+
+        // Writes with acks=all also stop while a follower is disturbed.
+        let disturbed_until = followers_of(leader, readings)
+            .into_iter()
+            .filter_map(|follower| self.broker_settled_at(follower, signs))
+            .fold(leads_since, Ord::max);
+
+        let settled_at = self.broker_settled_at(leader, signs)?;
+        Some(settled_at.max(disturbed_until))
+    }
+
+    /// Returns from when on a partition has no harmless reason to wait. `None` if its leader or an
+    /// awaited follower does not answer.
+    fn partition_settled_at(
+        &self,
+        waiting: &WaitingPartition<'_>,
+        signs: &BTreeMap<BrokerId, BrokerSigns>,
+        readings: &Readings,
+    ) -> Option<Timestamp> {
+        let mut latest = self
+            .partitions_settled_at
+            .get(&waiting.id)
+            .copied()
+            .unwrap_or_default();
+        if let Some(throttled_at) = self.throttled_at.get(&waiting.id.topic) {
+            latest = latest.max(*throttled_at);
+        }
+
+        for broker in waiting.followers.iter().chain(&waiting.partition.leader) {
+            latest = latest.max(self.broker_settled_at(*broker, signs)?);
+            if let Some(unfenced_at) = readings.unfenced_at.get(broker) {
+                latest = latest.max(unfenced_at.plus(RECOVERS_WITHIN));
+            }
+        }
+
+        Some(latest)
+    }
+
+    /// Returns the end of a broker's last pause or lag, which stops all its work at once.
+    ///
+    /// Each such disturbance restarts the clock, so it delays a finding, but never hides one.
+    /// Returns `None` if the broker does not answer, which is left to the timeout (decision 11).
+    fn broker_settled_at(
+        &self,
+        broker: BrokerId,
+        signs: &BTreeMap<BrokerId, BrokerSigns>,
+    ) -> Option<Timestamp> {
+        let answers_since = signs.get(&broker)?.answers_since?;
+        let lagged_at = self.lagged_at.get(&broker).copied().unwrap_or_default();
+
+        Some(answers_since.max(lagged_at))
+    }
+
+    fn probes(
+        &mut self,
+        now: Timestamp,
+        signs: &BTreeMap<BrokerId, BrokerSigns>,
+        readings: &Readings,
+    ) -> Vec<ProbeRequest> {
+        if now < self.sample_due_at {
+            return Vec::new();
+        }
+
+        let mut sample = samples::of_high_watermarks(now, &self.partitions_settled_at, readings);
+        let mut probes = Vec::new();
+        for (broker, lag) in &self.lags {
+            if !answers(*broker, signs) || !lag.is_suspicious(now) {
+                continue;
+            }
+
+            let busy = samples::of_lagging_broker(*broker, *lag, now, readings);
+            if !self.has_stalled_disk(*broker) && !busy.is_empty() {
+                sample.entry(*broker).or_default().extend(busy);
+                probes.push(ProbeRequest::Forwarding(*broker));
+            }
+        }
+
+        sample.retain(|broker, _| answers(*broker, signs));
+        if !sample.is_empty() {
+            self.sample_due_at = now.plus(COPIED_WITHIN);
+            probes.push(ProbeRequest::Sample(sample));
+        }
+
+        probes
+    }
+
+    pub(super) fn of(&self, broker: BrokerId, now: Timestamp) -> Option<GrayFailure> {
+        let GrayEvidence {
+            kind,
+            since,
+            partitions,
+            is_certain,
+            is_overdue,
+            acks_one_records,
+        } = *self.current.get(&broker)?;
+        let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
+
+        Some(GrayFailure {
+            kind,
+            lasts: truncate_to_ms(now.since(since)),
+            partitions,
+            is_certain,
+            is_overdue,
+            acks_one_records,
+        })
+    }
+
+    /// Returns how long ago the broker last had a gray failure.
+    pub(super) fn ago(&self, broker: BrokerId, now: Timestamp) -> Option<Duration> {
+        self.last_seen_at
+            .get(&broker)
+            .map(|at| truncate_to_ms(now.since(*at)))
+    }
+}
+
+fn followers_of(leader: BrokerId, readings: &Readings) -> BTreeSet<BrokerId> {
+    let Some(topology) = readings.topology() else {
+        return BTreeSet::new();
+    };
+
+    topology
+        .partitions
+        .values()
+        .filter(|partition| partition.leader == Some(leader))
+        .flat_map(|partition| partition.isr.iter().copied())
+        .filter(|member| *member != leader)
+        .collect()
+}
+
+fn answers(broker: BrokerId, signs: &BTreeMap<BrokerId, BrokerSigns>) -> bool {
+    signs
+        .get(&broker)
+        .is_some_and(|own| own.answers_since.is_some())
+}
+
+fn share_rack(one: BrokerId, other: BrokerId, readings: &Readings) -> bool {
+    let [first, second] =
+        [one, other].map(|broker| readings.topology()?.brokers.get(&broker)?.rack.as_ref());
+    first.is_some() && first == second
+}
+
+/// Returns the parts of the evidence whose change the other nodes should learn at once.
+fn votes(
+    evidence: &BTreeMap<BrokerId, GrayEvidence>,
+) -> impl Iterator<Item = (BrokerId, FindingKind, bool, bool)> {
+    evidence.iter().map(|(broker, evidence)| {
+        (
+            *broker,
+            evidence.kind,
+            evidence.is_certain,
+            evidence.is_overdue,
+        )
+    })
+}

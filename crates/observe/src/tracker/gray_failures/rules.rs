@@ -1,0 +1,420 @@
+//! The evidence for each gray failure. `docs/reference/failover-rules.md` says the same for
+//! operators.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::partition_health::FreshFailures;
+use crate::readings::{Readings, ReplicaLogEnd, WaitingPartition};
+use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN, STOPPED_AFTER};
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{LOG_END_INTERVAL, ProbeError, ProbeKind};
+use tanist_model::kafka::topology::{Partition, Topology};
+
+/// Healthy brokers on a busy machine lag in the metadata log for up to 0.3 s.
+const LAG_SUSPICIOUS_AFTER: Duration = Duration::from_millis(500);
+
+/// How long a broker must lag before its disk counts as stalled.
+pub(super) const STALLED_AFTER: Duration = Duration::from_secs(2);
+
+/// A log counts as busy at some time if it has grown within this time before. That covers two
+/// regular readings.
+const BUSY_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(3);
+
+/// How long a node looks for traffic that proves whose fault it is, before it lets a person decide.
+const PROOF_AWAITED_FOR: Duration = LOG_END_INTERVAL.saturating_add(COPIED_WITHIN);
+
+/// Writes count as stopped if they had flowed steadily for the first time, and have been missing
+/// for the second. Producers with little traffic leave single partitions out for many seconds.
+const STEADY_WRITES_MIN: Duration = LOG_END_INTERVAL
+    .saturating_mul(4)
+    .saturating_sub(COPIED_WITHIN);
+pub(super) const WRITES_STOPPED_AFTER: Duration = LOG_END_INTERVAL
+    .saturating_mul(2)
+    .saturating_sub(COPIED_WITHIN);
+
+/// A broker reads no further request of a producer with acks=all while one waits, so its logs soon
+/// stop growing. Producers that write rarely can still add this many records. More of them, in logs
+/// that keep growing, come from producers with acks=1.
+const WAITING_RECORDS_MAX: u64 = 1000;
+
+/// What this node holds against a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct GrayEvidence {
+    pub(super) kind: FindingKind,
+    pub(super) since: Timestamp,
+    pub(super) partitions: usize,
+    pub(super) is_certain: bool,
+    pub(super) is_overdue: bool,
+    pub(super) acks_one_records: u64,
+}
+
+/// A time in which a broker has not caught up with the metadata log.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LagEpisode {
+    pub(super) began_at: Timestamp,
+    /// The same, or the end of the broker's last pause. Only the time since then is evidence.
+    pub(super) since: Timestamp,
+    /// When it first passed a request on to the active controller although its lag was suspicious.
+    pub(super) forwards_since: Option<Timestamp>,
+}
+
+impl LagEpisode {
+    pub(super) fn note_forwarded(&mut self, sent_at: Timestamp, answered_at: Timestamp) {
+        if self.is_suspicious(sent_at) {
+            self.forwards_since.get_or_insert(answered_at);
+        }
+    }
+
+    pub(super) fn is_suspicious(&self, now: Timestamp) -> bool {
+        now.since(self.since) >= LAG_SUSPICIOUS_AFTER
+    }
+}
+
+/// Returns whether clients wrote to a replica so often before this time that a second without a
+/// record is no chance.
+pub(super) fn was_busy(replica: &ReplicaLogEnd, before: Timestamp) -> bool {
+    replica
+        .growth
+        .grew_fast_after
+        .is_some_and(|after| after >= before.minus(BUSY_WITHIN))
+}
+
+/// Judges a broker that lags in the metadata log.
+///
+/// It lags if it cannot store that log, or if it cannot reach the controllers. In the second case,
+/// it still serves clients, and Kafka fences it by itself, so a failover would only interrupt them.
+/// Two signs tell the cases apart, and both must agree: the broker still passes requests on to the
+/// controller, and none of its logs grows any more. Without busy logs, the second sign is missing,
+/// but then no client waits either.
+pub(super) fn stalled_disk(
+    broker: BrokerId,
+    lag: LagEpisode,
+    now: Timestamp,
+    readings: &Readings,
+) -> Option<GrayEvidence> {
+    // If its link to the controllers has just been repaired, it needs a moment to catch up.
+    let reaches_controller = lag
+        .forwards_since
+        .is_some_and(|since| now.since(since) >= LAG_SUSPICIOUS_AFTER);
+    if now.since(lag.since) < STALLED_AFTER || !reaches_controller {
+        return None;
+    }
+
+    // The page cache can take records for a while after the lag has begun.
+    let grows = readings
+        .replicas_of(broker)
+        .any(|replica| replica.has_grown_after(lag.since) && replica.still_for() < STALLED_AFTER);
+    if grows {
+        return None;
+    }
+
+    let is_unreadable = readings
+        .broker_probe_errors
+        .get(&(ProbeKind::Offsets, broker))
+        == Some(&ProbeError::NoAnswer);
+    let partitions = readings
+        .replicas_of(broker)
+        .filter(|replica| was_busy(replica, lag.began_at))
+        .filter(|replica| is_unreadable || stands_still(replica, lag.since))
+        .count();
+
+    (partitions > 0).then_some(GrayEvidence {
+        kind: FindingKind::DiskStalled,
+        since: lag.since,
+        partitions,
+        is_certain: true,
+        is_overdue: false,
+        acks_one_records: 0,
+    })
+}
+
+/// Returns whether a reading from `since` or later shows that the log has stopped growing.
+fn stands_still(replica: &ReplicaLogEnd, since: Timestamp) -> bool {
+    replica.requested_at >= since && replica.still_for() >= STILL_MIN
+}
+
+/// Judges the brokers because of which high watermarks have stood still for seconds.
+///
+/// Only partitions count that have no other reason for it. For example, a leader also waits
+/// for a replica that is about to join the ISR. Only the time after `settled_at` counts, which is
+/// `None` while a broker of the partition does not answer. Who is to blame comes from
+/// [`FreshFailures`]. If only one pair of brokers fails, or all of them do, it blames none, and
+/// the `deadline` applies.
+pub(super) fn replication_failures(
+    now: Timestamp,
+    readings: &Readings,
+    settled_at: impl Fn(&WaitingPartition<'_>) -> Option<Timestamp>,
+) -> BTreeMap<BrokerId, GrayEvidence> {
+    let Some(topology) = readings.topology() else {
+        return BTreeMap::new();
+    };
+
+    let mut waiting = Vec::new();
+    for candidate in readings.partitions_that_wait() {
+        let has_other_reason =
+            candidate.partition.reassigning || isr_may_grow(candidate.partition, topology);
+        if !has_other_reason
+            && let Some(at) = settled_at(&candidate)
+            && candidate.confirmed_at.since(at) >= STOPPED_AFTER
+        {
+            waiting.push(candidate);
+        }
+    }
+    if waiting.is_empty() {
+        return BTreeMap::new();
+    }
+
+    let culprits = FreshFailures::of([], readings).culprits;
+    let mut failures = BTreeMap::new();
+    for &broker in &culprits.followers {
+        if let Some(evidence) = slow_follower(broker, &waiting, readings) {
+            failures.insert(broker, evidence);
+        }
+    }
+
+    // A broker that is cut off in both directions is both. It loses its leadership first, and is
+    // then a slow follower.
+    for &broker in &culprits.leaders {
+        if let Some(evidence) =
+            followers_cut_off(broker, &waiting, &culprits.leaders, now, readings)
+        {
+            failures.insert(broker, evidence);
+        }
+    }
+
+    failures
+}
+
+fn isr_may_grow(partition: &Partition, topology: &Topology) -> bool {
+    partition
+        .replicas
+        .iter()
+        .any(|broker| !partition.isr.contains(broker) && topology.is_active(*broker))
+}
+
+/// The broker alone holds back the high watermarks of at least two leaders.
+///
+/// If it is the only follower of a partition, the leader can be the cause as well. So another
+/// broker must copy from that leader.
+fn slow_follower(
+    broker: BrokerId,
+    waiting: &[WaitingPartition<'_>],
+    readings: &Readings,
+) -> Option<GrayEvidence> {
+    let mut held_back: Vec<_> = waiting
+        .iter()
+        .filter(|waiting| waiting.followers == [broker])
+        .collect();
+    let stopped_at = held_back
+        .iter()
+        .map(|waiting| waiting.since)
+        .min()?
+        .plus(COPIED_WITHIN);
+
+    let copied: BTreeSet<BrokerId> = readings
+        .log_ends
+        .keys()
+        .filter(|other| **other != broker)
+        .flat_map(|other| readings.copied_by(*other, stopped_at))
+        .map(|(_, leader)| leader)
+        .collect();
+    held_back.retain(|WaitingPartition { partition, .. }| {
+        partition.isr.len() > 2
+            || partition
+                .leader
+                .is_some_and(|leader| copied.contains(&leader))
+    });
+
+    let leaders: BTreeSet<_> = held_back
+        .iter()
+        .map(|waiting| waiting.partition.leader)
+        .collect();
+    let since = held_back.iter().map(|waiting| waiting.since).min()?;
+    let evidence = GrayEvidence {
+        kind: FindingKind::SlowFollower,
+        since,
+        partitions: held_back.len(),
+        is_certain: true,
+        is_overdue: false,
+        acks_one_records: 0,
+    };
+
+    (leaders.len() >= 2).then_some(evidence)
+}
+
+/// At least two followers wait in vain for the broker, and no follower copies from it.
+///
+/// The leader is certainly the cause only if these followers do copy from other leaders. Otherwise,
+/// the network between all brokers may have failed. A failover would then help no client, and would
+/// lose the records that only this leader has.
+fn followers_cut_off(
+    broker: BrokerId,
+    waiting: &[WaitingPartition<'_>],
+    blamed_leaders: &BTreeSet<BrokerId>,
+    now: Timestamp,
+    readings: &Readings,
+) -> Option<GrayEvidence> {
+    let led: Vec<_> = waiting
+        .iter()
+        .filter(|waiting| waiting.partition.leader == Some(broker))
+        .collect();
+    let followers: BTreeSet<BrokerId> = led
+        .iter()
+        .flat_map(|waiting| &waiting.followers)
+        .copied()
+        .collect();
+
+    let since = led.iter().map(|waiting| waiting.since).min()?;
+    let stopped_at = since.plus(COPIED_WITHIN);
+    let is_copied = readings
+        .log_ends
+        .keys()
+        .any(|follower| sources_of(*follower, stopped_at, readings).contains(&broker));
+
+    let is_certain = followers
+        .iter()
+        .all(|follower| !sources_of(*follower, stopped_at, readings).is_empty());
+
+    // A follower that fails with other leaders too is the more likely cause, unless it does copy,
+    // and these are cut off themselves.
+    for (leader, follower) in readings.broken_pairs() {
+        let is_excused = leader == broker || (is_certain && blamed_leaders.contains(&leader));
+        if !is_excused && followers.contains(&follower) {
+            return None;
+        }
+    }
+
+    let is_due = is_certain || now.since(since) >= PROOF_AWAITED_FOR;
+    let added_records = records_in_growing_logs(led.iter().copied(), COPIED_WITHIN);
+    let evidence = GrayEvidence {
+        kind: FindingKind::FollowersCutOff,
+        since,
+        partitions: led.len(),
+        is_certain,
+        is_overdue: false,
+        acks_one_records: if added_records > WAITING_RECORDS_MAX {
+            added_records
+        } else {
+            0
+        },
+    };
+    (followers.len() >= 2 && !is_copied && is_due).then_some(evidence)
+}
+
+/// Returns how many uncopied records one leader has added to those of its logs that have grown
+/// within this time.
+pub(super) fn records_in_growing_logs<'a>(
+    led: impl Iterator<Item = &'a WaitingPartition<'a>>,
+    within: Duration,
+) -> u64 {
+    led.filter(|waiting| waiting.confirmed_at.since(waiting.grew_at) < within)
+        .map(|waiting| waiting.added_records)
+        .fold(0, u64::saturating_add)
+}
+
+/// Returns the leaders from which a follower has copied records after this time.
+fn sources_of(follower: BrokerId, after: Timestamp, readings: &Readings) -> BTreeSet<BrokerId> {
+    readings
+        .copied_by(follower, after)
+        .map(|(_, leader)| leader)
+        .collect()
+}
+
+/// Judges whether clients have stopped writing to a broker, after a regular reading of its log
+/// ends.
+///
+/// Tanist cannot see what clients see: they may use another address or another network. But if all
+/// busy partitions of one leader stop together, while other leaders still get records of the same
+/// topics, the clients probably cannot reach it. The producers may also just have stopped, so this
+/// is never certain.
+///
+/// If the last reading has shown this already (`is_known`), a later disturbance cannot explain it.
+pub(super) fn stopped_writes(
+    broker: BrokerId,
+    is_known: bool,
+    now: Timestamp,
+    readings: &Readings,
+) -> Option<GrayEvidence> {
+    if written_as_leader(broker, readings).any(|replica| replica.still_for() < WRITES_STOPPED_AFTER)
+    {
+        return None;
+    }
+
+    let since = written_as_leader(broker, readings)
+        .map(|replica| replica.growth.still_since)
+        .max()?;
+    let stopped: Vec<PartitionId> = written_as_leader(broker, readings)
+        .filter(|replica| was_steady(replica) && was_busy(replica, since))
+        .map(|replica| replica.id)
+        .collect();
+    if stopped.len() < 2 {
+        return None;
+    }
+
+    // Writes also stop if they wait for followers, or if Kafka refuses them.
+    let topology = readings.topology()?;
+    let throttled = maybe_throttled(readings);
+    let are_undisturbed = stopped.iter().all(|id| {
+        let partition = topology.partitions.get(id);
+        partition.is_some_and(Partition::is_fully_in_sync) && !throttled.contains(&id.topic)
+    });
+    if !(is_known || are_undisturbed)
+        || readings
+            .uncopied_records()
+            .any(|uncopied| uncopied.leader == broker)
+    {
+        return None;
+    }
+
+    let recently = now.minus(BUSY_WITHIN).max(since);
+    let written: BTreeSet<TopicId> = readings
+        .log_ends
+        .keys()
+        .flat_map(|other| readings.replicas_of(*other))
+        .filter(|replica| replica.has_grown_after(recently))
+        .map(|replica| replica.id.topic)
+        .collect();
+
+    let partitions = stopped
+        .iter()
+        .filter(|id| written.contains(&id.topic))
+        .count();
+    (partitions >= 2).then_some(GrayEvidence {
+        kind: FindingKind::ClientWritesStopped,
+        since,
+        partitions,
+        is_certain: false,
+        is_overdue: false,
+        acks_one_records: 0,
+    })
+}
+
+/// Returns the replicas that a broker leads, and that this node has seen grow.
+fn written_as_leader(broker: BrokerId, readings: &Readings) -> impl Iterator<Item = ReplicaLogEnd> {
+    readings
+        .replicas_of(broker)
+        .filter(|replica| replica.growth.grew_after.is_some())
+        .filter(move |replica| leader_of(&replica.id, readings) == Some(broker))
+}
+
+fn was_steady(replica: &ReplicaLogEnd) -> bool {
+    let growth = replica.growth;
+    growth.still_since.since(growth.steady_since) >= STEADY_WRITES_MIN
+}
+
+/// Returns the topics with a tight throttle or a reassignment. The throttle of a new reassignment
+/// may not have been read yet.
+pub(super) fn maybe_throttled(readings: &Readings) -> BTreeSet<TopicId> {
+    readings
+        .tightly_throttled_topics()
+        .into_iter()
+        .chain(readings.moving_partitions().iter().map(|id| id.topic))
+        .collect()
+}
+
+pub(super) fn leader_of(id: &PartitionId, readings: &Readings) -> Option<BrokerId> {
+    readings.topology()?.partitions.get(id)?.leader
+}

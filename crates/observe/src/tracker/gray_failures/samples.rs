@@ -1,0 +1,155 @@
+//! Chooses the few partitions that are read every second while something looks suspicious.
+//!
+//! All log ends are read only every 5 s, because a broker can have thousands. A gray failure would
+//! then take 15 s to prove.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::rules::{LagEpisode, leader_of, was_busy};
+use crate::readings::{Readings, ReplicaLogEnd, UncopiedRecords};
+use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::kafka::topology::Topology;
+
+/// The partitions to read from each broker.
+type Sample = BTreeMap<BrokerId, BTreeSet<PartitionId>>;
+
+/// After this time, the regular readings are enough.
+pub(super) const SAMPLED_FOR: Duration = Duration::from_secs(12);
+
+/// How many partitions of one broker a sample has for each reason.
+const PARTITIONS_MAX: usize = 50;
+
+/// From how many different leaders a follower's sample has a busy partition.
+const SOURCES_MAX: usize = 3;
+
+/// Returns what to read because leaders had records after their high watermarks.
+///
+/// On a busy cluster, most regular readings show some. So at first only the leader is asked, once.
+/// If a high watermark has not moved, all its replicas are asked, and also for other partitions
+/// that show whether they copy at all.
+///
+/// Partitions with a new leader are left alone until their time in `settled_at`.
+pub(super) fn of_high_watermarks(
+    now: Timestamp,
+    settled_at: &BTreeMap<PartitionId, Timestamp>,
+    readings: &Readings,
+) -> Sample {
+    let mut sample = Sample::new();
+    let Some(topology) = readings.topology() else {
+        return sample;
+    };
+
+    let mut open: Vec<UncopiedRecords> = readings
+        .uncopied_records()
+        .filter(|uncopied| may_move(uncopied, topology) && is_recent(uncopied, settled_at, now))
+        .collect();
+    let stands_still = open.iter().any(|uncopied| uncopied.still_for >= STILL_MIN);
+    if !stands_still {
+        open.retain(|uncopied| uncopied.is_regular && now.since(uncopied.since) >= COPIED_WITHIN);
+    }
+
+    open.sort_by_key(|uncopied| (uncopied.leader, uncopied.since));
+    for of_leader in open.chunk_by(|one, next| one.leader == next.leader) {
+        for uncopied in of_leader.iter().take(PARTITIONS_MAX) {
+            sample
+                .entry(uncopied.leader)
+                .or_default()
+                .insert(uncopied.id);
+        }
+    }
+
+    if !stands_still {
+        return sample;
+    }
+
+    let mut partitions: BTreeSet<PartitionId> = sample.values().flatten().copied().collect();
+    let involved: BTreeSet<BrokerId> = partitions
+        .iter()
+        .flat_map(|id| isr_of(*id, topology))
+        .collect();
+    for broker in involved {
+        partitions.extend(copied_by(broker, now, readings));
+    }
+
+    for id in partitions {
+        for broker in isr_of(id, topology) {
+            sample.entry(broker).or_default().insert(id);
+        }
+    }
+
+    sample
+}
+
+/// Returns whether the high watermark can move. With too few replicas in sync, it stands still
+/// although all of them copy (KIP-966). An unknown minimum counts as met.
+fn may_move(uncopied: &UncopiedRecords, topology: &Topology) -> bool {
+    let Some(partition) = topology.partitions.get(&uncopied.id) else {
+        return false;
+    };
+
+    let min_isr = partition.min_isr(topology.topics.get(&uncopied.id.topic));
+    partition.leader == Some(uncopied.leader)
+        && min_isr.is_none_or(|min_isr| partition.isr.len() >= min_isr)
+}
+
+/// Returns whether the partition has settled, and has since waited for less than [`SAMPLED_FOR`].
+fn is_recent(
+    uncopied: &UncopiedRecords,
+    settled_at: &BTreeMap<PartitionId, Timestamp>,
+    now: Timestamp,
+) -> bool {
+    let settled_at = settled_at.get(&uncopied.id).copied().unwrap_or_default();
+    let since = uncopied.since.max(settled_at);
+    now >= since && now.since(since) < SAMPLED_FOR
+}
+
+fn isr_of(id: PartitionId, topology: &Topology) -> impl Iterator<Item = BrokerId> {
+    topology
+        .partitions
+        .get(&id)
+        .into_iter()
+        .flat_map(|partition| &partition.isr)
+        .copied()
+}
+
+/// Returns busy partitions that a broker copies, each from another leader.
+fn copied_by(broker: BrokerId, now: Timestamp, readings: &Readings) -> Vec<PartitionId> {
+    let mut leaders = BTreeSet::from([broker]);
+    busiest(broker, now, readings)
+        .filter(|id| leader_of(id, readings).is_some_and(|leader| leaders.insert(leader)))
+        .take(SOURCES_MAX)
+        .collect()
+}
+
+/// Returns the logs of a broker that were busy when it began to lag in the metadata log.
+pub(super) fn of_lagging_broker(
+    broker: BrokerId,
+    lag: LagEpisode,
+    now: Timestamp,
+    readings: &Readings,
+) -> Vec<PartitionId> {
+    if now.since(lag.since) >= SAMPLED_FOR {
+        Vec::new()
+    } else {
+        busiest(broker, lag.began_at, readings)
+            .take(PARTITIONS_MAX)
+            .collect()
+    }
+}
+
+fn busiest(
+    broker: BrokerId,
+    at: Timestamp,
+    readings: &Readings,
+) -> impl Iterator<Item = PartitionId> {
+    let mut busy: Vec<ReplicaLogEnd> = readings
+        .replicas_of(broker)
+        .filter(|replica| was_busy(replica, at))
+        .collect();
+    busy.sort_by_key(|replica| Reverse(replica.records_per_s));
+    busy.into_iter().map(|replica| replica.id)
+}
