@@ -244,7 +244,7 @@ fn print_error(error: &anyhow::Error, output: OutputFormat) -> ExitStatus {
 
 fn error_json(error: &anyhow::Error, status: ExitStatus) -> String {
     let causes: Vec<String> = error.chain().map(ToString::to_string).collect();
-    render::json::line(
+    render::answer::json::line(
         "error",
         serde_json::json!({ "status": u8::from(status), "causes": causes }),
     )
@@ -271,7 +271,7 @@ fn check_config(file: &Path, output: OutputFormat) -> anyhow::Result<ExitStatus>
             write!(
                 std::io::stdout(),
                 "{}",
-                render::json::line("config_check", result)
+                render::answer::json::line("config_check", result)
             )?;
 
             Ok(if problems.is_empty() {
@@ -287,7 +287,7 @@ fn print_config(file: Option<&Path>, output: OutputFormat) -> anyhow::Result<Exi
     let settings = file.map_or_else(|| Ok(Settings::example()), load)?;
     let text = match output {
         OutputFormat::Table => config::print(&settings),
-        OutputFormat::Json => render::json::line("config", config::to_json(&settings)),
+        OutputFormat::Json => render::answer::json::line("config", config::to_json(&settings)),
     };
     write!(std::io::stdout(), "{text}")?;
     Ok(ExitStatus::Yes)

@@ -47,7 +47,11 @@ pub(super) fn verify(
         }
         OutputFormat::Json => {
             let content = json!({ "intact": is_intact, "result": result });
-            write!(out, "{}", render::json::line("verified_copy", content))?;
+            write!(
+                out,
+                "{}",
+                render::answer::json::line("verified_copy", content)
+            )?;
         }
     }
     Ok(if is_intact {

@@ -76,7 +76,7 @@ fn summary(path: &Path, state: &State, format: OutputFormat) -> String {
         }
         OutputFormat::Json => {
             let content = serde_json::json!({ "head": state.head, "missing_records": missing });
-            render::json::line("backup", content)
+            render::answer::json::line("backup", content)
         }
     }
 }

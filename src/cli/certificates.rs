@@ -44,7 +44,7 @@ pub(crate) fn create(
         OutputFormat::Json => write!(
             to,
             "{}",
-            render::json::line("certificates", serde_json::json!(names))
+            render::answer::json::line("certificates", serde_json::json!(names))
         )?,
     }
 

@@ -255,7 +255,7 @@ async fn examine_model(
             "\n{}",
             render::exam_text(name, &result, settings.timeout, style.style).plain()
         ),
-        OutputFormat::Json => render::json::line("exam", serde_json::to_value(&result)?),
+        OutputFormat::Json => render::answer::json::line("exam", serde_json::to_value(&result)?),
     };
 
     write!(std::io::stdout(), "{text}")?;

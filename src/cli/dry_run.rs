@@ -76,7 +76,7 @@ pub(super) async fn save(
             render::bytes(bytes),
             shell_word(&name)
         ),
-        OutputFormat::Json => render::json::line(
+        OutputFormat::Json => render::answer::json::line(
             "snapshot_file",
             serde_json::json!({ "file": name, "bytes": bytes }),
         ),

@@ -31,7 +31,7 @@ pub(super) fn run(
         OutputFormat::Json => write!(
             io::stdout(),
             "{}",
-            render::json::line("config_import", to_json(&imported))
+            render::answer::json::line("config_import", to_json(&imported))
         )?,
     }
 

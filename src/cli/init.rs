@@ -72,7 +72,7 @@ pub(super) fn print_prepared(
                 "data_dir": dir,
                 "words": words,
             });
-            render::json::line("prepared", content)
+            render::answer::json::line("prepared", content)
         }
     };
     write!(std::io::stdout(), "{text}")?;

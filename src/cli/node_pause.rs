@@ -39,7 +39,7 @@ pub(super) fn run(
     let text = match output {
         OutputFormat::Table => format!("{words}\n"),
         OutputFormat::Json => {
-            render::json::line("pause_file", serde_json::json!({ "words": words }))
+            render::answer::json::line("pause_file", serde_json::json!({ "words": words }))
         }
     };
     write!(to, "{text}")?;

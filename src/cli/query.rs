@@ -32,7 +32,9 @@ use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::query::{PartitionPage, PartitionQuery, RestartCheck};
 use tanist_model::operator::request::RequestBody;
 use tanist_text::render;
-use tanist_text::render::audit_list::{CSV_HEADER, csv_missing_rows, csv_page, unreadable_text};
+use tanist_text::render::audit::audit_list::{
+    CSV_HEADER, csv_missing_rows, csv_page, unreadable_text,
+};
 
 const RESTART_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a waiting restart check says what it waits for.

@@ -90,7 +90,7 @@ pub(super) async fn run(
         OutputFormat::Json => {
             let files: Vec<_> = written.iter().map(|file| file.to_string_lossy()).collect();
             let content = serde_json::json!({ "files": files, "words": words });
-            write!(out, "{}", render::json::line("trio_files", content))?;
+            write!(out, "{}", render::answer::json::line("trio_files", content))?;
         }
     }
     Ok(status)

@@ -289,7 +289,7 @@ fn announce(
             render::escape(&settings.alerts.cluster),
             shell_word(&server)
         ),
-        OutputFormat::Json => render::json::line(
+        OutputFormat::Json => render::answer::json::line(
             "watching",
             serde_json::json!({ "address": address, "token": token, "server": server }),
         ),

@@ -63,7 +63,7 @@ impl OutputStyle {
                  To change what {person} may do: tanist people role NAME ROLE\n"
             ),
             OutputFormat::Json => {
-                render::json::line("token", json!({ "person": person, "token": token }))
+                render::answer::json::line("token", json!({ "person": person, "token": token }))
             }
         }
     }
@@ -71,14 +71,16 @@ impl OutputStyle {
     pub(crate) fn alerts(self, view: &StatusView) -> String {
         match self.format {
             OutputFormat::Table => render::open_alerts(view, self.style).plain(),
-            OutputFormat::Json => render::json::line("alerts", json!({ "alerts": view.alerts })),
+            OutputFormat::Json => {
+                render::answer::json::line("alerts", json!({ "alerts": view.alerts }))
+            }
         }
     }
 
     pub(crate) fn render(self, answer: &OperatorResponse) -> Result<String, serde_json::Error> {
         match self.format {
             OutputFormat::Table => Ok(render::answer(answer, self.style)),
-            OutputFormat::Json => render::json::answer(answer),
+            OutputFormat::Json => render::answer::json::answer(answer),
         }
     }
 }

@@ -225,7 +225,7 @@ fn respond(answer: &OperatorResponse) -> Response {
         _ => StatusCode::OK,
     };
 
-    match render::json::answer(answer) {
+    match render::answer::json::answer(answer) {
         Ok(json) if status == StatusCode::OK => {
             ([(CONTENT_TYPE, "application/json")], json).into_response()
         }
@@ -251,7 +251,7 @@ pub(super) fn problem(
         "status": status.as_u16(),
         "detail": detail,
         "answer": answer,
-        "actions": answer.map(render::json::actions_of).unwrap_or_default(),
+        "actions": answer.map(render::answer::json::actions_of).unwrap_or_default(),
     });
     (
         status,

@@ -27,7 +27,7 @@ use tanist_model::operator::request::OperatorRequest;
 use tanist_model::operator::sent_alert::SentAlerts;
 use tanist_model::settings::node::NodeSettings;
 use tanist_observe::applications::TopicsByGroup;
-use tanist_text::render::groups::GroupAlerts;
+use tanist_text::render::answer::groups::GroupAlerts;
 
 pub use tanist_kafka::ReadBackResult;
 pub use tanist_model::audit::record::PauseFile;

@@ -10,7 +10,7 @@ use tanist_model::basics::ids::NodeId;
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::operator::access::{RefusalBatch, Refusals};
 use tanist_model::settings::node::NodeSettings;
-use tanist_text::render::access::settings_difference;
+use tanist_text::render::audit::access::settings_difference;
 
 /// What this node wants to see in the audit log.
 #[derive(Debug, Default)]

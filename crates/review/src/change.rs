@@ -15,8 +15,8 @@ use tanist_model::failover::broker_record::BrokerRecord;
 use tanist_model::failover::review::{PlanStage, ReviewBrief};
 use tanist_model::kafka::topology::{BrokerState, Topology};
 use tanist_model::settings::people::PersonSetting;
+use tanist_text::render::failover::house_rules::{Receivers, change_figures};
 use tanist_text::render::formatting::count_text;
-use tanist_text::render::house_rules::{Receivers, change_figures};
 use tanist_text::render::sentences::past_problem;
 
 /// How many different values before and after the model sees.

@@ -10,7 +10,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{Action, Origin, Plan};
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_text::render::fast_failover;
+use tanist_text::render::failover::fast_failover;
 use tanist_text::render::formatting::{count_text, duration_text};
 
 const ISR_SHRINKS_TO_LEADER: &str = "Kafka alone drops the followers from the ISR, by default \

@@ -18,7 +18,7 @@ pub use change::build_change_brief;
 pub use reply::{REPLY_BYTES_MAX, evaluate_reply, reply_schema};
 pub use rules::{change_checked_as, plan_checked_as};
 pub use tanist_model::failover::review::{HoldReason, ProceedReason, ReviewOutcome};
-pub use tanist_text::render::prompt::{system_message, user_message};
+pub use tanist_text::render::failover::prompt::{system_message, user_message};
 
 use sha2::{Digest as _, Sha256};
 

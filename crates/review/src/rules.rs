@@ -10,7 +10,7 @@ use tanist_model::failover::plan::{Origin, Plan};
 use tanist_model::failover::review::{CheckedPlan, RuleCheck};
 use tanist_model::kafka::topology::Topology;
 use tanist_text::render::MINUTE_MS;
-use tanist_text::render::house_rules::{change_description, leader_moves_description};
+use tanist_text::render::failover::house_rules::{change_description, leader_moves_description};
 
 /// The limits of the description of a plan.
 const PLAN_LINES_MAX: usize = 40;

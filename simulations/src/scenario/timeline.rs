@@ -19,10 +19,11 @@ use tanist_model::failover::observation::Reachability;
 use tanist_model::failover::outcome::{NotSentReason, Outcome, OutcomeStatus, StepStatus};
 use tanist_model::failover::plan::{Action, Plan, Step, StepCondition};
 use tanist_model::settings::alert_level::AlertLevel;
+use tanist_text::render::failover::fast_failover;
 use tanist_text::render::formatting::{TopicNames, count_text, join_and, join_commas};
 use tanist_text::render::{
-    Style, answer, change_line, change_record, fast_failover, no_review, restart_record,
-    review_lines, sentences, write_outage_text,
+    Style, answer, change_line, change_record, no_review, restart_record, review_lines, sentences,
+    write_outage_text,
 };
 
 /// Longer values, such as lists of replicas, are left out.

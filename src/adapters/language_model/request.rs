@@ -6,7 +6,7 @@ use super::ModelOptions;
 use tanist_model::failover::review::ReviewBrief;
 use tanist_model::operator::chat::{ChatMessage, ToolCall};
 use tanist_review::{reply_schema, system_message, user_message};
-use tanist_text::render::house_rules::weekday_and_time;
+use tanist_text::render::failover::house_rules::weekday_and_time;
 
 /// The longest answer in the chat, unless `llm.answer_tokens_max` is higher.
 const CHAT_TOKENS_MAX: u32 = 2_000;

@@ -47,7 +47,7 @@ pub(super) fn list(output: OutputFormat) -> String {
     if output == OutputFormat::Json {
         let list =
             summaries.map(|(name, about)| serde_json::json!({ "name": name, "about": about }));
-        return render::json::line("scenarios", serde_json::json!(list));
+        return render::answer::json::line("scenarios", serde_json::json!(list));
     }
 
     let rows = summaries

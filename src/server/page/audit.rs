@@ -21,7 +21,7 @@ use tanist_model::answer::status::StatusView;
 use tanist_model::basics::ids::RecordIndex;
 use tanist_model::operator::audit_search::{AuditSearch, incident_or_change};
 use tanist_model::operator::request::RequestBody;
-use tanist_text::render::audit_list::{CSV_HEADER, csv_missing_rows, csv_page, notes};
+use tanist_text::render::audit::audit_list::{CSV_HEADER, csv_missing_rows, csv_page, notes};
 use tanist_text::render::{self, RecordText, count_text};
 
 const RECORDS_MAX: u32 = 100;

@@ -12,7 +12,8 @@ use tanist_model::basics::moment::Moment;
 use tanist_model::change::request::ChangeCommand;
 use tanist_model::operator::query::{EventFilter, TrendQuery};
 use tanist_model::operator::request::RequestBody;
-use tanist_text::render::{self, sentences, trends as text};
+use tanist_text::render::answer::trends as text;
+use tanist_text::render::{self, sentences};
 
 /// The numbers of points that a chart can show. After a start, a shorter time axis leaves less of
 /// it empty.

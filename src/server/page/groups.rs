@@ -14,7 +14,8 @@ use tanist_model::basics::input::TopicName;
 use tanist_model::operator::query::{GroupQuery, TrendQuery};
 use tanist_model::operator::request::RequestBody;
 use tanist_text::Text;
-use tanist_text::render::{self, Style, groups as text};
+use tanist_text::render::answer::groups as text;
+use tanist_text::render::{self, Style};
 
 /// Returns the page of the group with this name, or of all groups.
 ///

@@ -21,7 +21,7 @@ use tanist_model::failover::outlook::{BrokerFailure, Outage};
 use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::request::RequestBody;
 use tanist_model::settings::mode::Mode;
-use tanist_text::render::choices::{CANDIDATES_HEAD, CANDIDATES_LEGEND};
+use tanist_text::render::failover::choices::{CANDIDATES_HEAD, CANDIDATES_LEGEND};
 use tanist_text::render::{
     self, IncidentStory, Stage, WaitedFor, incident_markdown, incident_story, kafka_alone_text,
     outage_text, response_text,

@@ -19,8 +19,8 @@ use tanist_model::failover::outlook::BrokerFailure;
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::query::FailureTarget;
 use tanist_model::operator::request::RequestBody;
-use tanist_text::Text;
-use tanist_text::render::{self, what_if as text};
+use tanist_text::render::answer::what_if as text;
+use tanist_text::{Text, render};
 
 /// A table has at most this many rows.
 const ROWS_MAX: usize = 30;

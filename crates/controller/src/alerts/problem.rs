@@ -14,7 +14,7 @@ use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::readings::Readings;
 use tanist_text::render::alerts::AlertText;
-use tanist_text::render::groups::GroupAlerts;
+use tanist_text::render::answer::groups::GroupAlerts;
 
 /// The key of the alert about nodes that cannot log in to Kafka.
 pub(super) const LOGIN: &str = "login";

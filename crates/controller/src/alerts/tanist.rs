@@ -14,12 +14,12 @@ use tanist_model::failover::observation::{ProbeError, ProbeKind, Reachability, R
 use tanist_model::failover::snapshot::MissingData;
 use tanist_model::kafka::login::LoginProblems;
 use tanist_model::settings::alert_level::AlertLevel;
-use tanist_text::render::access::settings_differ;
 use tanist_text::render::alerts::{
     AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost, certificate_expired,
     certificate_expires, changes_denied, controller_unreachable, faulted_node, login_failed, over,
     paused_for_long, silent_node, two_trios,
 };
+use tanist_text::render::audit::access::settings_differ;
 
 /// How long Kafka needs to elect a new active controller.
 const CONTROLLER_ELECTION_TIME: Duration = Duration::from_secs(5);

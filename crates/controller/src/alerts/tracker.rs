@@ -15,7 +15,7 @@ use tanist_model::operator::notification::Notification;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::partition_health::FreshFailures;
 use tanist_text::render::alerts::over;
-use tanist_text::render::groups::{GROUPS_RETENTION, GROUPS_STOPPED};
+use tanist_text::render::answer::groups::{GROUPS_RETENTION, GROUPS_STOPPED};
 
 /// A problem that was absent for less than this has lasted all the time.
 const GAP_MAX: Duration = Duration::from_secs(5);

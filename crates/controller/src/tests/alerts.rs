@@ -15,7 +15,7 @@ use tanist_model::kafka::topology::BrokerState;
 use tanist_model::operator::notification::Notification;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::AlertText;
-use tanist_text::render::groups::GroupAlerts;
+use tanist_text::render::answer::groups::GroupAlerts;
 
 fn groups_read(alerts: GroupAlerts) -> Event {
     Event::GroupsRead(GroupSummary {

@@ -358,7 +358,7 @@ fn times_are_those_of_the_slowest_partition_and_client() {
 #[test]
 fn first_sentence_has_the_wait_of_running_applications() {
     let headline = |cluster: &ClusterSnapshot, failed: &str, fault| {
-        render::what_if::headline(&view(cluster, failed, fault))
+        render::answer::what_if::headline(&view(cluster, failed, fault))
     };
     let mut six = cluster(SIX);
     assert!(headline(&six, "b1", BrokerFailure::Hang).contains("wait about 60 s"));

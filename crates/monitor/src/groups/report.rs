@@ -18,7 +18,7 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::operator::query::GroupQuery;
 use tanist_observe::applications::TopicsByGroup;
 use tanist_observe::disk_growth::Retention;
-use tanist_text::render::groups::{
+use tanist_text::render::answer::groups::{
     GROUPS_RETENTION, GROUPS_STOPPED, GroupAlerts, groups_lose_records, groups_stopped,
 };
 

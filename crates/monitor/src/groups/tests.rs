@@ -11,7 +11,8 @@ use tanist_model::answer::group::{GroupView, LagCause, Standing};
 use tanist_model::kafka::topology::Topic;
 use tanist_model::operator::query::GroupQuery;
 use tanist_text::Text;
-use tanist_text::render::{Style, answer, groups as text};
+use tanist_text::render::answer::groups as text;
+use tanist_text::render::{Style, answer};
 
 /// 14:00:00 UTC.
 const START_WALL_MS: u64 = 1_795_356_000_000;

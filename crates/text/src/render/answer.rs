@@ -1,6 +1,21 @@
 //! Every answer of a node as text for people.
 
-use super::audit_list::records;
+pub(super) mod capacity;
+pub(super) mod doctor;
+pub(super) mod events;
+pub mod groups;
+pub(super) mod impact;
+pub mod json;
+pub(super) mod overview;
+pub(super) mod replay;
+pub(super) mod replication;
+pub(super) mod restart_check;
+pub(super) mod risks;
+pub(super) mod status;
+pub mod trends;
+pub mod what_if;
+
+use super::audit::audit_list::records;
 use tanist_model::answer::response::{
     Explanation, NotFound, OperatorResponse, RequestRefusal, SampleResult,
 };
@@ -12,31 +27,31 @@ use tanist_model::failover::review::{ModelFailure, NoReview};
 use tanist_model::operator::chat::{Interpretation, Meaning, ModelTurn};
 use tanist_model::settings::people::{PeopleView, RoleSource};
 
-use super::advice::advice;
-use super::capacity::capacity;
-use super::change_status::{change, changes};
-use super::changes::refusal_text as change_refusal;
-use super::doctor::checkup;
-use super::events::{events, past_partition};
+use super::audit::history::{missing_records, plan_name, record, verification};
+use super::audit::incident::incidents;
+use super::change::advice::advice;
+use super::change::plan::refusal_text as change_refusal;
+use super::change::restart::{restart, restart_refusal};
+use super::change::status::{change, changes};
+use super::failover::plans::{plan, plans};
+use super::failover::review::failure_text;
 use super::formatting::{
     TopicNames, count_text, escape, join_and, join_commas, join_sentences, table, table_text,
     utc_minute_text, wrap,
 };
-use super::groups::{self, groups};
-use super::history::{missing_records, plan_name, record, verification};
-use super::impact::impact_text;
-use super::incident::incidents;
-use super::plans::{plan, plans};
-use super::replay::{replay, replay_refusal};
-use super::replication::{brokers, partitions};
-use super::restart::{restart, restart_refusal};
-use super::restart_check::restart_check;
-use super::review::failure_text;
-use super::risks::risks;
-use super::status::{maintenance_lines, status};
-use super::what_if::{single_failures, what_if};
-use super::{Style, sentences, trends};
+use super::{Style, sentences};
 use crate::{Text, ToText, actions, text};
+use capacity::capacity;
+use doctor::checkup;
+use events::{events, past_partition};
+use groups::groups;
+use impact::impact_text;
+use replay::{replay, replay_refusal};
+use replication::{brokers, partitions};
+use restart_check::restart_check;
+use risks::risks;
+use status::{maintenance_lines, status};
+use what_if::{single_failures, what_if};
 
 /// Returns an answer as text that ends in a line break.
 pub fn answer(answer: &OperatorResponse, style: Style) -> String {

@@ -11,7 +11,7 @@ use tanist_model::basics::chain::ChainedRecord;
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
 use tanist_model::basics::moment::Period;
 use tanist_model::operator::audit_search::AuditSearch;
-use tanist_text::render::audit_list::contains_text;
+use tanist_text::render::audit::audit_list::contains_text;
 
 /// Limits the work for one request. The answer says where to continue.
 const SEARCHED_PAGES_MAX: usize = 25;

@@ -230,7 +230,7 @@ async fn unstored_records_fail_the_export_and_get_a_notice() {
         .with_notice(missing);
     let text = tanist_text::render::answer(&answer, Style::plain(200));
     assert!(text.starts_with("This node has not stored the records from 6 on"));
-    let json = tanist_text::render::json::answer(&answer).unwrap();
+    let json = tanist_text::render::answer::json::answer(&answer).unwrap();
     assert!(json.contains(r#""kind":"record""#) && json.contains(r#""unstored_from":6"#));
 }
 
@@ -600,7 +600,7 @@ async fn time_before_a_recovery_is_unknown_and_a_pause_follows() {
             ..AuditSearch::default()
         };
         let list = node.reader.search(&search, now_ms).await.unwrap();
-        let csv = tanist_text::render::audit_list::csv_page(&list);
+        let csv = tanist_text::render::audit::audit_list::csv_page(&list);
         assert_eq!(csv.contains(lost), is_lost, "{csv}");
 
         let report = node

@@ -15,11 +15,11 @@ use tanist_model::kafka::topology::Topology;
 
 use super::AlertText;
 use super::affected::few_or_count;
-use crate::render::change_effect::worse_text;
-use crate::render::change_status::why_stopped;
+use crate::render::change::effect::worse_text;
+use crate::render::change::recovery::after_other_replica;
+use crate::render::change::restart::stop_text;
+use crate::render::change::status::why_stopped;
 use crate::render::formatting::{bytes_text, capitalized, join_and};
-use crate::render::recovery::after_other_replica;
-use crate::render::restart::stop_text;
 use crate::render::sentences;
 use crate::{Text, actions, text};
 

@@ -9,8 +9,8 @@ use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 use super::affected::{effect, names_of};
 use super::{AffectedPartitions, AlertText, FailedBroker};
+use crate::render::answer::risks::free_disk_space;
 use crate::render::formatting::{count_text, escape, join_and};
-use crate::render::risks::free_disk_space;
 use crate::{Text, actions, text};
 
 /// The fullest log directory of a broker, when it last answered.

@@ -23,7 +23,7 @@ use super::affected::{
 use super::brokers::{PAUSE_CAUSES, in_sync_title, pauses};
 use super::partitions::{NOT_COPYING_CAUSES, error_text};
 use super::{AlertText, log_dirs};
-use crate::render::cost::{approval_text, writes_text};
+use crate::render::audit::cost::{approval_text, writes_text};
 use crate::render::formatting::{
     TopicNames, as_sentence, bytes_text, capitalized, count_text, duration_text, join_and,
 };
@@ -497,7 +497,7 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
         ),
         Response::Doubted { plan, doubt } => text!(
             "The failover waits for your approval, because {}. Read its reasons: {}",
-            crate::render::review::hold_reason(*doubt),
+            crate::render::failover::review::hold_reason(*doubt),
             actions::show_plan(plan)
         ),
         Response::WouldBlockWrites(plan, followers) => text!(

@@ -19,9 +19,10 @@ use super::affected::{
     AffectedPartitions, NAMED_PARTITIONS_MAX, effect, few_or_count, names_of, partition_details,
     start_also_needed,
 };
+use crate::render::answer::risks;
 use crate::render::formatting::{TopicNames, count_text, full_sentence, join_and};
-use crate::render::probe_errors::{probe_error_name, remedy};
-use crate::render::{risks, sentences};
+use crate::render::kafka::probe_errors::{probe_error_name, remedy};
+use crate::render::sentences;
 use crate::{Text, actions, text};
 
 /// The key of the alert about lost records.

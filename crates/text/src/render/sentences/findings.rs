@@ -7,7 +7,7 @@ use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
 
 use crate::render::formatting::{count_text, duration_text, escape, join_and, join_commas};
-use crate::render::probe_errors::probe_error_name;
+use crate::render::kafka::probe_errors::probe_error_name;
 
 /// Says what is wrong with a broker: "b1 has crashed".
 pub(in crate::render) fn problem(kind: FindingKind, broker: BrokerId) -> String {

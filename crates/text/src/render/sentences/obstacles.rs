@@ -14,11 +14,11 @@ use tanist_model::failover::ruling::{GuardRuling, Objection};
 
 use super::candidates::ineligible;
 use super::findings::problem;
-use crate::render::fast_failover;
+use crate::render::failover::fast_failover;
 use crate::render::formatting::{
     TopicNames, capitalized, count_text, duration_text, escape, join_and, join_sentences,
 };
-use crate::render::probe_errors::CLOSED_EARLY_REMEDY;
+use crate::render::kafka::probe_errors::CLOSED_EARLY_REMEDY;
 use crate::{Text, actions, text};
 
 /// In mode `auto`, Tanist would also act without asking, which a person who only wants a change

@@ -17,7 +17,7 @@ use tanist_model::basics::ids::{NodeId, Person, RequestId};
 use tanist_model::fixture::{PLAN, history};
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::operator::request::RequestBody;
-use tanist_text::render::audit_list::csv_rows;
+use tanist_text::render::audit::audit_list::csv_rows;
 use tanist_text::render::{self, Style};
 
 const DAY_MS: u64 = 86_400_000;

@@ -1,0 +1,352 @@
+//! What clients feel now, as one sentence: what, since when, why, and what to do.
+
+use std::collections::BTreeSet;
+
+use tanist_model::answer::impact::{Availability, BrokerTrouble, Impact};
+use tanist_model::answer::leadership::LeadershipView;
+use tanist_model::answer::response::{AnswerFound, Explanation};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::change::request::BalanceGoal;
+use tanist_model::failover::finding_kind::FindingKind;
+
+use super::risks::{have, partitions, refuse, total};
+use crate::render::Style;
+use crate::render::formatting::{count_text, full_sentence, join_and, time_text, wrap};
+use crate::render::sentences::{
+    bring_back_or_recover, gray_remedy, problem, repair_controller_link, save_logs_first,
+    start_or_restart,
+};
+use crate::{Text, actions, text};
+
+/// Returns "4 partitions of orders refuse writes with acks=all since 02:46:44 UTC, because b2 is
+/// down. Start b2."
+pub fn impact_text(impact: &Impact, now_wall_ms: u64) -> Text {
+    let (reason, next) = reason_and_next(impact, now_wall_ms);
+    text!(
+        "{} {}{reason}.{}",
+        partitions(&impact.topics),
+        what(impact),
+        next
+    )
+}
+
+/// Like [`impact_text`], but does not say since when.
+pub(crate) fn impact_without_time(impact: &Impact) -> Text {
+    impact_text(
+        &Impact {
+            since_wall_ms: None,
+            ..impact.clone()
+        },
+        0,
+    )
+}
+
+/// Returns only "4 partitions of orders refuse writes with acks=all." Several topics are only
+/// counted.
+pub(crate) fn impact_headline(impact: &Impact) -> String {
+    let topics = &impact.topics;
+    let subject = match topics.len() {
+        1 => partitions(topics),
+        several => format!(
+            "{} of {several} topics",
+            count_text(total(topics), "partition")
+        ),
+    };
+    format!("{subject} {}.", what(impact))
+}
+
+/// Says since when and why, in one sentence for all impacts: "Since 02:46:44 UTC, because b2 is
+/// down."
+pub(crate) fn impacts_reason(impacts: &[Impact], now_wall_ms: u64) -> String {
+    let reason = match impacts {
+        [only] => reason_and_next(only, now_wall_ms).0,
+        several => {
+            let since = several
+                .iter()
+                .map(|impact| impact.since_wall_ms)
+                .min()
+                .flatten();
+            let since = since
+                .map(|since| format!(" since {}", time_text(since, now_wall_ms)))
+                .unwrap_or_default();
+            let blamed = several.iter().filter_map(|impact| {
+                [&impact.down, &impact.followers, &impact.leaders]
+                    .into_iter()
+                    .find(|brokers| !brokers.is_empty())
+            });
+
+            let blamed: BTreeSet<_> = blamed.flatten().collect();
+            let cause = if blamed.is_empty() {
+                String::new()
+            } else {
+                format!(", because of {}", join_and(blamed))
+            };
+
+            // The headline counts only the partitions with the worst effect.
+            if several
+                .iter()
+                .all(|impact| Some(impact.effect) == several.first().map(|worst| worst.effect))
+            {
+                since + &cause
+            } else {
+                let all: u64 = several.iter().map(|impact| total(&impact.topics)).sum();
+                format!("in all, {all} partitions accept no writes{since}{cause}")
+            }
+        }
+    };
+
+    full_sentence(reason.trim_start_matches([',', ' ']))
+}
+
+/// Returns only "Start b2."
+pub(crate) fn impact_advice(impact: &Impact) -> Text {
+    // The reason, which names the followers, is elsewhere.
+    if impact.down.is_empty() && !impact.followers.is_empty() && !impact.leaders.is_empty() {
+        return text!(
+            "If this lasts, check the disks of {} and the network between them.",
+            join_and(&impact.followers)
+        );
+    }
+    reason_and_next(impact, 0)
+        .1
+        .map_start(|start| start.trim_start().to_owned())
+}
+
+fn what(Impact { effect, topics, .. }: &Impact) -> String {
+    match effect {
+        Availability::NoLeader => format!(
+            "{} no leader, so clients can neither write nor read",
+            have(topics)
+        ),
+        Availability::LeaderUnreachable => {
+            format!("{} a leader that does not answer", have(topics))
+        }
+        Availability::RefusesWrites => format!("{} writes with acks=all", refuse(topics)),
+        Availability::AtMinIsr | Availability::Full => {
+            format!("{} a leader that accepts writes", have(topics))
+        }
+    }
+}
+
+/// Says since when and why, and what to do.
+fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
+    let Impact {
+        down,
+        hung,
+        trouble,
+        followers,
+        leaders,
+        since_wall_ms,
+        ..
+    } = impact;
+
+    let since = since_wall_ms
+        .map(|since| format!(" since {}", time_text(since, now_wall_ms)))
+        .unwrap_or_default();
+    let is = |count: usize| if count == 1 { "is" } else { "are" };
+    let (cause, mut next): (String, Text) = match (down.len(), followers.len()) {
+        (0, 0) if impact.effect == Availability::RefusesWrites && !leaders.is_empty() => {
+            let brokers = join_and(leaders);
+            let next = leaders
+                .iter()
+                .filter_map(|broker| {
+                    let remedy = gray_remedy(FindingKind::FollowersCutOff, *broker)?;
+                    Some(text!(
+                        " {}. If this lasts: {}",
+                        remedy,
+                        actions::restart_check(*broker)
+                    ))
+                })
+                .collect();
+            (
+                format!(", because other brokers do not copy from {brokers}"),
+                next,
+            )
+        }
+        (0, 0) => (String::new(), Text::default()),
+        (0, count) if leaders.is_empty() => {
+            let does = if count == 1 { "does" } else { "do" };
+            let brokers = join_and(followers);
+            (
+                format!(", because {brokers} {does} not copy from other brokers"),
+                text!(" If this lasts, check the disk and the network of {brokers}."),
+            )
+        }
+        (0, count) => (
+            format!(
+                ", because {} {} not in sync with {}",
+                join_and(followers),
+                is(count),
+                join_and(leaders)
+            ),
+            " If this lasts, check their disks and the network between them.".into(),
+        ),
+        (_, _) if !impact.fenced_but_running.is_empty() => fenced_reason_and_next(impact),
+        (_, _) if *trouble == BrokerTrouble::CutOff => {
+            let brokers = join_and(down);
+            (
+                format!(", because clients cannot reach {brokers}"),
+                text!(
+                    " Check the client listener, advertised.listeners and the network of {brokers}."
+                ),
+            )
+        }
+        (count, _) if *trouble == BrokerTrouble::Unresponsive => {
+            let does = if count == 1 { "does" } else { "do" };
+            let brokers = join_and(down);
+            (
+                format!(", because {brokers} {does} not respond"),
+                text!(" {}.", start_or_restart(down, down)),
+            )
+        }
+        (_, _) => down_reason_and_next(impact),
+    };
+
+    let is_gone = matches!(trouble, BrokerTrouble::Down | BrokerTrouble::Unresponsive);
+    if impact.effect == Availability::NoLeader && is_gone && !down.is_empty() {
+        next = text!(
+            " {}",
+            bring_back_or_recover(down, hung, &impact.fenced_but_running)
+        );
+    }
+    if let Some(first) = save_logs_first(&impact.with_lost_records) {
+        next = text!(" {}{}", first, next);
+    }
+
+    (since + &cause, next)
+}
+
+/// Says why and what to do, in the order of the alerts. Brokers that are down come first, because
+/// their start interrupts no client.
+fn down_reason_and_next(impact: &Impact) -> (String, Text) {
+    let mut causes = Vec::new();
+    let mut next = Text::default();
+
+    let stopped = &impact.down - &impact.stalled_disks;
+    if !stopped.is_empty() {
+        let is = if stopped.len() == 1 { "is" } else { "are" };
+        causes.push(format!("{} {is} down", join_and(&stopped)));
+        next += &text!(" {}.", start_or_restart(&stopped, &impact.hung));
+    }
+
+    for broker in &impact.stalled_disks {
+        causes.push(problem(FindingKind::DiskStalled, *broker));
+        if let Some(remedy) = gray_remedy(FindingKind::DiskStalled, *broker) {
+            next += &text!(" {}.", remedy);
+        }
+    }
+
+    if !impact.followers.is_empty() {
+        let followers = join_and(&impact.followers);
+        let is = if impact.followers.len() == 1 {
+            "is"
+        } else {
+            "are"
+        };
+        causes.push(format!("{followers} {is} not in sync"));
+        next += &text!(" If this lasts, check the disk and the network of {followers}.");
+    }
+
+    (format!(", because {}", causes.join(", and ")), next)
+}
+
+/// Says why and what to do, if some of the missing brokers still run.
+fn fenced_reason_and_next(impact: &Impact) -> (String, Text) {
+    let fenced = &impact.fenced_but_running;
+    let run = if fenced.len() == 1 { "runs" } else { "run" };
+    let mut cause = format!(
+        ", because Kafka has fenced {}, which still {run}",
+        join_and(fenced)
+    );
+    let mut next = text!(" {}", repair_controller_link(fenced));
+
+    let stopped = &impact.down - fenced;
+    if !stopped.is_empty() {
+        let is = if stopped.len() == 1 { "is" } else { "are" };
+        cause += &format!(", and {} {is} down", join_and(&stopped));
+        next += &text!(" {}.", start_or_restart(&stopped, &impact.hung));
+    }
+
+    (cause, next)
+}
+
+/// Says why a broker leads more or fewer partitions than the others, and what to do.
+pub fn leadership_text(view: &LeadershipView) -> Text {
+    let LeadershipView {
+        broker,
+        led,
+        mean,
+        preferred,
+        leads_for,
+        led_by,
+    } = view;
+    let lent: u32 = led_by.values().sum();
+    let borrowed: u32 = leads_for.values().sum();
+
+    let why: Text = if led < mean && lent > 0 {
+        let lead = if led_by.len() == 1 { "leads" } else { "lead" };
+        text!(
+            "{lent} others belong to it, and {} {lead} them: they return to it when it has been \
+             healthy for a while.",
+            join_and(led_by.keys())
+        )
+    } else if mean < led && led.saturating_sub(borrowed) <= mean + mean / 4 + 1 {
+        let it = if leads_for.len() == 1 { "it" } else { "them" };
+        text!(
+            "For {borrowed} of them, {} should lead: they return to {it} when it has been \
+             healthy for a while.",
+            join_and(leads_for.keys())
+        )
+    } else {
+        text!(
+            "It is the first replica of {preferred}. To spread the leaders: {}",
+            actions::balance(BalanceGoal::Leaders)
+        )
+    };
+
+    text!(
+        "{broker} leads {}, and the mean is {mean}. {}",
+        count_text(*led, "partition"),
+        why
+    )
+}
+
+/// Begins an answer about a broker with why it leads more or fewer partitions than the others.
+///
+/// `failed` are the brokers with an open incident. They explain uneven leaders, and a balance could
+/// give them partitions.
+pub fn add_leadership(
+    explanation: &mut Explanation,
+    view: &LeadershipView,
+    failed: &BTreeSet<BrokerId>,
+) {
+    let LeadershipView {
+        broker, led, mean, ..
+    } = view;
+    let first = if failed.is_empty() {
+        leadership_text(view)
+    } else {
+        text!(
+            "{broker} leads {}, and the mean is {mean}. Leaders stay uneven until the failure of \
+             {} is over.",
+            count_text(*led, "partition"),
+            join_and(failed)
+        )
+    };
+
+    let mut lines = vec![first];
+    if explanation.found == AnswerFound::Yes {
+        lines.extend(Text::from_lines(&explanation.lines, &explanation.actions));
+    }
+
+    (explanation.lines, explanation.actions) = Text::to_lines(&lines);
+    explanation.found = AnswerFound::Yes;
+}
+
+/// Returns the sentences, each with a word in front that readers find at once.
+pub(crate) fn impact_lines(impacts: &[Impact], now_wall_ms: u64, style: Style) -> Text {
+    impacts
+        .iter()
+        .map(|impact| wrap(&text!("NOW: {}", impact_text(impact, now_wall_ms)), style))
+        .collect()
+}

@@ -1,0 +1,226 @@
+//! Words what failures have cost clients.
+
+use std::time::Duration;
+
+use tanist_model::answer::incident::IncidentReport;
+use tanist_model::audit::cost::Cost;
+use tanist_model::audit::write_outage::{Unseen, WriteOutage, WriteStop};
+use tanist_model::failover::outlook::Outage;
+use tanist_model::kafka::timeouts::CLIENT_TIMEOUT;
+
+use crate::render::formatting::{count_text, duration_text, join_and};
+
+/// Says for a table how long writes stopped.
+pub fn outage_text(cost: Option<Cost>) -> String {
+    let Some(cost) = cost else {
+        return "-".to_owned();
+    };
+
+    match cost.writes {
+        WriteStop::Lasted(time) => duration_text(time),
+        WriteStop::About(time) => format!("about {}", rough_text(time)),
+        WriteStop::AtLeast(time) => format!("at least {}", duration_text(time)),
+        WriteStop::Ongoing(_) => "still refused".to_owned(),
+        WriteStop::Unknown => "not known".to_owned(),
+    }
+}
+
+/// Says how long writes stop with Kafka alone.
+pub fn kafka_alone_text(cost: Option<Cost>) -> String {
+    let Some(cost) = cost else {
+        return "-".to_owned();
+    };
+
+    match cost.kafka_alone {
+        Some(Outage::About(time)) => format!("about {}", duration_text(time)),
+        Some(Outage::Measured(time)) => format!("{} (measured)", duration_text(time)),
+        Some(Outage::UntilRepaired) if cost.beyond_help > 0 => {
+            "until repaired, as with Tanist".to_owned()
+        }
+        Some(Outage::UntilRepaired) => "until repaired".to_owned(),
+        None => "not known".to_owned(),
+    }
+}
+
+/// Like [`kafka_alone_text`], but also says if the time is calculated. In a list, that would stand
+/// in each line.
+pub(crate) fn kafka_alone_with_source(cost: Option<Cost>) -> String {
+    let text = kafka_alone_text(cost);
+    match cost.and_then(|cost| cost.kafka_alone) {
+        Some(Outage::About(_)) => format!("{text} (calculated)"),
+        _ => text,
+    }
+}
+
+/// Says in a clause how long writes stopped.
+pub fn writes_text(writes: WriteStop) -> String {
+    match writes {
+        WriteStop::Lasted(time) => format!("writes stopped for {}", duration_text(time)),
+        WriteStop::About(time) => format!("writes stopped for about {}", rough_text(time)),
+        WriteStop::AtLeast(time) => format!("writes stopped for at least {}", duration_text(time)),
+        WriteStop::Ongoing(_) => "some partitions still refuse acks=all writes".to_owned(),
+        WriteStop::Unknown => "it is not known how long writes stopped".to_owned(),
+    }
+}
+
+/// Fractions of a second would promise too much.
+fn rough_text(time: Duration) -> String {
+    let rounded = time.saturating_add(Duration::from_millis(500)).as_secs();
+    duration_text(Duration::from_secs(rounded.max(1)))
+}
+
+/// Words the record of an outage.
+pub fn write_outage_text(outage: &WriteOutage) -> String {
+    let mut subject = count_text(outage.partitions, "partition");
+    if !outage.brokers.is_empty() {
+        subject.push_str(&format!(", waiting for {}", join_and(&outage.brokers)));
+    }
+
+    match outage.length() {
+        WriteStop::Ongoing(time) => format!(
+            "no acks=all writes for {} so far ({subject})",
+            rough_text(time)
+        ),
+        length => format!("{} ({subject})", writes_text(length)),
+    }
+}
+
+fn unseen_text(unseen: Unseen) -> &'static str {
+    match unseen {
+        Unseen::BetweenReadings => "Tanist sees waiting writes only every 5 s",
+        Unseen::Beginning => "Tanist did not see when that began",
+        Unseen::WithoutLeader => "Tanist's leader changed, and the time without one is left out",
+        Unseen::ManyPartitions => {
+            "Tanist cannot see when the brokers have applied a large failover"
+        }
+    }
+}
+
+/// Says how long writes waited for a person, if they did.
+pub(crate) fn approval_text(approval: Duration) -> Option<String> {
+    (!approval.is_zero()).then(|| {
+        format!(
+            "{} of that time was the wait for a person",
+            duration_text(approval)
+        )
+    })
+}
+
+/// Returns clauses that say what the time includes, and what it leaves out.
+pub(crate) fn cost_notes(report: &IncidentReport) -> Vec<String> {
+    let Some(cost) = report.cost else {
+        return Vec::new();
+    };
+
+    let mut notes = Vec::from_iter(approval_text(cost.approval));
+    if !report.other_brokers.is_empty() {
+        notes.push(format!(
+            "these partitions also waited for {}",
+            join_and(&report.other_brokers)
+        ));
+    }
+    notes.extend(
+        report
+            .unseen
+            .iter()
+            .map(|unseen| unseen_text(*unseen).to_owned()),
+    );
+    if !cost.failbacks.is_zero() {
+        notes.push(format!(
+            "failbacks caused {} of that time",
+            duration_text(cost.failbacks)
+        ));
+    }
+    if cost.beyond_help > 0 {
+        notes.push(format!(
+            "{} lacked replicas: under any leader, writes are refused until a broker is back",
+            count_text(cost.beyond_help, "partition")
+        ));
+    }
+    if cost.left_clients_waiting {
+        notes.push(connected_clients());
+    }
+
+    notes
+}
+
+fn connected_clients() -> String {
+    format!(
+        "clients that were connected to a silent broker can wait longer, until their own timeout \
+         (by default up to {} s)",
+        CLIENT_TIMEOUT.as_secs()
+    )
+}
+
+/// Sums up several failures in sentences. Compares only those for which both times are known.
+pub(crate) fn total_text(total: Option<WriteStop>, costs: &[Cost]) -> String {
+    let lacks_some = costs.iter().any(|cost| cost.writes == WriteStop::Unknown);
+    let mut text = match total {
+        None | Some(WriteStop::Unknown) => "It is not known how long writes stopped.".to_owned(),
+        Some(WriteStop::Lasted(time)) if !lacks_some => {
+            format!("Writes stopped for {} in total.", duration_text(time))
+        }
+        Some(WriteStop::About(time)) if !lacks_some => {
+            format!("Writes stopped for about {} in total.", rough_text(time))
+        }
+        Some(other) => format!(
+            "Writes stopped for at least {} in total.",
+            duration_text(other.recorded())
+        ),
+    };
+    if let Some(approval) = approval_text(costs.iter().map(|cost| cost.approval).sum()) {
+        text.push_str(&format!(" {approval}."));
+    }
+    if matches!(total, Some(WriteStop::Ongoing(_))) {
+        text.push_str(" Some partitions still refuse acks=all writes.");
+    }
+
+    let (with, alone) = sums(costs, |cost| cost.kafka_alone?.time());
+    if with != alone {
+        // The others may be those in which Tanist was slower.
+        let compared = costs
+            .iter()
+            .filter_map(|cost| cost.writes.definite().zip(cost.kafka_alone?.time()))
+            .count();
+        let subject = if compared == costs.len() {
+            "it would have been".to_owned()
+        } else {
+            format!(
+                "the {compared} of {} with both times would have cost",
+                costs.len()
+            )
+        };
+        text.push_str(&format!(
+            " With Kafka alone, {subject} about {} {} (calculated).",
+            duration_text(with.abs_diff(alone)),
+            if alone > with { "more" } else { "less" }
+        ));
+    }
+
+    let (with, auto) = sums(costs, |cost| cost.in_mode_auto);
+    if auto < with {
+        text.push_str(&format!(
+            " With Tanist in mode auto, it would have been about {} less (calculated).",
+            duration_text(with.abs_diff(auto))
+        ));
+    }
+    if costs.iter().any(|cost| cost.left_clients_waiting) {
+        text.push_str(&format!(
+            " With or without Tanist, {}.",
+            connected_clients()
+        ));
+    }
+
+    text
+}
+
+/// Adds up the real times and these other times, of the failures that have both.
+fn sums(costs: &[Cost], other: fn(&Cost) -> Option<Duration>) -> (Duration, Duration) {
+    let pairs = costs
+        .iter()
+        .filter_map(|cost| cost.writes.definite().zip(other(cost)));
+    (
+        pairs.clone().map(|(real, _)| real).sum(),
+        pairs.map(|(_, other)| other).sum(),
+    )
+}

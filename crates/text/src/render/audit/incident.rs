@@ -1,0 +1,859 @@
+//! The story of an incident in parts, for the web page and for reports: the result, each stage with
+//! its time, the votes, the plan, the candidates and all records.
+
+use std::time::Duration;
+
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::answer::group::GroupsView;
+use tanist_model::answer::incident::{
+    IncidentReport, IncidentResponse, IncidentsView, InterventionKind, PageReport, failover_plans,
+    failures_in,
+};
+use tanist_model::audit::cost::{Cost, silence_before, time_until_shown};
+use tanist_model::audit::record::{Body, Record, finding_of};
+use tanist_model::audit::write_outage::WriteStop;
+use tanist_model::basics::ids::{BrokerId, NodeId, RecordIndex};
+use tanist_model::failover::decision::{Decision, Inaction};
+use tanist_model::failover::finding::{Ballot, Finding};
+use tanist_model::failover::observation::Reachability;
+use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus, TimelineEntry};
+use tanist_model::failover::plan::{Origin, PlanDigest};
+
+use super::cost::{
+    cost_notes, kafka_alone_text, kafka_alone_with_source, outage_text, total_text, writes_text,
+};
+use super::history::{record as record_text, subjects, summary, unknown_period};
+use crate::render::failover::choices::{CANDIDATES_HEAD, ChoicesText, SUMMARY_LINES_MAX};
+use crate::render::failover::review::{cited_facts, outcome as review_outcome, review_lines};
+use crate::render::formatting::{
+    TopicNames, as_sentence, capitalized, count_text, duration_text, escape, full_sentence,
+    join_and, join_commas, join_sentences, precise_duration_text, reason_suffix, table, table_text,
+    time_text, utc_minute_text, utc_seconds, utc_text, wrap,
+};
+use crate::render::{Style, sentences};
+use crate::{Text, actions, text};
+
+/// The name of the stage at which the plan is ready.
+const CONFIRMED: &str = "Confirmed";
+
+/// Records have whole milliseconds, and timelines microseconds. Two times of one event can differ
+/// by this much.
+const ROUNDING_MAX: Duration = Duration::from_millis(2);
+
+/// An incident with everything that its records say about it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IncidentStory {
+    pub report: IncidentReport,
+    /// Kafka's `broker.session.timeout.ms`.
+    pub session_timeout: Duration,
+    /// What happened and for how long clients waited, in one sentence.
+    pub headline: String,
+    /// Only what happened: "b1 has crashed".
+    pub problem: String,
+    /// Why Tanist did not act. Empty if it did.
+    pub reason: Text,
+    /// Sentences that say what the time of the outage includes, and what it leaves out.
+    pub cost_notes: Vec<String>,
+    /// The stages of the failover. Empty if there was none.
+    pub stages: Vec<Stage>,
+    pub votes: Vec<VoteText>,
+    /// By what the nodes have recognised a gray failure.
+    pub signs: Option<String>,
+    pub plan: Option<PlanFacts>,
+    /// The candidates for each group of partitions.
+    pub choices: ChoicesText,
+    /// All records, oldest first.
+    pub records: Vec<RecordText>,
+}
+
+/// One line in the timeline of a failover.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stage {
+    /// Time since Tanist's leader first missed an answer of the broker.
+    pub after: Duration,
+    /// For whom the failover waited before this stage.
+    pub waited_for: WaitedFor,
+    pub name: &'static str,
+    pub text: String,
+}
+
+/// Who has used the time before a stage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WaitedFor {
+    Tanist,
+    Kafka,
+    Person,
+}
+
+/// What one node saw and how it voted, in words.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VoteText {
+    pub node: NodeId,
+    pub reachability: Option<Reachability>,
+    /// What the node saw: "refused for 38 ms".
+    pub seen: String,
+    pub vote: &'static str,
+}
+
+/// The plan that moved the leadership, or that would have done so.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlanFacts {
+    pub digest: PlanDigest,
+    pub steps: Vec<String>,
+    pub risk: String,
+    pub guard: String,
+    pub review: Vec<String>,
+}
+
+/// One record of the audit log, as a summary and in full.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordText {
+    pub index: RecordIndex,
+    pub at: String,
+    /// The incident or change that it belongs to, such as `inc-17`.
+    pub about: Option<String>,
+    /// A person or "Tanist", if the record says who did it.
+    pub who: Option<String>,
+    pub summary: String,
+    /// The complete record, as `tanist audit show` prints it.
+    pub details: String,
+}
+
+/// Tells an incident from its records, oldest first: its last failure, and all records. Returns
+/// `None` if they do not begin with an incident.
+pub fn incident_story(
+    entries: &[AuditEntry],
+    now_wall_ms: u64,
+    session_timeout: Duration,
+) -> Option<IncidentStory> {
+    let records: Vec<&Record> = entries.iter().map(|entry| &entry.record).collect();
+    let last_failure = failures_in(&records).next_back()?;
+    let report = IncidentReport::from_records(last_failure, session_timeout)?;
+    let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record));
+
+    // The plan that worked, or else the last one.
+    let plans = failover_plans(last_failure.iter().copied());
+    let worked = plans
+        .iter()
+        .find(|(_, outcome)| outcome.is_some_and(Outcome::has_worked));
+    let (decision, outcome) = worked
+        .or(plans.last())
+        .map_or((None, None), |(decision, outcome)| {
+            (Some(*decision), *outcome)
+        });
+
+    let finding = decision.and_then(|decision| decision.finding.as_ref());
+    let finding = finding.or_else(|| {
+        last_failure
+            .iter()
+            .find_map(|record| finding_of(&record.body))
+    });
+    let choices = decision
+        .and_then(|decision| decision.plan.as_ref())
+        .map(|plan| &plan.choices);
+
+    Some(IncidentStory {
+        headline: headline(&report, last_failure),
+        problem: capitalized(&sentences::problem(report.kind, report.broker)),
+        reason: reason(&report),
+        cost_notes: cost_notes(&report)
+            .into_iter()
+            .map(|note| full_sentence(&note))
+            .collect(),
+        stages: outcome
+            .map(|outcome| {
+                stages(
+                    outcome,
+                    finding,
+                    report.broker,
+                    decision.map(silence_before),
+                )
+            })
+            .map(|stages| with_approval(stages, report.cost))
+            .unwrap_or_default(),
+        votes: finding.map(votes).unwrap_or_default(),
+        signs: finding
+            .and_then(sentences::gray_evidence)
+            .map(|signs| format!("The signs of {}: {signs}.", report.broker)),
+        plan: decision.and_then(|decision| plan_facts(decision, entries, &names)),
+        choices: choices
+            .map(|choices| ChoicesText::new(choices, &names, SUMMARY_LINES_MAX))
+            .unwrap_or_default(),
+        records: record_texts(entries, now_wall_ms),
+        report,
+        session_timeout,
+    })
+}
+
+/// Says in a clause what Tanist has measured in the last failure of these records: when brokers
+/// showed the new leaders. Adds how long writes stopped if that is, or may be, another time.
+pub(crate) fn measured_text(records: &[&Record], writes: WriteStop) -> String {
+    let Some(shown) = failures_in(records).next_back().and_then(new_leaders_after) else {
+        return writes_text(writes);
+    };
+
+    let leaders = format!("the new leaders showed after {}", duration_text(shown));
+    match writes {
+        WriteStop::Lasted(time) if time.abs_diff(shown) <= ROUNDING_MAX => leaders,
+        _ => format!("{leaders}; {}", writes_text(writes)),
+    }
+}
+
+/// Returns the time from the broker's last sign of life until brokers showed all its successors.
+/// `None` unless the first failover that changed Kafka was completed.
+fn new_leaders_after(failure: &[&Record]) -> Option<Duration> {
+    let (decision, outcome) = failover_plans(failure.iter().copied())
+        .into_iter()
+        .find(|(_, outcome)| outcome.is_some_and(|outcome| !outcome.changed_nothing()))?;
+    let outcome = outcome.filter(|outcome| outcome.status == OutcomeStatus::Done)?;
+    if decision.finding.as_ref()?.partitions_led == 0 {
+        return None;
+    }
+
+    let took = time_until_shown(decision.plan.as_ref()?, outcome)?;
+    Some(silence_before(decision) + took)
+}
+
+fn headline(report: &IncidentReport, records: &[&Record]) -> String {
+    let result = match &report.response {
+        IncidentResponse::MovedLeadership { .. } => match report.cost {
+            Some(cost) => measured_text(records, cost.writes),
+            None => "other brokers have taken over".to_owned(),
+        },
+        IncidentResponse::WouldHaveActed => "Tanist only observed".to_owned(),
+        IncidentResponse::AwaitedApproval => "Tanist's plan needs approval".to_owned(),
+        IncidentResponse::NoAction(_) if report.partitions_led == 0 => {
+            "it led no partitions".to_owned()
+        }
+        IncidentResponse::NoAction(_) => "Tanist did not act".to_owned(),
+        IncidentResponse::Failed(_) => "Tanist's plan did not work".to_owned(),
+        IncidentResponse::Unfinished => "Tanist is working on it".to_owned(),
+    };
+
+    full_sentence(&format!(
+        "{}, and {result}",
+        sentences::problem(report.kind, report.broker)
+    ))
+}
+
+fn reason(report: &IncidentReport) -> Text {
+    match &report.response {
+        IncidentResponse::MovedLeadership { .. }
+        | IncidentResponse::AwaitedApproval
+        | IncidentResponse::Unfinished => Text::default(),
+        IncidentResponse::WouldHaveActed => {
+            "In mode auto, it would have moved the leadership to other brokers.".into()
+        }
+        IncidentResponse::NoAction(why) => {
+            as_sentence(&sentences::inaction(why, &TopicNames::default()))
+        }
+        IncidentResponse::Failed(status) => text!("Result: {}.", sentences::outcome(*status)),
+    }
+}
+
+/// Says in a few words what Tanist did, for lists.
+pub fn response_text(report: &IncidentReport) -> String {
+    match &report.response {
+        IncidentResponse::MovedLeadership { new_leaders, .. } if new_leaders.is_empty() => {
+            "other brokers took over".to_owned()
+        }
+        IncidentResponse::MovedLeadership { new_leaders, .. } => {
+            format!("{} took over", join_and(new_leaders))
+        }
+        IncidentResponse::WouldHaveActed => match report.cost.and_then(|cost| cost.in_mode_auto) {
+            Some(time) => format!(
+                "only observed; mode auto would have needed about {}",
+                duration_text(time)
+            ),
+            None => "only observed".to_owned(),
+        },
+        IncidentResponse::AwaitedApproval => "needed approval".to_owned(),
+        IncidentResponse::NoAction(Inaction::Held(objections)) => {
+            format!(
+                "held: {}",
+                join_and(sentences::objections(objections, &TopicNames::default()))
+            )
+        }
+        IncidentResponse::NoAction(why) => {
+            format!(
+                "no action: {}",
+                sentences::inaction(why, &TopicNames::default()).plain()
+            )
+        }
+        IncidentResponse::Failed(status) => sentences::outcome(*status).to_owned(),
+        IncidentResponse::Unfinished => "not finished".to_owned(),
+    }
+}
+
+/// Says who requested, approved or rejected plans. Returns `None` if no person took part.
+pub(crate) fn interventions_text(report: &IncidentReport) -> Option<String> {
+    if report.interventions.is_empty() {
+        return None;
+    }
+
+    let sentences = report.interventions.iter().map(|intervention| {
+        let verb = match intervention.kind {
+            InterventionKind::Requested => "requested",
+            InterventionKind::Approved => "approved",
+            InterventionKind::Rejected => "rejected",
+        };
+        let plan = match intervention.origin {
+            Some(Origin::Failback { .. }) => "the failback",
+            Some(Origin::Undo { .. }) => "the undo",
+            Some(Origin::Isolation { .. }) => "the isolation",
+            Some(
+                Origin::Finding { .. }
+                | Origin::FailedTrial { .. }
+                | Origin::UnwantedRemoval { .. }
+                | Origin::Change { .. },
+            )
+            | None => "Tanist's plan",
+        };
+        let reason = reason_suffix(intervention.reason.as_ref());
+        format!("{} {verb} {plan}{reason}", escape(&intervention.by.0))
+    });
+    Some(join_sentences(sentences))
+}
+
+/// Returns the stages until the new leaders were confirmed. Clients do not wait for the later ones.
+fn stages(
+    outcome: &Outcome,
+    finding: Option<&Finding>,
+    broker: BrokerId,
+    silence: Option<Duration>,
+) -> Vec<Stage> {
+    let silence = silence.unwrap_or_default();
+    let mut entries = outcome.timeline.clone();
+    entries.sort_by_key(|entry| (entry.after_us, entry.stage));
+    let is_confirmed = |entry: &TimelineEntry| {
+        matches!(
+            entry.stage,
+            FailoverStage::Verified | FailoverStage::VerifiedByOne
+        )
+    };
+
+    let count = entries
+        .iter()
+        .position(is_confirmed)
+        .map_or(entries.len(), |last| last + 1);
+    let is_gray = finding.is_some_and(|finding| finding.kind.is_gray());
+    let stage = |entry: &TimelineEntry| {
+        let nodes = finding
+            .map(sentences::unreachable_votes)
+            .unwrap_or_default();
+        let (name, text) = match entry.stage {
+            FailoverStage::Suspected if is_gray => (
+                "Suspected",
+                "The first signs of the failure appear.".to_owned(),
+            ),
+            FailoverStage::Confirmed if is_gray => {
+                (CONFIRMED, format!("{nodes} see it. The plan is ready."))
+            }
+            FailoverStage::Suspected => (
+                "Suspected",
+                format!("Tanist's leader misses an answer of {broker}."),
+            ),
+            FailoverStage::Confirmed => (
+                CONFIRMED,
+                format!("{nodes} cannot reach it. The plan is ready."),
+            ),
+            FailoverStage::Committed => ("Recorded", "Two nodes have stored the plan.".to_owned()),
+            FailoverStage::Sent(_) => ("Sent", "Tanist asks Kafka for new leaders.".to_owned()),
+            FailoverStage::Answered(_) => ("Accepted", "Kafka has elected them.".to_owned()),
+            FailoverStage::Verified => ("Verified", "Two brokers show the new leaders.".to_owned()),
+            FailoverStage::VerifiedByOne => {
+                ("Verified", "One broker shows the new leaders.".to_owned())
+            }
+        };
+
+        let waits_for_kafka =
+            is_confirmed(entry) || matches!(entry.stage, FailoverStage::Answered(_));
+        let waited_for = if waits_for_kafka {
+            WaitedFor::Kafka
+        } else {
+            WaitedFor::Tanist
+        };
+        Stage {
+            after: silence.saturating_add(Duration::from_micros(entry.after_us)),
+            waited_for,
+            name,
+            text,
+        }
+    };
+
+    let last_answer = Stage {
+        after: Duration::ZERO,
+        waited_for: WaitedFor::Tanist,
+        name: "Silent",
+        text: format!("{broker} answers for the last time."),
+    };
+    let before = (!silence.is_zero()).then_some(last_answer);
+    before
+        .into_iter()
+        .chain(entries.iter().take(count).map(stage))
+        .collect()
+}
+
+/// Gives the wait for a person a stage of its own. It comes just before the plan is recorded.
+fn with_approval(mut stages: Vec<Stage>, cost: Option<Cost>) -> Vec<Stage> {
+    let approval = cost.map(|cost| cost.approval).unwrap_or_default();
+    let confirmed = stages
+        .iter_mut()
+        .enumerate()
+        .find(|(_, stage)| stage.name == CONFIRMED);
+    if let Some((position, confirmed)) = confirmed
+        && !approval.is_zero()
+    {
+        let approved = Stage {
+            after: confirmed.after,
+            waited_for: WaitedFor::Person,
+            name: "Approved",
+            text: "The plan no longer waits for a person.".to_owned(),
+        };
+        confirmed.after = confirmed.after.saturating_sub(approval);
+        stages.insert(position + 1, approved);
+    }
+
+    stages
+}
+
+fn votes(finding: &Finding) -> Vec<VoteText> {
+    let vote = |(node, cast): (&NodeId, &tanist_model::failover::finding::Vote)| {
+        let seen = cast
+            .reachability
+            .map_or("no answer", sentences::reachability);
+        VoteText {
+            node: *node,
+            reachability: cast.reachability,
+            seen: match (cast.gray_failure, cast.unchanged_for) {
+                (Some(gray), _) => format!("{seen}, but the node {}", sentences::gray_vote(gray)),
+                (None, Duration::ZERO) => seen.to_owned(),
+                (None, lasts) => format!("{seen} for {}", duration_text(lasts)),
+            },
+            vote: match cast.ballot {
+                _ if cast.gray_failure.is_some() => "failed",
+                Ballot::Unreachable => "failed",
+                Ballot::Reachable => "works",
+                Ballot::Undecided => "unsure",
+                Ballot::Unavailable(_) => "cannot check it",
+                Ballot::Abstained => "abstains: it is slow itself",
+                Ballot::NoVote => "no vote: it shares the broker's host",
+                Ballot::NoReport => "no report",
+            },
+        }
+    };
+
+    finding.votes.iter().map(vote).collect()
+}
+
+fn plan_facts(
+    decision: &Decision,
+    entries: &[AuditEntry],
+    names: &TopicNames,
+) -> Option<PlanFacts> {
+    let plan = decision.plan.as_ref()?;
+    let digest = decision.plan_digest?;
+    let mut reviews = entries.iter().filter_map(|entry| match &entry.record.body {
+        Body::Review(review) => Some((entry.index, review)),
+        _ => None,
+    });
+    let first = reviews.next();
+    let later_doubt = reviews.find(|(_, review)| review.is_doubt());
+    let mut review = Vec::new();
+    for (index, shown) in first.into_iter().chain(later_doubt) {
+        review.push(format!(
+            "About the plan to {} (prompt: tanist audit show {}):",
+            escape(&shown.brief.plan),
+            index.0
+        ));
+        review.extend(review_lines(shown));
+        review.extend(cited_facts(shown));
+    }
+    if review.is_empty()
+        && let Some(outcome) = decision.review
+    {
+        review.push(full_sentence(&review_outcome(outcome)));
+    }
+
+    let guard = decision.ruling.as_ref().map_or_else(
+        || "not asked".to_owned(),
+        |ruling| {
+            let objections = crate::render::failover::plans::ruling_lines(ruling, names);
+            match objections.split_first() {
+                Some((_, [])) | None => sentences::ruling(ruling),
+                Some((_, reasons)) => reasons
+                    .iter()
+                    .map(|line| line.trim())
+                    .collect::<Vec<_>>()
+                    .join(". "),
+            }
+        },
+    );
+
+    Some(PlanFacts {
+        digest,
+        steps: plan
+            .steps
+            .iter()
+            .map(|step| sentences::action(&step.action))
+            .collect(),
+        risk: sentences::risk(plan.risk).to_owned(),
+        guard,
+        review,
+    })
+}
+
+/// Returns each record as a line, with the complete record behind it.
+pub fn record_texts(entries: &[AuditEntry], now_wall_ms: u64) -> Vec<RecordText> {
+    let subjects = subjects(entries);
+    let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record));
+    let text = |entry: &AuditEntry| RecordText {
+        index: entry.index,
+        at: exact_time(entry.record.wall_ms, now_wall_ms),
+        about: entry
+            .record
+            .incident
+            .and_then(|id| subjects.get(&id).cloned()),
+        who: entry.record.body.who().map(escape),
+        summary: capitalized(&summary(&entry.record, &names).plain()),
+        details: record_text(entry, Style::plain(u16::MAX)).plain(),
+    };
+
+    entries.iter().map(text).collect()
+}
+
+/// Returns a time in UTC with milliseconds, and with the date unless it is today.
+fn exact_time(wall_ms: u64, now_wall_ms: u64) -> String {
+    const DAY_MS: u64 = 86_400_000;
+    let text = utc_text(wall_ms);
+    match text.split_once(' ') {
+        Some((_, time)) if wall_ms / DAY_MS == now_wall_ms / DAY_MS => time.to_owned(),
+        _ => text,
+    }
+}
+
+/// Returns the answer to `tanist report`: first how long clients waited with and without Tanist,
+/// then each incident.
+pub(crate) fn incidents(view: &IncidentsView, style: Style) -> Text {
+    let mut text = wrap(&totals(view), style);
+    text.push(&pages(view, style));
+    if view.incidents.is_empty() {
+        return text;
+    }
+
+    let mut table = table(
+        style,
+        &[
+            "incident",
+            "time (UTC)",
+            "problem",
+            "partitions",
+            "no writes for",
+            "kafka alone",
+            "tanist",
+        ],
+    );
+
+    for one in &view.incidents {
+        table.add_row([
+            one.id.to_string(),
+            utc_minute_text(one.began_wall_ms),
+            sentences::problem(one.kind, one.broker),
+            one.partitions_led.to_string(),
+            outage_text(one.cost),
+            kafka_alone_text(one.cost),
+            join_sentences(
+                [response_text(one)]
+                    .into_iter()
+                    .chain(interventions_text(one)),
+            ),
+        ]);
+    }
+
+    text.push(&format!("\n{}\n", table_text(&table)));
+    if view.has_more {
+        text.push(&wrap(
+            "There are more incidents: choose a shorter time.",
+            style,
+        ));
+    }
+
+    let basis = text!(
+        "\"Kafka alone\" is calculated for broker.session.timeout.ms = {}, unless it was \
+         measured. Details: {}",
+        view.session_timeout.as_millis(),
+        actions::command("tanist why inc-NUMBER")
+    );
+    text.push(&wrap(&basis, style));
+    let has_moved = |report: &&IncidentReport| {
+        report.end.is_none() && matches!(report.response, IncidentResponse::MovedLeadership { .. })
+    };
+
+    if let Some(IncidentReport { id, broker, .. }) = view.incidents.iter().find(has_moved) {
+        text.push(&wrap(
+            &text!(
+                "To undo the last failover once {broker} works: {}",
+                actions::undo(*id)
+            ),
+            style,
+        ));
+    }
+
+    text
+}
+
+/// Lists the pages. They also show refused writes, and outages in which no broker failed.
+fn pages(view: &IncidentsView, style: Style) -> String {
+    let mut table = table(style, &["began (UTC)", "lasted", "paged after", "problem"]);
+    for page in &view.pages {
+        let lasted = duration_text(page_time(page, view.now_wall_ms));
+        let lasted = if page.ended_wall_ms.is_some() {
+            lasted
+        } else {
+            format!("{lasted}, not over")
+        };
+        let paged_after = duration_text(Duration::from_millis(
+            page.sent_wall_ms.saturating_sub(page.began_wall_ms),
+        ));
+
+        table.add_row([
+            utc_seconds(page.began_wall_ms),
+            lasted,
+            paged_after,
+            escape(&page.title),
+        ]);
+    }
+
+    if view.pages.is_empty() {
+        String::new()
+    } else {
+        format!("\n{}\n", table_text(&table))
+    }
+}
+
+fn page_time(page: &PageReport, now_wall_ms: u64) -> Duration {
+    Duration::from_millis(
+        page.ended_wall_ms
+            .unwrap_or(now_wall_ms)
+            .saturating_sub(page.began_wall_ms),
+    )
+}
+
+/// Names the consumer groups that an incident affects.
+pub fn consumer_groups(view: &GroupsView) -> String {
+    const NAMED_MAX: usize = 20;
+    let GroupsView {
+        groups,
+        silent_brokers,
+        ..
+    } = view;
+    let mut text = match view.count {
+        0 => "none that Tanist may see".to_owned(),
+        count if count <= NAMED_MAX => join_and(groups.iter().map(|group| escape(&group.name))),
+        count => {
+            let named = join_commas(
+                groups
+                    .iter()
+                    .take(NAMED_MAX)
+                    .map(|group| escape(&group.name)),
+            );
+            format!("{named} and {} more", count - NAMED_MAX)
+        }
+    };
+
+    if !silent_brokers.is_empty() {
+        text.push_str(&format!(
+            " (perhaps more, because {} did not answer)",
+            join_and(silent_brokers)
+        ));
+    }
+
+    text
+}
+
+/// Sums up a period: how many brokers failed, and how long clients waited with and without Tanist.
+pub fn totals(view: &IncidentsView) -> String {
+    let asked = view
+        .now_wall_ms
+        .saturating_sub(u64::try_from(view.since.as_millis()).unwrap_or(u64::MAX));
+    let oldest = if view.has_more {
+        view.incidents.last().map(|oldest| oldest.began_wall_ms)
+    } else {
+        None
+    };
+    let from = time_text(oldest.unwrap_or(asked), view.now_wall_ms);
+    let seconds = view.since.as_secs();
+    let mut period = match (view.until_wall_ms, oldest, seconds / 86_400) {
+        (Some(until), ..) => format!("From {from} to {}", time_text(until, view.now_wall_ms)),
+        (None, None, days @ 2..) if seconds.is_multiple_of(86_400) => {
+            format!("In the last {days} days")
+        }
+        _ => format!("Since {from}"),
+    };
+    if !view.unknown.is_empty() {
+        let gaps: Vec<String> = view.unknown.iter().copied().map(unknown_period).collect();
+        period = format!("{} {period}, as far as records are stored", gaps.join(" "));
+    }
+
+    let failures: Vec<Cost> = view.incidents.iter().filter_map(|one| one.cost).collect();
+    let paged_for = view
+        .pages
+        .iter()
+        .map(|page| page_time(page, view.now_wall_ms))
+        .sum();
+
+    let paged = match view.pages.len() {
+        0 => String::new(),
+        count => format!(
+            " Tanist sent {} about problems that lasted {} in total.",
+            count_text(count, "page"),
+            duration_text(paged_for)
+        ),
+    };
+    if failures.is_empty() {
+        return match view.writes {
+            None => format!("{period}, no leader has failed.{paged}"),
+            total => format!(
+                "{period}, no leader has failed. {}{paged}",
+                total_text(total, &[])
+            ),
+        };
+    }
+
+    let times = if failures.len() == 1 {
+        "once".to_owned()
+    } else {
+        format!("{} times", failures.len())
+    };
+
+    format!(
+        "{period}, brokers have failed {times}. {}{paged}",
+        total_text(view.writes, &failures)
+    )
+}
+
+/// Returns a report about one incident in Markdown, for a post-mortem.
+pub fn incident_markdown(story: &IncidentStory) -> String {
+    let report = &story.report;
+    let mut text = format!(
+        "# {}: {}\n\n{}",
+        report.id,
+        sentences::problem(report.kind, report.broker),
+        story.headline
+    );
+    if !story.reason.is_empty() {
+        text.push_str(&format!(" {}", story.reason.plain()));
+    }
+
+    let end = report.end.map_or_else(
+        || "still open".to_owned(),
+        |end| {
+            format!(
+                "{} UTC: {}",
+                utc_text(end.wall_ms),
+                sentences::resolution(end.resolution)
+            )
+        },
+    );
+
+    text.push_str(&format!(
+        "\n\
+         \n\
+         - Began: {} UTC\n\
+         - Ended: {end}\n\
+         - Partitions without a working leader: {}\n\
+         - No writes for: {}\n\
+         - Kafka alone: {}\n",
+        utc_text(report.began_wall_ms),
+        report.partitions_led,
+        outage_text(report.cost),
+        kafka_alone_with_source(report.cost),
+    ));
+    for note in &story.cost_notes {
+        text.push_str(&format!("- {note}\n"));
+    }
+
+    let stage = |stage: &Stage| {
+        vec![
+            precise_duration_text(stage.after),
+            stage.name.to_owned(),
+            stage.text.clone(),
+        ]
+    };
+    push_section(
+        &mut text,
+        "Failover",
+        &["Time", "Stage", "What happened"],
+        story.stages.iter().map(stage).collect(),
+    );
+
+    let vote = |vote: &VoteText| {
+        vec![
+            vote.node.to_string(),
+            vote.seen.clone(),
+            vote.vote.to_owned(),
+        ]
+    };
+    push_section(
+        &mut text,
+        "How the nodes voted",
+        &["Node", "Answer of the broker", "Vote"],
+        story.votes.iter().map(vote).collect(),
+    );
+
+    push_section(
+        &mut text,
+        "Who could lead",
+        &CANDIDATES_HEAD,
+        story.choices.cells(),
+    );
+    for sentence in &story.choices.sentences {
+        text.push_str(&format!("\n{}\n", markdown_cell(sentence)));
+    }
+
+    let record = |record: &RecordText| {
+        vec![
+            record.index.to_string(),
+            record.at.clone(),
+            record.summary.clone(),
+        ]
+    };
+
+    push_section(
+        &mut text,
+        "Records",
+        &["Record", "Time (UTC)", "What happened"],
+        story.records.iter().map(record).collect(),
+    );
+    text
+}
+
+/// Appends a heading and a Markdown table, unless there are no rows.
+fn push_section(text: &mut String, title: &str, head: &[&str], rows: Vec<Vec<String>>) {
+    if rows.is_empty() {
+        return;
+    }
+
+    text.push_str(&format!(
+        "\n## {title}\n\n| {} |\n|{}\n",
+        head.join(" | "),
+        " --- |".repeat(head.len())
+    ));
+    for row in rows {
+        let cells: Vec<String> = row.iter().map(|cell| markdown_cell(cell)).collect();
+        text.push_str(&format!("| {} |\n", cells.join(" | ")));
+    }
+}
+
+/// Cells contain words of a language model and names from the cluster. These must not become links,
+/// images or HTML where the report is pasted.
+fn markdown_cell(text: &str) -> String {
+    let mut cell = String::new();
+    for letter in text.chars() {
+        if matches!(letter, '\\' | '|' | '[' | ']' | '<') {
+            cell.push('\\');
+        }
+        cell.push(letter);
+    }
+    cell
+}

@@ -1,0 +1,410 @@
+//! Explains what Tanist did at a time, or why it did nothing.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tanist_model::audit::record::{Body, PauseFile, Record};
+use tanist_model::basics::ids::{IncidentId, NodeId, RecordIndex};
+use tanist_model::failover::decision::{DecidedAction, Inaction};
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::ruling::Objection;
+use tanist_model::operator::notification::Notification;
+
+use super::super::history::summary;
+use super::{ExplanationDraft, MINUTE_MS, ReadFrom};
+use crate::render::alerts::level_name;
+use crate::render::formatting::{TopicNames, duration_text, escape, join_commas, quoted, utc_text};
+use crate::render::sentences;
+use crate::text;
+
+/// The state of Tanist at a time, according to the records.
+#[derive(Default)]
+struct StateAtTime<'a> {
+    names: TopicNames,
+    paused: Option<(RecordIndex, &'a Record)>,
+    mode: Option<(RecordIndex, String)>,
+    /// Nodes that were paused by a file.
+    pause_files: BTreeMap<NodeId, (RecordIndex, PauseFile)>,
+    /// The incidents that were open at any time in the minute.
+    incidents: BTreeMap<IncidentId, OpenIncident<'a>>,
+    last_record: Option<&'a (RecordIndex, Record)>,
+    /// The first record after the minute.
+    next_record: Option<&'a (RecordIndex, Record)>,
+}
+
+/// An open incident and the decision that explains what Tanist did about it.
+struct OpenIncident<'a> {
+    finding: (RecordIndex, &'a Record),
+    decided: Option<(RecordIndex, &'a Record)>,
+}
+
+/// Says what Tanist did about each incident in the minute that begins at `at`, and why. The other
+/// records follow.
+pub(super) fn explain(
+    at: u64,
+    records: &[(RecordIndex, Record)],
+    read: ReadFrom,
+    reply: &mut ExplanationDraft,
+) {
+    let then = state_at(at, records);
+    let minute = format!(
+        "In the minute from {} UTC",
+        utc_text(at).trim_end_matches(".000")
+    );
+    let partial = read.first_if_partial();
+    explain_alerts(at, records, reply);
+    if then.incidents.is_empty() {
+        let why = match partial {
+            None => "no incident was open, because no majority of the nodes saw a failure",
+            Some(_) => "Tanist did nothing, as far as it has read its records",
+        };
+        reply.add_line(format!("{minute}, {why}"));
+    }
+
+    for (incident, open) in &then.incidents {
+        explain_open_incident(*incident, open, &minute, &then.names, reply);
+    }
+
+    explain_pause_and_mode(&then, reply);
+    if let Some(first) = partial {
+        // Older records may contain an incident or a pause that was still in force.
+        reply.add_line(format!(
+            "  records before {first} were not read: an older pause, mode or incident may also \
+             have been in force"
+        ));
+    }
+
+    explain_still_held(at, records, &then.names, reply);
+    explain_other_records(at, records, &then.names, reply);
+    explain_gap(&then, reply);
+}
+
+/// Names the pages and tickets of the minute, and says whether they are over.
+fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut ExplanationDraft) {
+    let urgent = |record: &Record| match &record.body {
+        Body::Alert { alert } if alert.needs_person() => Some(alert.clone()),
+        _ => None,
+    };
+    let mut sent: BTreeMap<String, (RecordIndex, u64, Notification)> = BTreeMap::new();
+    let minute = records
+        .iter()
+        .filter(|(_, record)| (at..at.saturating_add(MINUTE_MS)).contains(&record.wall_ms));
+    for (index, record) in minute {
+        // The most urgent text is the one that people have received.
+        if let Some(alert) = urgent(record)
+            && sent
+                .get(&alert.key)
+                .is_none_or(|(_, _, known)| known.level < alert.level)
+        {
+            sent.insert(alert.key.clone(), (*index, record.wall_ms, alert));
+        }
+    }
+
+    let mut sent: Vec<_> = sent.into_values().collect();
+    sent.sort_by_key(|(index, _, alert)| (Reverse(alert.level), *index));
+    for (index, sent_at, alert) in sent {
+        let ends = |record: &Record| match &record.body {
+            Body::Alert { alert: later } => later.key == alert.key && !later.needs_person(),
+            Body::AlertEnded { key } => *key == alert.key,
+            _ => false,
+        };
+        let end = records
+            .iter()
+            .find(|(later, record)| index < *later && ends(record));
+        let end = end.map_or("not over yet".to_owned(), |(_, end)| {
+            format!("over since {} UTC", utc_text(end.wall_ms))
+        });
+
+        // The record may only update an alert that people have received before.
+        let earlier = records.iter().rev().filter(|(earlier, _)| *earlier < index);
+        let versions = earlier.filter_map(|(_, record)| match &record.body {
+            Body::Alert { alert: old } if old.key == alert.key => {
+                Some((old.level == alert.level).then_some(record.wall_ms))
+            }
+            Body::AlertEnded { key } if *key == alert.key => Some(None),
+            _ => None,
+        });
+
+        let sent_at = versions
+            .map_while(|same_level| same_level)
+            .last()
+            .unwrap_or(sent_at);
+        let level = level_name(alert.level);
+        let sent_at = utc_text(sent_at);
+        reply.add_cited(
+            index,
+            format!("{level} at {sent_at} UTC, {end}: {}", escape(&alert.title)),
+        );
+    }
+}
+
+/// Returns the state at the end of the minute that begins at `at`, with the incidents that were
+/// open in this minute.
+fn state_at(at: u64, records: &[(RecordIndex, Record)]) -> StateAtTime<'_> {
+    let until = || {
+        records
+            .iter()
+            .take_while(|(_, record)| record.wall_ms < at.saturating_add(MINUTE_MS))
+    };
+    let mut then = StateAtTime {
+        names: TopicNames::from_records(until().map(|(_, record)| record)),
+        last_record: until().last(),
+        next_record: records.get(until().count()),
+        ..StateAtTime::default()
+    };
+
+    until().for_each(|(index, record)| apply_record(&mut then, at, *index, record));
+    then
+}
+
+fn apply_record<'a>(then: &mut StateAtTime<'a>, at: u64, index: RecordIndex, record: &'a Record) {
+    match &record.body {
+        Body::Paused { .. } | Body::TrioRecovered { .. } => then.paused = Some((index, record)),
+        Body::Resumed { .. } => then.paused = None,
+        Body::PauseFileChanged { node, file } if file.pauses() => {
+            then.pause_files.insert(*node, (index, *file));
+        }
+        Body::PauseFileChanged { node, .. } => {
+            then.pause_files.remove(node);
+        }
+        Body::PolicyChanged { settings } => {
+            then.mode = settings
+                .get("mode")
+                .map(|mode| (index, mode.trim_matches('"').to_owned()));
+        }
+        Body::IncidentOpened(_) => {
+            let incident = record.incident.unwrap_or(IncidentId(index.0));
+            then.incidents.insert(
+                incident,
+                OpenIncident {
+                    finding: (index, record),
+                    decided: None,
+                },
+            );
+        }
+        // That the broker starts again does not explain the incident.
+        Body::IncidentReclassified { to, .. } if to.kind != FindingKind::BrokerRecovering => {
+            if let Some(open) = record
+                .incident
+                .and_then(|incident| then.incidents.get_mut(&incident))
+            {
+                open.finding = (index, record);
+            }
+        }
+        Body::IncidentClosed { .. } if record.wall_ms < at => {
+            if let Some(incident_id) = record.incident {
+                then.incidents.remove(&incident_id);
+            }
+        }
+        Body::Decided(_) => {
+            if let Some(open) = record
+                .incident
+                .and_then(|incident| then.incidents.get_mut(&incident))
+            {
+                // After a plan, Tanist often finds nothing more to do. The plan is the better
+                // answer.
+                let has_acted = open
+                    .decided
+                    .is_some_and(|(_, earlier)| at <= earlier.wall_ms && is_plan_sent(earlier));
+                if !has_acted || is_plan_sent(record) {
+                    open.decided = Some((index, record));
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+fn is_plan_sent(record: &Record) -> bool {
+    matches!(
+        &record.body,
+        Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. })
+    )
+}
+
+/// Explains a pause and the mode.
+fn explain_pause_and_mode(then: &StateAtTime<'_>, reply: &mut ExplanationDraft) {
+    if let Some((index, record)) = then.paused
+        && let Body::Paused { by, reason, .. } = &record.body
+    {
+        let since = utc_text(record.wall_ms);
+        reply.add_cited(
+            index,
+            format!(
+                "  {} had paused Tanist since {since}: {}",
+                escape(&by.0),
+                quoted(reason)
+            ),
+        );
+    }
+
+    if let Some((index, record)) = then.paused
+        && let Body::TrioRecovered { by, .. } = &record.body
+    {
+        let since = utc_text(record.wall_ms);
+        let person = escape(&by.0);
+        reply.add_cited(
+            index,
+            format!("  Tanist had been paused since {since}, when {person} recovered it"),
+        );
+    }
+
+    for (node, (index, file)) in &then.pause_files {
+        reply.add_cited(*index, format!("  {}", sentences::pause_file(*node, *file)));
+    }
+
+    if let Some((index, mode)) = &then.mode {
+        let effect = match mode.as_str() {
+            "observe" => ", in which Tanist changes nothing",
+            "approve" => ", in which every plan needs approval",
+            _ => "",
+        };
+        reply.add_cited(*index, format!("  the mode was {}{effect}", escape(mode)));
+    }
+}
+
+/// Says what Tanist did about an incident, with the finding and the objections.
+fn explain_open_incident(
+    incident: IncidentId,
+    open: &OpenIncident<'_>,
+    minute: &str,
+    names: &TopicNames,
+    reply: &mut ExplanationDraft,
+) {
+    let decision = open.decided.and_then(|(index, record)| match &record.body {
+        Body::Decided(decision) => Some((index, record.wall_ms, decision)),
+        _ => None,
+    });
+    let Some((index, decided_at, decision)) = decision else {
+        reply.add_line(format!(
+            "{minute}, Tanist had not decided yet about {incident}"
+        ));
+        return explain_finding(open.finding.0, open.finding.1, reply);
+    };
+
+    let no_action = format!("Tanist did not act on {incident}");
+    let did = match &decision.verdict {
+        DecidedAction::Act { .. } => format!("Tanist acted on {incident}"),
+        DecidedAction::WouldAct => format!("{no_action}, because the mode was observe"),
+        DecidedAction::AwaitApproval { .. } => {
+            format!("{no_action}, because its plan waited for approval")
+        }
+        DecidedAction::DoNothing(Inaction::Held(_)) => {
+            format!("{no_action}, because the guard stopped its plan")
+        }
+        DecidedAction::DoNothing(why) => {
+            format!("{no_action}: {}", sentences::inaction(why, names).plain())
+        }
+    };
+
+    reply.add_line(format!(
+        "{minute}, {did} (record {index} from {})",
+        utc_text(decided_at)
+    ));
+    reply.cite(index);
+    if let DecidedAction::DoNothing(Inaction::Held(objections)) = &decision.verdict {
+        for one in objections {
+            reply.add_line(format!(
+                "    {}: {}",
+                one.name(),
+                sentences::objection(one, names)
+            ));
+        }
+    }
+
+    explain_finding(open.finding.0, open.finding.1, reply);
+}
+
+fn explain_finding(index: RecordIndex, record: &Record, reply: &mut ExplanationDraft) {
+    if let Body::IncidentOpened(finding) | Body::IncidentReclassified { to: finding, .. } =
+        &record.body
+    {
+        reply.add_cited(index, format!("  {}", sentences::finding(finding)));
+    }
+}
+
+/// Lists the records of the minute that the answer does not contain yet.
+fn explain_other_records(
+    at: u64,
+    records: &[(RecordIndex, Record)],
+    names: &TopicNames,
+    reply: &mut ExplanationDraft,
+) {
+    let minute = at..at.saturating_add(MINUTE_MS);
+    let own: Vec<&(RecordIndex, Record)> = records
+        .iter()
+        .filter(|(_, record)| minute.contains(&record.wall_ms))
+        .collect();
+    if own.is_empty() {
+        reply.add_line("  Tanist recorded nothing in this minute");
+    }
+
+    for (index, record) in own {
+        if !reply.cites.contains(index) {
+            reply.add_cited(
+                *index,
+                text!("  {} {}", utc_text(record.wall_ms), summary(record, names)),
+            );
+        }
+    }
+}
+
+/// Adds repeated reasons for doing nothing that were recorded later but already applied at the
+/// time.
+fn explain_still_held(
+    at: u64,
+    records: &[(RecordIndex, Record)],
+    names: &TopicNames,
+    reply: &mut ExplanationDraft,
+) {
+    for (index, record) in records.iter().filter(|(_, record)| at < record.wall_ms) {
+        let Body::InactionRepeated { why, duration, .. } = &record.body else {
+            continue;
+        };
+
+        let from = record
+            .wall_ms
+            .saturating_sub(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+        if from <= at && !reply.cites.contains(index) {
+            let incident = record
+                .incident
+                .map(|incident_id| format!(" on {incident_id}"))
+                .unwrap_or_default();
+            let why = if let Inaction::Held(objections) = why {
+                join_commas(objections.iter().map(Objection::name))
+            } else {
+                sentences::inaction(why, names).plain()
+            };
+
+            let from = utc_text(from);
+            let to = utc_text(record.wall_ms);
+            reply.add_cited(
+                *index,
+                format!("  Tanist did not act{incident} from {from} to {to}: {why}"),
+            );
+        }
+    }
+}
+
+/// Names the records before and after the time.
+fn explain_gap(then: &StateAtTime<'_>, reply: &mut ExplanationDraft) {
+    let Some((last, before)) = then.last_record else {
+        return;
+    };
+
+    reply.cite(*last);
+    match then.next_record {
+        None => reply.add_line(format!(
+            "  record {last} from {} is the last one",
+            utc_text(before.wall_ms)
+        )),
+        Some((_, after)) => {
+            let gap = Duration::from_millis(after.wall_ms.saturating_sub(before.wall_ms));
+            reply.add_line(format!(
+                "  after record {last}, Tanist wrote nothing for {}",
+                duration_text(gap)
+            ));
+        }
+    }
+}

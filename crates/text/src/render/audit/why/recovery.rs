@@ -1,0 +1,173 @@
+//! Explains a partition that has no leader, or that got its leader from `tanist recover`.
+
+use std::collections::BTreeMap;
+
+use tanist_model::answer::response::{AnswerFound, Explanation};
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
+use tanist_model::change::recovery::PartitionRecovery;
+use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::outcome::{Outcome, OutcomeStatus};
+use tanist_model::failover::plan::Action;
+use tanist_model::operator::question::NamedPartition;
+
+use super::ExplanationDraft;
+use super::choice::{is_refused, outcome_of};
+use crate::render::change::recovery::{copy_lines, elected_text};
+use crate::render::formatting::{TopicNames, escape, utc_seconds};
+use crate::{Text, actions, text};
+
+/// A decision to elect the best copy of a partition.
+pub(super) struct RecordedRecovery<'a> {
+    pub(super) index: RecordIndex,
+    record: &'a Record,
+    decision: &'a Decision,
+    change: ChangeId,
+    recovery: &'a PartitionRecovery,
+}
+
+/// Finds the newest recovery of a partition. With an `incident`, only its records count.
+pub(super) fn find_recovery<'a>(
+    asked: &NamedPartition,
+    incident: Option<IncidentId>,
+    records: &'a [(RecordIndex, Record)],
+) -> Option<RecordedRecovery<'a>> {
+    records.iter().rev().find_map(|(index, record)| {
+        let Body::Decided(decision) = &record.body else {
+            return None;
+        };
+        if incident.is_some() && record.incident != incident {
+            return None;
+        }
+
+        let Action::Change(step) = &decision.plan.as_ref()?.steps.first()?.action else {
+            return None;
+        };
+        let topics = TopicNames::from_topology(&decision.snapshot.topology).topic_ids(&asked.topic);
+        let recovery = step.recoveries().iter().find(|recovery| {
+            recovery.partition.number == asked.number && topics.contains(&recovery.partition.topic)
+        })?;
+
+        Some(RecordedRecovery {
+            index: *index,
+            record,
+            decision,
+            change: ChangeId(record.incident?),
+            recovery,
+        })
+    })
+}
+
+fn is_elected(recovery: &PartitionRecovery, outcome: &Outcome) -> bool {
+    matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial)
+        && !is_refused(recovery.partition, outcome)
+}
+
+/// Returns a line for each recovery that Kafka has confirmed: that of the change `id`, or those of
+/// a broker's partitions during its incident `id`.
+pub(super) fn recoveries_in(id: IncidentId, records: &[(RecordIndex, Record)]) -> Vec<Text> {
+    let mut broker = None;
+    let mut elected: BTreeMap<IncidentId, Vec<&PartitionRecovery>> = BTreeMap::new();
+    for (index, record) in records {
+        let Some(owner) = record.incident else {
+            continue;
+        };
+
+        match &record.body {
+            Body::IncidentOpened(finding) if owner == id => broker = Some(finding.broker),
+            Body::IncidentClosed { .. } if owner == id => break,
+            Body::Decided(decision) => {
+                for recovery in confirmed_recoveries(*index, record, decision, records) {
+                    if owner == id || broker.is_some_and(|own| recovery.replicas.contains(&own)) {
+                        elected.entry(owner).or_default().push(recovery);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    let mut lines = Vec::new();
+    for (owner, all) in elected {
+        let change = ChangeId(owner);
+        lines.push(text!("  recovery in {change}: {}", elected_text(&all)));
+    }
+    lines
+}
+
+fn confirmed_recoveries<'a>(
+    index: RecordIndex,
+    record: &Record,
+    decision: &'a Decision,
+    records: &[(RecordIndex, Record)],
+) -> Vec<&'a PartitionRecovery> {
+    let first_step = decision.plan.as_ref().and_then(|plan| plan.steps.first());
+    if matches!(decision.verdict, DecidedAction::Act { .. })
+        && let Some(Action::Change(step)) = first_step.map(|step| &step.action)
+        && let Some((_, outcome)) = outcome_of(index, record, decision, records)
+    {
+        step.recoveries()
+            .iter()
+            .filter(|recovery| is_elected(recovery, outcome))
+            .collect()
+    } else {
+        Vec::new()
+    }
+}
+
+impl RecordedRecovery<'_> {
+    /// Names the new leader, and compares its copy with the others.
+    pub(super) fn explain(
+        &self,
+        asked: &NamedPartition,
+        records: &[(RecordIndex, Record)],
+        reply: &mut ExplanationDraft,
+    ) {
+        let outcome = outcome_of(self.index, self.record, self.decision, records);
+        let is_confirmed = outcome.is_some_and(|(_, outcome)| is_elected(self.recovery, outcome));
+        let (verb, but) = if is_confirmed {
+            ("became", "")
+        } else {
+            ("was chosen as", ", but its election is not confirmed")
+        };
+
+        let leader = self.recovery.new_leader();
+        let name = escape(&asked.to_string());
+        let change = self.change;
+        let at = utc_seconds(self.record.wall_ms);
+        reply.add_cited(
+            self.index,
+            format!("{leader} {verb} leader of {name} in {change} at {at} UTC{but}"),
+        );
+        if let Some((index, _)) = outcome {
+            reply.cite(index);
+        }
+
+        reply.add_line(text!(
+            "  the partition had no leader, and a person approved its recovery: {}",
+            actions::records_of(change)
+        ));
+        let names = TopicNames::from_topology(&self.decision.snapshot.topology);
+        for line in copy_lines(&[self.recovery], &names) {
+            reply.add_line(line);
+        }
+    }
+}
+
+/// Begins an answer with what to do about a partition without a leader. The audit log does not show
+/// that Kafka has removed a leader.
+pub fn add_missing_leader(explanation: &mut Explanation, partition: &NamedPartition) {
+    let mut lines = vec![text!(
+        "{} has no leader, according to the last metadata from Kafka. Start its brokers with the \
+         old disks if you can. Otherwise, recover first (`{}`), and replace brokers or disks only \
+         afterwards.",
+        escape(&partition.to_string()),
+        actions::recover_all()
+    )];
+    if explanation.found == AnswerFound::Yes {
+        lines.extend(Text::from_lines(&explanation.lines, &explanation.actions));
+    }
+
+    (explanation.lines, explanation.actions) = Text::to_lines(&lines);
+    explanation.found = AnswerFound::Yes;
+}

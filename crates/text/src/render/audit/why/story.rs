@@ -1,0 +1,349 @@
+//! Tells an incident or a change in a few lines: what happened, its effect, start and end, and what
+//! to do.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tanist_model::answer::incident::{IncidentReport, IncidentResponse, failures_in};
+use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
+use tanist_model::audit::record::{Body, Record, finding_of};
+use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
+use tanist_model::change::plan::ChangePlan;
+use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::plan::{Origin, Plan, RecordsAtRisk};
+
+use super::super::cost::{cost_notes, kafka_alone_with_source};
+use super::super::incident::{interventions_text, measured_text, response_text};
+use crate::render::change::requests::request_text;
+use crate::render::change::status::{change_record, why_stopped};
+use crate::render::failover::review::{hold_reason, review_lines};
+use crate::render::formatting::{
+    TopicNames, count_text, escape, join_and, quoted, reason_suffix, utc_seconds,
+};
+use crate::render::sentences;
+use crate::{Text, actions, text};
+
+/// Returns the story of an incident or a change, or nothing if no record belongs to it. The first
+/// line is enough for a list.
+pub(super) fn story(
+    id: IncidentId,
+    records: &[(RecordIndex, Record)],
+    session_timeout: Duration,
+) -> Vec<Text> {
+    let own: Vec<&Record> = records
+        .iter()
+        .filter(|(_, record)| record.incident == Some(id))
+        .map(|(_, record)| record)
+        .collect();
+    let requested = own.iter().find_map(|record| match &record.body {
+        Body::Change(ChangeRecord::Requested {
+            plan,
+            by,
+            by_assistant,
+            ..
+        }) => {
+            let by = escape(by.name());
+            let by = if *by_assistant {
+                format!("an assistant for {by}")
+            } else {
+                by
+            };
+            Some((record.wall_ms, plan.as_ref(), by))
+        }
+        _ => None,
+    });
+
+    match requested {
+        Some((at, plan, by)) => change_story(id, at, plan, by, &own),
+        None => incident_story(id, &own, incident_reviews(id, records), session_timeout),
+    }
+}
+
+fn time(wall_ms: u64) -> String {
+    format!("{} UTC", utc_seconds(wall_ms))
+}
+
+fn change_story(
+    id: IncidentId,
+    at: u64,
+    plan: &ChangePlan,
+    by: String,
+    own: &[&Record],
+) -> Vec<Text> {
+    let id = ChangeId(id);
+    let mut lines = vec![text!(
+        "{id}, requested by {by} at {}: {}",
+        time(at),
+        request_text(&plan.request)
+    )];
+    let mut approved = BTreeSet::new();
+    let mut end = None;
+    for record in own {
+        match &record.body {
+            Body::Change(ChangeRecord::Requested {
+                reason: Some(reason),
+                ..
+            }) => {
+                lines.push(text!("  reason: {}", quoted(reason.text())));
+            }
+            Body::Review(review) => {
+                lines.extend(review_lines(review).iter().map(|line| text!("  {line}")))
+            }
+            Body::Change(
+                approval @ ChangeRecord::Approved {
+                    despite: Some(_), ..
+                },
+            ) => lines.push(text!("  {}", change_record(approval))),
+            Body::Change(ChangeRecord::Approved {
+                by,
+                against_rule,
+                reason,
+                ..
+            }) => {
+                let against = if *against_rule {
+                    " (against the language model's objection)"
+                } else {
+                    ""
+                };
+                approved.insert(escape(&by.0) + against + &reason_suffix(reason.as_ref()));
+            }
+            Body::Change(ChangeRecord::StatusChanged { status, .. }) => {
+                if let ChangeStatus::AwaitingApproval {
+                    doubt: Some(why), ..
+                } = status
+                {
+                    lines.push(text!(
+                        "  it had to wait for a person, because {}",
+                        hold_reason(*why)
+                    ));
+                }
+                end = Some((record.wall_ms, status));
+            }
+            _ => {}
+        }
+    }
+
+    if !approved.is_empty() {
+        lines.push(text!("  approved by {}", join_and(approved)));
+    }
+
+    lines.push(match end {
+        Some((at, ChangeStatus::Done)) => text!("  done at {}", time(at)),
+        Some((at, ChangeStatus::Rejected { by, reason })) => {
+            text!(
+                "  rejected by {} at {}: {}",
+                escape(&by.0),
+                time(at),
+                quoted(reason)
+            )
+        }
+        None | Some((_, ChangeStatus::Running | ChangeStatus::AwaitingApproval { .. })) => {
+            "  not ended yet".into()
+        }
+        Some((_, ChangeStatus::Paused { by, reason })) => {
+            text!("  paused by {}: {}", escape(&by.0), quoted(reason))
+        }
+        Some((at, ChangeStatus::Expired)) => text!(
+            "  expired at {}, because too few people approved it",
+            time(at)
+        ),
+        Some((at, status)) => text!("  stopped at {}: {}", time(at), why_stopped(status)),
+    });
+
+    lines.push(text!("  all about it: {}", actions::show_change(id)));
+    lines
+}
+
+/// Returns what the language model has said since the last failure: its first review, which is
+/// about the failover, and the first doubt or else the newest review.
+fn incident_reviews(id: IncidentId, records: &[(RecordIndex, Record)]) -> Vec<Text> {
+    let mut reviews = Vec::new();
+    for (index, record) in records
+        .iter()
+        .filter(|(_, record)| record.incident == Some(id))
+    {
+        match &record.body {
+            Body::FailedAgain(_) => reviews.clear(),
+            Body::Review(review) => reviews.push((index, review)),
+            _ => {}
+        }
+    }
+    let Some((first, later)) = reviews.split_first() else {
+        return Vec::new();
+    };
+    let doubt = later.iter().find(|(_, review)| review.is_doubt());
+
+    let mut lines = Vec::new();
+    for (index, review) in [first].into_iter().chain(doubt.or(later.last())) {
+        lines.push(text!(
+            "  review of the plan to {} (prompt: {})",
+            escape(&review.brief.plan),
+            actions::command(format!("tanist audit show {}", index.0))
+        ));
+        lines.extend(review_lines(review).iter().map(|line| text!("    {line}")));
+    }
+    lines
+}
+
+fn incident_story(
+    id: IncidentId,
+    own: &[&Record],
+    reviews: Vec<Text>,
+    session_timeout: Duration,
+) -> Vec<Text> {
+    let names = TopicNames::from_records(own.iter().copied());
+    let failures = failures_in(own).count();
+    let losses = election_losses(own);
+    let Some(own) = failures_in(own).next_back() else {
+        return Vec::new();
+    };
+
+    let opened = own.iter().find_map(|record| match &record.body {
+        Body::IncidentOpened(finding) | Body::FailedAgain(finding) => {
+            Some((record.wall_ms, finding))
+        }
+        _ => None,
+    });
+    let Some((opened_ms, first)) = opened else {
+        return Vec::new();
+    };
+
+    let last = own
+        .iter()
+        .rev()
+        .find_map(|record| finding_of(&record.body))
+        .unwrap_or(first);
+    let began = opened_ms
+        .saturating_sub(u64::try_from(first.unreachable_for.as_millis()).unwrap_or_default());
+    let report = IncidentReport::from_records(own, session_timeout);
+    let kind = report.as_ref().map_or(last.kind, |report| report.kind);
+    let mut lines = vec![text!(
+        "{id}, since {}: {}",
+        time(began),
+        sentences::problem(kind, last.broker)
+    )];
+
+    if failures > 1 {
+        lines.push(text!(
+            "  this is its last failure of {failures}: {}",
+            actions::more_details(&format!("why {id}"))
+        ));
+    }
+
+    let response = report.as_ref().map(|report| &report.response);
+    let cost = report.as_ref().and_then(|report| report.cost);
+    if let Some(cost) = &cost {
+        lines.push(text!(
+            "  impact: {}; {} led {}",
+            measured_text(own, cost.writes),
+            first.broker,
+            count_text(first.partitions_led, "partition")
+        ));
+        lines.extend(
+            report
+                .iter()
+                .flat_map(cost_notes)
+                .map(|note| text!("    {note}")),
+        );
+    }
+    for loss in losses {
+        lines.push(text!(
+            "  loss: {}",
+            sentences::election_loss(last.broker, loss, &names)
+        ));
+    }
+    if let Some(IncidentResponse::MovedLeadership { new_leaders, .. }) = response
+        && !new_leaders.is_empty()
+    {
+        lines.push(text!("  new leaders: {}", join_and(new_leaders)));
+    }
+
+    if let Some(report) = &report {
+        lines.extend(interventions_text(report).map(|people| text!("  people: {people}")));
+        if cost.is_some_and(|cost| cost.in_mode_auto.is_some()) {
+            lines.push(text!("  Tanist: {}", response_text(report)));
+        }
+        if cost.is_some() {
+            lines.push(text!("  Kafka alone: {}", kafka_alone_with_source(cost)));
+        }
+    }
+
+    lines.extend(reviews);
+
+    let closed = own.iter().rev().find_map(|record| match &record.body {
+        Body::IncidentClosed { resolution } => Some((record.wall_ms, *resolution)),
+        _ => None,
+    });
+    if let Some((at, resolution)) = closed {
+        lines.push(text!(
+            "  ended at {}: {}",
+            time(at),
+            sentences::resolution(resolution)
+        ));
+        return lines;
+    }
+
+    let decision = own.iter().rev().find_map(|record| match &record.body {
+        Body::Decided(decision) => Some(decision.as_ref()),
+        _ => None,
+    });
+    lines.extend(
+        decision
+            .and_then(|decision| now(decision, &names))
+            .map(|now| text!("  now: {}", now)),
+    );
+
+    // The records do not show whether the broker answers at this moment.
+    lines.push(text!(
+        "  not ended yet; to see how {} is now: {}",
+        last.broker,
+        actions::status()
+    ));
+    lines
+}
+
+/// Returns what the elections of an incident have deleted.
+fn election_losses<'a>(records: &[&'a Record]) -> Vec<&'a RecordsAtRisk> {
+    let mut losses = Vec::new();
+    let mut planned = Vec::new();
+    for record in records {
+        match &record.body {
+            Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }) => {
+                planned = decision.plan.iter().flat_map(uncopied_records).collect();
+            }
+            Body::Outcome(outcome) if !outcome.changed_nothing() => losses.append(&mut planned),
+            _ => {}
+        }
+    }
+    losses
+}
+
+/// Returns the records that followers could not copy. After other failures, they may have copied
+/// the records at risk since the last reading.
+fn uncopied_records(plan: &Plan) -> Vec<&RecordsAtRisk> {
+    match plan.origin {
+        Origin::Finding { kind, .. } if kind.lacks_followers() => plan
+            .records_at_risk
+            .iter()
+            .filter(|risk| risk.records != Some(0))
+            .collect(),
+        _ => Vec::from_iter(plan.trial_loss()),
+    }
+}
+
+/// Says what Tanist last decided, if that still matters.
+fn now(decision: &Decision, names: &TopicNames) -> Option<Text> {
+    match &decision.verdict {
+        DecidedAction::DoNothing(why) => Some(sentences::inaction(why, names)),
+        DecidedAction::WouldAct => Some("Tanist did not act, because the mode is observe".into()),
+        DecidedAction::AwaitApproval { .. } => Some(match decision.blocking_followers() {
+            Some(followers) => text!(
+                "{}. A plan waits for approval: {}",
+                sentences::blocking_followers(followers),
+                actions::list_plans()
+            ),
+            None => text!("a plan waits for approval: {}", actions::list_plans()),
+        }),
+        DecidedAction::Act { .. } => None,
+    }
+}

@@ -1,0 +1,120 @@
+//! What a change costs: the data that Kafka copies or deletes, and the space on the disks.
+
+use std::time::Duration;
+
+use tanist_model::change::plan::{
+    ChangePlan, ChangePreview, ChangeStep, DiskForecast, RetentionForecast,
+};
+
+use crate::render::formatting::{bytes_text, duration_text};
+
+pub(crate) fn costs(plan: &ChangePlan) -> Vec<String> {
+    let copies = plan.steps.iter().any(|step| match step {
+        ChangeStep::Reassign { partitions } => partitions.iter().any(|change| change.copies_data()),
+        _ => false,
+    });
+    if !copies {
+        let mut lines = vec!["copies no data".to_owned()];
+        lines.extend(plan.preview.retention.as_ref().map(retention_text));
+        lines.extend(plan.preview.fullest_disk.as_ref().map(disk_text));
+        return lines;
+    }
+    copy_costs(&plan.preview)
+}
+
+pub(crate) fn copy_costs(preview: &ChangePreview) -> Vec<String> {
+    let mut copy = match preview.bytes {
+        Some(bytes) if bytes < 1_000_000 => "copies less than 1 MB".to_owned(),
+        Some(bytes) => format!("copies {}", bytes_text(bytes)),
+        None => "copies an unknown number of bytes".to_owned(),
+    };
+    if let Some(seconds) = preview.seconds {
+        copy.push_str(&format!(
+            " in about {}",
+            duration_text(Duration::from_secs(seconds))
+        ));
+    }
+
+    if let Some(rate) = preview.throttle_bytes_per_s {
+        copy.push_str(&format!(", at most {}/s per broker", bytes_text(rate)));
+    }
+
+    let mut lines = vec![copy];
+    if let Some((broker, bytes)) = preview
+        .busiest_broker
+        .filter(|(_, bytes)| *bytes >= 1_000_000)
+    {
+        lines.push(format!("{broker} copies the most: {}", bytes_text(bytes)));
+    }
+
+    lines.extend(preview.fullest_disk.as_ref().map(disk_text));
+    lines
+}
+
+fn disk_text(disk: &DiskForecast) -> String {
+    let before = disk.percent_before;
+    let after = disk.percent_after;
+    format!(
+        "{} will have the fullest disk: {after} % used, now {before} %",
+        disk.broker
+    )
+}
+
+fn retention_text(forecast: &RetentionForecast) -> String {
+    if let Some(most) = forecast.deleted_bytes_max {
+        let likely = forecast
+            .bytes_now
+            .saturating_sub(forecast.bytes_then.unwrap_or(forecast.bytes_now));
+        if forecast.is_tiered {
+            return freed_space_text(most, forecast.bytes_now);
+        }
+
+        let amount = if likely == 0 {
+            "nothing".to_owned()
+        } else {
+            format!("about {}", bytes_text(likely))
+        };
+        let deletes = format!(
+            "Kafka deletes {amount} of {} on all disks together",
+            bytes_text(forecast.bytes_now)
+        );
+
+        return match most.saturating_sub(likely) {
+            _ if most == 0 => format!("{deletes} yet, only later what exceeds the new limit"),
+            more if more <= likely / 10 => format!("{deletes}, within minutes"),
+            _ => format!(
+                "{deletes}{}. If traffic used to be lower or segments are small, it deletes up \
+                 to {} within minutes",
+                if likely == 0 {
+                    " yet, only later what exceeds the new limit"
+                } else {
+                    ", within minutes"
+                },
+                bytes_text(most)
+            ),
+        };
+    }
+
+    let then = forecast.bytes_then.map_or_else(
+        || "without limit".to_owned(),
+        |then| format!("to {}", bytes_text(then)),
+    );
+    format!(
+        "grows from {} {then} on all disks together, because {}/s arrive",
+        bytes_text(forecast.bytes_now),
+        bytes_text(forecast.bytes_per_s)
+    )
+}
+
+/// Describes only the disks, because their sizes say nothing about the records in tiered storage.
+fn freed_space_text(freed_bytes_max: u64, bytes_now: u64) -> String {
+    let freed = match freed_bytes_max {
+        0 => "no space".to_owned(),
+        bytes => format!("up to {}", bytes_text(bytes)),
+    };
+    format!(
+        "frees {freed} on the disks of the brokers, which hold {} of this topic; the rest is in \
+         tiered storage",
+        bytes_text(bytes_now)
+    )
+}

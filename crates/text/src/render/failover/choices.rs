@@ -1,0 +1,306 @@
+//! The choice of new leaders for people: one table of the candidates, and a sentence on what
+//! decided.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::plan::{
+    Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice, LogEndsAge, Promotion,
+    Score,
+};
+
+use crate::render::formatting::{TopicNames, count_text, escape, join_and, table, table_text};
+use crate::render::{Style, sentences};
+
+/// The columns of [`ChoicesText::rows`].
+pub const CANDIDATES_HEAD: [&str; 5] = ["Broker", "Rack", "Records behind", "Leaders", "Score"];
+
+/// Says how to read the table.
+pub const CANDIDATES_LEGEND: &str =
+    "lag decides, then the lower score, which grows as a broker gets partitions";
+
+/// A summary shows this many brokers and reasons. A large broker has hundreds of successors.
+pub(crate) const SUMMARY_LINES_MAX: usize = 8;
+
+/// The choices of one plan, in words.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ChoicesText {
+    /// One row for each broker, beginning with the one that gets the most partitions.
+    pub rows: Vec<(BrokerId, [String; 4])>,
+    /// What decided, what that cost, and whether the lags are old.
+    pub sentences: Vec<String>,
+}
+
+impl ChoicesText {
+    /// Shows at most `lines_max` brokers, and as many reasons.
+    pub(crate) fn new(choices: &[LeaderChoice], names: &TopicNames, lines_max: usize) -> Self {
+        let mut rows = rows(choices);
+        let mut sentences = reasons(choices, names);
+
+        let is_shortened = rows.len().max(sentences.len()) > lines_max;
+        rows.truncate(lines_max);
+        sentences.truncate(lines_max);
+        if is_shortened {
+            sentences.push("The record of the decision lists all other candidates.".to_owned());
+        }
+
+        sentences.extend(lag_notes(choices, names));
+        Self { rows, sentences }
+    }
+
+    /// Returns the rows with all their cells as text.
+    pub(crate) fn cells(&self) -> Vec<Vec<String>> {
+        let mut rows = Vec::new();
+        for (broker, cells) in &self.rows {
+            let mut row = vec![broker.to_string()];
+            row.extend_from_slice(cells);
+            rows.push(row);
+        }
+        rows
+    }
+
+    /// Returns the candidates as a table of plain text.
+    pub fn table(&self) -> String {
+        let mut candidates = table(Style::plain(u16::MAX), &CANDIDATES_HEAD);
+        candidates.add_rows(self.cells());
+        table_text(&candidates)
+    }
+
+    /// Returns a heading with indented lines below it, or nothing if the plan chooses no leader.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        if !self.rows.is_empty() {
+            lines.push(format!("New leaders ({CANDIDATES_LEGEND})"));
+            lines.extend(self.table().lines().map(|row| format!("  {row}")));
+        } else if !self.sentences.is_empty() {
+            lines.push("New leaders".to_owned());
+        }
+
+        lines.extend(self.sentences.iter().map(|line| format!("  {line}")));
+        lines
+    }
+}
+
+fn rows(choices: &[LeaderChoice]) -> Vec<(BrokerId, [String; 4])> {
+    let mut by_broker: BTreeMap<BrokerId, Vec<(&LeaderChoice, &Candidate)>> = BTreeMap::new();
+    for choice in choices {
+        for candidate in survivors(choice) {
+            let entries = by_broker.entry(candidate.broker).or_default();
+            entries.push((choice, candidate));
+        }
+    }
+
+    let mut brokers: Vec<_> = by_broker.into_iter().collect();
+    brokers.sort_by_key(|(broker, entries)| (Reverse(partitions_gained(entries)), *broker));
+    brokers
+        .iter()
+        .filter_map(|(broker, entries)| Some((*broker, broker_cells(entries)?)))
+        .collect()
+}
+
+fn partitions_gained(entries: &[(&LeaderChoice, &Candidate)]) -> usize {
+    entries
+        .iter()
+        .filter(|(choice, candidate)| choice.chosen == Some(candidate.broker))
+        .map(|(choice, _)| choice.partitions.len())
+        .sum()
+}
+
+/// Sums up one broker in all choices that it takes part in.
+fn broker_cells(entries: &[(&LeaderChoice, &Candidate)]) -> Option<[String; 4]> {
+    let (_, first) = entries.first()?;
+    let rack = match &first.rack {
+        Some(rack) => escape(&rack.0),
+        None => "-".to_owned(),
+    };
+    let leaders = format!("{} + {}", first.partitions_led, partitions_gained(entries));
+
+    let mut scores = Vec::new();
+    let mut lags = Vec::new();
+    let mut partitions = 0;
+    for (choice, candidate) in entries {
+        if let Some(score) = candidate.score() {
+            scores.push(score.weighted_permille);
+            lags.push(candidate.lag_records_max);
+            partitions += choice.partitions.len();
+        }
+    }
+
+    let lag = match lags.iter().flatten().max() {
+        _ if lags.contains(&None) => "not known".to_owned(),
+        Some(lag) if *lag > 0 && partitions > 1 => format!("up to {lag}"),
+        Some(lag) => lag.to_string(),
+        None => "-".to_owned(),
+    };
+    let score = match (scores.iter().min(), scores.iter().max()) {
+        (Some(lowest), Some(highest)) if lowest < highest => format!("{lowest} to {highest}"),
+        (Some(only), _) => only.to_string(),
+        (None, _) => "not eligible".to_owned(),
+    };
+    Some([rack, lag, leaders, score])
+}
+
+/// Returns one sentence for all partitions that get the same leader for the same reason.
+fn reasons(choices: &[LeaderChoice], names: &TopicNames) -> Vec<String> {
+    let mut by_reason: BTreeMap<String, Vec<PartitionId>> = BTreeMap::new();
+    for choice in choices {
+        let mut reason = format!("{}.", winner_text(choice));
+        if let Some(other) = choice.kafka_choice
+            && choice.chosen != Some(other)
+        {
+            reason.push_str(&format!(" Kafka alone would choose {other}."));
+        }
+        let partitions = by_reason.entry(reason).or_default();
+        partitions.extend(choice.partitions.iter());
+    }
+
+    let mut reasons: Vec<_> = by_reason.into_iter().collect();
+    reasons.sort_by_key(|(_, partitions)| Reverse(partitions.len()));
+    reasons
+        .into_iter()
+        .map(|(reason, ids)| format!("{}: {reason}", names.partitions(&ids.into_iter().collect())))
+        .collect()
+}
+
+/// Says which records the choices give up, and which of them rest on old log ends.
+pub(crate) fn lag_notes(choices: &[LeaderChoice], names: &TopicNames) -> Vec<String> {
+    let mut records_given_up = 0_u64;
+    let mut costly = Vec::new();
+    let mut old = Vec::new();
+    for choice in choices {
+        if choice.records_given_up > 0 {
+            records_given_up = records_given_up.saturating_add(choice.records_given_up);
+            costly.extend(choice.partitions.iter());
+        }
+        if choice.log_ends == Some(LogEndsAge::Old) {
+            old.extend(choice.partitions.iter());
+        }
+    }
+
+    let mut notes = Vec::new();
+    if !costly.is_empty() {
+        notes.push(format!(
+            "{}: this choice gives up {} that another follower had. Kafka had acknowledged only \
+             those with acks=1.",
+            names.partitions(&costly.into_iter().collect()),
+            count_text(records_given_up, "record")
+        ));
+    }
+    if !old.is_empty() {
+        notes.push(format!(
+            "{}: the log ends were some seconds old, so only a large lag counted.",
+            names.partitions(&old.into_iter().collect())
+        ));
+    }
+    notes
+}
+
+fn survivors(choice: &LeaderChoice) -> impl Iterator<Item = &Candidate> {
+    let failed = CandidateResult::Ineligible(Ineligible::FailedBroker);
+    choice
+        .candidates
+        .iter()
+        .filter(move |candidate| candidate.result != failed)
+}
+
+/// Compares the chosen broker with the next best candidate.
+pub(crate) fn winner_text(choice: &LeaderChoice) -> String {
+    let others: Vec<&Candidate> = survivors(choice)
+        .filter(|other| Some(other.broker) != choice.chosen)
+        .collect();
+    let next_best = others
+        .iter()
+        .filter_map(|other| Some((other.score()?.key(other.broker), other.broker)))
+        .min();
+    if let Some((_, next_best)) = next_best {
+        return passed_over_text(choice, next_best);
+    }
+
+    let mut parts = vec![match choice.chosen {
+        Some(chosen) if choice.candidates.is_empty() => {
+            format!("{chosen} is the first in the restored replica order")
+        }
+        Some(chosen) => format!("{chosen} was the only eligible replica"),
+        None => "no replica was eligible to lead".to_owned(),
+    }];
+    parts.extend(
+        others
+            .iter()
+            .map(|other| passed_over_text(choice, other.broker)),
+    );
+    parts.join("; ")
+}
+
+/// Explains why a broker was not chosen.
+pub(crate) fn passed_over_text(choice: &LeaderChoice, broker: BrokerId) -> String {
+    let score = match choice.candidate(broker).map(|candidate| &candidate.result) {
+        None => return format!("{broker} has no replica of the partition"),
+        Some(CandidateResult::Ineligible(why)) => {
+            let why = sentences::ineligible(*why);
+            return format!("{broker} was not eligible, because {why}");
+        }
+        Some(CandidateResult::Score(score)) => score,
+    };
+
+    if let Some(chosen) = choice.chosen
+        && let Some(winner) = choice.candidate(chosen).and_then(Candidate::score)
+    {
+        format!(
+            "{chosen} won, because {broker} {}",
+            drawback(score, &winner)
+        )
+    } else {
+        format!("{broker} was eligible, but no broker was chosen")
+    }
+}
+
+/// Names the first difference in the order of [`Score::key`], as a statement about the loser.
+fn drawback(loser: &Score, winner: &Score) -> String {
+    let text = if loser.promotion != winner.promotion {
+        match loser.promotion {
+            Promotion::Prefer | Promotion::Neutral => "is not preferred in score.promotion",
+            Promotion::PreferNot => "was demoted, or is to be avoided in score.promotion",
+            Promotion::LastResort => "had failed as a leader, and may not be repaired",
+        }
+    } else if loser.standing() != winner.standing() {
+        "is in a rack in which several brokers were failing"
+    } else if loser.lag != winner.lag {
+        match loser.lag {
+            Lag::WithinNoise | Lag::Behind => "lacked records",
+            Lag::Unknown => "had no log end from the present leader epoch",
+        }
+    } else if loser.promotion == Promotion::LastResort {
+        "was suspected too, and comes later in the replica list"
+    } else if loser.has_failed_recently != winner.has_failed_recently {
+        "had failed recently"
+    } else if loser.shares_failed_rack == FailedRack::Yes
+        && winner.shares_failed_rack == FailedRack::No
+    {
+        "is in the rack of the failed broker"
+    } else if loser.weighted_permille != winner.weighted_permille {
+        return format!("would have had more {}", worse_parts(loser, winner));
+    } else {
+        "was no better, and comes later in the replica list"
+    };
+    text.to_owned()
+}
+
+fn worse_parts(loser: &Score, winner: &Score) -> String {
+    let mut parts = Vec::new();
+    if loser.load_permille > winner.load_permille {
+        parts.push("leaders");
+    } else if loser.rack_permille > winner.rack_permille {
+        parts.push("leaders in its rack");
+    }
+    if loser.bytes_in_permille > winner.bytes_in_permille {
+        parts.push("traffic");
+    }
+    if loser.internal_partitions_permille > winner.internal_partitions_permille {
+        parts.push("work as a coordinator");
+    }
+    if loser.health_permille > winner.health_permille {
+        parts.push("late answers");
+    }
+    join_and(parts)
+}

@@ -1,0 +1,155 @@
+//! Sentences about fast failovers: what they are, why partitions get none, and what can still
+//! happen after one.
+
+use std::collections::BTreeSet;
+
+use tanist_model::answer::status::{IncidentState, IncidentView};
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::fast_failover::{
+    FastFailover, KafkaRelease, LeftInIsr, NoFastFailover, RequestEnd,
+};
+use tanist_model::settings::changeable::FAST_FAILOVER;
+
+use crate::render::formatting::{count_text, join_and, join_commas};
+use crate::{Text, actions, text};
+
+/// What it is, what it gains, and what can go wrong. The README says the same.
+pub(crate) const EXPLANATION: &str = "A fast failover takes a failed broker out of the ISRs. \
+    Writes with acks=all then continue at once, instead of waiting 9 s or more for Kafka. It has \
+    two risks. First, Kafka does not document the request: other forms of it have halted \
+    controllers, and a patch release can change it. Second, if the broker that forwards the \
+    request hangs just then, partitions can lose their replica on the failed broker. That is \
+    estimated to be rare. If a proxy then resets the connection, all of them can. No acks=all \
+    record is lost: Tanist alerts you, and adds the replicas again when their broker is healthy.";
+
+pub(crate) fn switch_off() -> Text {
+    text!(
+        "To send only documented requests: {}",
+        actions::set(FAST_FAILOVER, Some("never"))
+    )
+}
+
+/// Completes "..., because".
+pub(crate) fn reason(why: NoFastFailover) -> &'static str {
+    match why {
+        NoFastFailover::SwitchedOff => "act.fast_failover is \"never\"",
+        NoFastFailover::UntestedRelease => "fast failovers are not tested on this Kafka release",
+        NoFastFailover::Unanswered => "Kafka has not answered an earlier failover",
+        NoFastFailover::Reassigning => "a reassignment is in progress",
+        NoFastFailover::ReplicaRefused => "a broker is cordoned or not registered",
+        NoFastFailover::ReplicaOutOfSync => "another replica is out of sync",
+        NoFastFailover::OtherReplicaFailed => "another replica has failed too",
+        NoFastFailover::ThrottleExhausted => {
+            "a replication throttle is below the traffic of another replica"
+        }
+        NoFastFailover::ThrottledReturn => {
+            "a replication throttle could delay the broker's return to the ISR"
+        }
+        NoFastFailover::TooFewReplicas => "fewer than min.insync.replicas would be left",
+        NoFastFailover::MinIsrUnknown => "Tanist does not know min.insync.replicas",
+        NoFastFailover::DirectoriesUnknown => {
+            "Kafka's controllers may not know the log directories yet"
+        }
+        NoFastFailover::NoOtherLeader => "no other replica can lead",
+    }
+}
+
+/// Says how many partitions get no fast failover, and why.
+pub fn left_in_isr(left: &[LeftInIsr]) -> String {
+    let count: usize = left.iter().map(|left| left.partitions.len()).sum();
+    format!(
+        "acks=all writes to {} wait until Kafka removes the broker from the ISR, because {}",
+        count_text(count, "partition"),
+        join_and(left.iter().map(|left| reason(left.why)))
+    )
+}
+
+/// Says what the setting means on those of these releases that the project has not tested.
+pub(crate) fn untested_releases(
+    releases: &BTreeSet<KafkaRelease>,
+    setting: FastFailover,
+) -> Option<Text> {
+    let untested: Vec<_> = releases
+        .iter()
+        .filter(|release| !release.is_tested())
+        .collect();
+    let consequence: Text = match setting {
+        _ if untested.is_empty() => return None,
+        FastFailover::Never => return None,
+        FastFailover::Tested => text!(
+            "So after a failure, acks=all writes wait until Kafka fences the broker. To use them \
+             anyway: {}",
+            actions::set(FAST_FAILOVER, Some("always"))
+        ),
+        FastFailover::Always => {
+            text!("Tanist uses them anyway, because {FAST_FAILOVER} is \"always\".")
+        }
+    };
+
+    let tested = join_commas(KafkaRelease::TESTED.map(|(_, name)| name));
+    Some(text!(
+        "Fast failovers are not tested on {} (tested: {tested}). {}",
+        join_and(untested),
+        consequence
+    ))
+}
+
+/// Says what the failovers of an incident have cost, can still cost, or have left undone.
+pub(crate) fn consequences(incident: &IncidentView) -> Vec<String> {
+    let IncidentView {
+        broker,
+        state,
+        lost_replicas,
+        open_requests,
+        ..
+    } = incident;
+    let mut clauses = Vec::new();
+    if *lost_replicas > 0 {
+        clauses.push(format!(
+            "{broker} has lost its replica of {}",
+            count_text(*lost_replicas, "partition")
+        ));
+    }
+
+    if let Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(left)))) = state {
+        clauses.push(left_in_isr(left));
+    }
+
+    clauses.extend(open_requests.iter().map(|request| {
+        format!(
+            "{}, so their failback and other changes wait",
+            open_request(request.partitions.len(), &request.held_by)
+        )
+    }));
+    clauses
+}
+
+/// Says why partitions can still lose a replica. `held_by` may hold the request.
+pub fn open_request(partitions: usize, held_by: &BTreeSet<BrokerId>) -> String {
+    let partitions = count_text(partitions, "partition");
+    match held_by.first() {
+        None => {
+            format!("Tanist still makes sure that a failover of {partitions} removes no replica")
+        }
+        Some(only) if held_by.len() == 1 => {
+            format!("{only} may still pass a failover of {partitions} on to Kafka")
+        }
+        Some(_) => format!("a broker may still pass a failover of {partitions} on to Kafka"),
+    }
+}
+
+/// Says why Tanist no longer waits for the open request of a fast failover.
+pub fn request_end(partitions: usize, why: RequestEnd) -> String {
+    let failover = format!("the failover of {}", count_text(partitions, "partition"));
+    match why {
+        RequestEnd::Answered => {
+            format!("Kafka has answered {failover}, and removes no replica now")
+        }
+        RequestEnd::NoLongerHeld => format!("no broker can hold {failover} any more"),
+        RequestEnd::GivenUp => format!(
+            "Tanist no longer waits for {failover}: restart the broker that holds it, instead of \
+             letting it continue"
+        ),
+    }
+}
