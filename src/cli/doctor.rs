@@ -17,6 +17,7 @@ use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::config::Settings;
 use crate::config::sections::LlmSection;
+use crate::node::checkup::conclusions::conclude;
 use crate::node::checkup::{DOCTOR_TIMEOUT, UNUSED_NAME, broker_setting, check, connect};
 use crate::node::data_dir::read_cluster_id;
 use crate::node::kafka_access::{KafkaAccess, principal};
@@ -175,7 +176,7 @@ pub(super) async fn run(
         ..check(&kafka, &connection, cluster, known, Rights::ReadWrite).await
     };
 
-    let answer = OperatorResponse::Checkup(Box::new(checkup.into()));
+    let answer = OperatorResponse::Checkup(Box::new(conclude(checkup)));
     let status = style.print(&answer, &mut std::io::stdout())?;
     let has_rules = !with_changed_settings(&settings.policy, &changed)
         .llm

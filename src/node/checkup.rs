@@ -1,6 +1,10 @@
 //! Asks Kafka what this user may do, for `tanist doctor` and for the page of a node. It changes
 //! nothing.
 
+pub(crate) mod conclusions;
+#[cfg(test)]
+mod text_tests;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -17,8 +17,8 @@ use std::time::Duration;
 
 pub use self::cluster_snapshot::{ClusterSnapshot, SnapshotFileError};
 use self::failovers::Failovers;
+use crate::outlook::OutageFactors;
 use tanist_failover::score::larger_lag;
-use tanist_model::answer::checkup::OutageFactors;
 use tanist_model::answer::dry_run::{
     ActionSummary, ApplicationWait, BrokerFate, BrokerForecast, ControllersAfter, ForecastBasis,
     ForecastDecision, LeaderLoad, NewLeaders, ScoredReplica, SingleFailure, SingleFailuresView,

@@ -14,6 +14,7 @@ use crate::command_language::assistant::chat_tools;
 use crate::config::sections::AlertsSection;
 use crate::driver::PendingRequest;
 use crate::node::checkup;
+use crate::node::checkup::conclusions::conclude;
 use crate::node::kafka_access::{KafkaAccess, query_cluster_id};
 use crate::node::node_clock::NodeClock;
 use crate::node::services::alerts;
@@ -255,7 +256,7 @@ impl RequestHandler {
         match checkup::check_for_node(&self.kafka, known).await {
             Some(mut checkup) => {
                 checkup.broker_timeouts = self.monitor.with(|monitor| monitor.broker_timeouts());
-                OperatorResponse::Checkup(Box::new(checkup.into()))
+                OperatorResponse::Checkup(Box::new(conclude(checkup)))
             }
             None => NO_METADATA,
         }

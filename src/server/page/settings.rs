@@ -251,7 +251,7 @@ async fn rights(site: &Site) -> Markup {
             p { (render::checkup_verdict(&view.checkup)) "." }
             details {
                 summary.link { "Show all abilities, and how long clients wait after a failure" }
-                (parts::text(&render::checkup(&view.checkup, Style::plain(DOCTOR_COLUMNS)).plain()))
+                (parts::text(&render::checkup(&view, Style::plain(DOCTOR_COLUMNS)).plain()))
             }
         } }
     }

@@ -147,12 +147,12 @@ impl BrokerFailure {
 
 /// How long clients wait after the process of a broker has died.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct CrashOutage {
+pub struct CrashOutage {
     /// Of this broker, as leader or follower.
     partitions: u64,
-    acks_all_ms: u64,
+    pub acks_all_ms: u64,
     /// Reads, and writes with acks=1.
-    others_ms: u64,
+    pub others_ms: u64,
     kafka_alone_ms: u64,
 }
 
@@ -178,14 +178,14 @@ impl CrashOutage {
     }
 
     /// With a shorter session timeout, Kafka notices dead brokers sooner.
-    fn kafka_alone(self, session_timeout: Duration) -> Duration {
+    pub fn kafka_alone(self, session_timeout: Duration) -> Duration {
         (Duration::from_millis(self.kafka_alone_ms) + session_timeout)
             .saturating_sub(DEFAULT_SESSION_TIMEOUT)
     }
 
     /// Estimates the times for another number of partitions: on a straight line between two
     /// measurements, rounded to 100 ms. Beyond the last measurement, they stay the same.
-    fn of(partitions: u64) -> Self {
+    pub fn of(partitions: u64) -> Self {
         let [small, medium, large] = Self::MEASURED;
         let (below, above) = if partitions < medium.partitions {
             (small, medium)
@@ -204,5 +204,32 @@ impl CrashOutage {
             estimate(|times| times.others_ms),
             estimate(|times| times.kafka_alone_ms),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waits_grow_with_the_partitions_of_a_broker() {
+        let waits = [0, 6, 253, 500, 1_250, 2_000, 90_000].map(|partitions| {
+            let times = CrashOutage::of(partitions);
+            (times.acks_all_ms, times.kafka_alone_ms)
+        });
+        let small = (200, 8_900);
+        let large = (9_000, 17_000);
+        assert_eq!(
+            waits,
+            [
+                small,
+                small,
+                (400, 9_400),
+                (600, 10_000),
+                (4_800, 13_500),
+                large,
+                large
+            ]
+        );
     }
 }

@@ -90,7 +90,7 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
         OperatorResponse::Incidents(view) => incidents(view, style),
         OperatorResponse::Groups(view) => groups(view, style),
         OperatorResponse::People(view) => people(view, style),
-        OperatorResponse::Checkup(view) => checkup(&view.checkup, style),
+        OperatorResponse::Checkup(view) => checkup(view, style),
         OperatorResponse::AlertsTested(results) => results
             .iter()
             .map(|result| line(sample_text(result).into()))
