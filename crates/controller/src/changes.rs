@@ -1,8 +1,27 @@
 //! Carries out changes of topics, replicas and leaders: those that people have requested, and
-//! Tanist's own.
+//! Tanist's own. `tanist-change-planner` makes their plans.
 
 pub(super) mod effects;
 pub(super) mod lost_replicas;
 pub(super) mod promotions;
+pub(super) mod restart;
 pub(super) mod steps;
 pub(super) mod views;
+
+use crate::failover::decision::DecisionContext;
+use lost_replicas::LostReplicas;
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::operator::request::OperatorRequest;
+
+/// Gives the changes their turn in a round of decisions. `found` are the brokers with a finding.
+/// Returns a change that Tanist itself requests, which takes the same path as a person's.
+pub(super) fn advance_changes(
+    round: &mut DecisionContext<'_, '_>,
+    lost_replicas: &mut LostReplicas,
+    found: &[BrokerId],
+) -> Option<OperatorRequest> {
+    steps::run_changes(round);
+    promotions::promote_due_brokers(round);
+    restart::watch_restart(round);
+    lost_replicas.request(round, found)
+}

@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use super::alerts::problem::Situation;
 use super::alerts::tracker::AlertTracker;
+use super::changes::advance_changes;
 use super::changes::lost_replicas::{LostReplicas, switch_off_fast_failover};
-use super::changes::promotions::promote_due_brokers;
-use super::changes::steps::run_changes;
 use super::context::StepContext;
 use super::event::{Changed, Effect, OperationId, ReadBackResult, StepResult};
 use super::execution::PlanExecution;
@@ -28,7 +27,6 @@ use super::planning::{NewPlan, RequestSender};
 use super::records::{IncidentRef, RecordWriter};
 use super::requests::changes::answer_repeated;
 use super::requests::operators::{Answered, RequestContext, needs_committed_records};
-use super::requests::restart::watch_restart;
 use super::state::{Intent, State};
 use tanist_failover::detect::ClusterHealth;
 use tanist_failover::evaluate::evaluate_judged;
@@ -589,7 +587,7 @@ impl Leader {
 
         let health = &ClusterHealth::judge(snapshot, &context.options.policy);
         self.outages.look(context, health, snapshot);
-        self.write_changes(context, snapshot);
+        self.write_trio_facts(context, snapshot);
         self.probe_requests.send(context, health, snapshot);
         if switch_off_fast_failover(context, &mut self.records) {
             return; // The next plan needs the new setting.
@@ -659,11 +657,7 @@ impl Leader {
             self.decision_due_at = round.step.now.at;
         }
         fail_back(&mut round, &found);
-        run_changes(&mut round);
-        promote_due_brokers(&mut round);
-        watch_restart(&mut round);
-
-        if let Some(request) = self.lost_replicas.request(&round, &found) {
+        if let Some(request) = advance_changes(&mut round, &mut self.lost_replicas, &found) {
             self.requests.push(WaitingRequest {
                 sender: RequestSender::Tanist,
                 request,
@@ -745,7 +739,7 @@ impl Leader {
 
     /// Records what has changed apart from findings: the cluster ID, pause files, rebuilt audit
     /// logs and their gaps, expired approvals.
-    fn write_changes(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
+    fn write_trio_facts(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
         let state = context.state;
         let observations = &context.observations;
         let cluster = &snapshot.topology.cluster;
