@@ -1,7 +1,8 @@
 //! What Tanist remembers about each broker. All nodes derive it from the committed records.
 //!
 //! Some failures show only while a broker leads, so their failover removes all signs of them. An
-//! incident tells people the story of a failure, but decisions read this record. `ARCHITECTURE.md`
+//! incident tells people the story of a failure, but decisions read this record.
+//! `docs/internals/controller.md`
 //! shows the phases in a diagram.
 
 use std::collections::{BTreeMap, BTreeSet};
