@@ -1,7 +1,7 @@
 //! Tanist moves Kafka leadership away from failed brokers and explains every decision.
 //!
-//! This crate is the program: it connects [`tanist_controller`] to the world. `ARCHITECTURE.md` describes
-//! all crates.
+//! This crate is the program: it connects [`tanist_controller`] to the world. `ARCHITECTURE.md`
+//! describes all crates.
 //!
 //! Each module uses only those below it:
 //!

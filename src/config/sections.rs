@@ -1,5 +1,5 @@
-//! The settings that change no decision, and the list of all sections. `decide::policy` defines the
-//! other settings.
+//! The settings that change no decision, and the list of all sections. `tanist_failover::policy`
+//! defines the other settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -10,7 +10,7 @@
 //! replica in the list. But b2 lacks 5,000 records that b3 has.
 //!
 //! 1. [`detect`] counts the [`votes`]. Two of three nodes cannot connect to b1, and the third does
-//!    not contradict them. That is a finding.
+//!    not contradict them. b1 has also stopped fetching Kafka's metadata log, so it has crashed.
 //! 2. [`score`] compares the in-sync followers: first their logs, then their racks and their load.
 //! 3. [`plan`] writes the steps that make b3 the leader and take b1 out of the ISR, and their undo.
 //! 4. [`guard`] checks the plan. It has its own code and counts the votes again, so that it does
@@ -33,12 +33,14 @@
 //!      fresh p0 2=4000 3=9000
 //!      n1 sees b1 refused 60ms sent 400ms
 //!      n2 sees b1 refused 60ms sent 400ms
-//!      n3 sees b1 late 400ms sent 400ms",
+//!      n3 sees b1 late 20ms sent 400ms
+//!      n1 metadata b1 lagging 2 records 2
+//!      n2 metadata b1 lagging 2 records 2",
 //! );
 //!
 //! let finding = detect(&snapshot, &policy).remove(0);
 //! assert_eq!(finding.broker, BrokerId(1));
-//! assert_eq!(finding.kind, FindingKind::LeaderUnreachable);
+//! assert_eq!(finding.kind, FindingKind::BrokerCrashed);
 //!
 //! let plan = plan_for(&finding, &snapshot, &policy).unwrap();
 //! assert_eq!(plan.choices[0].kafka_choice, Some(BrokerId(2)));

@@ -46,10 +46,11 @@ const INCIDENTS_MAX_PER_BROKER: usize = 4;
 const ALERTS_MAX: usize = 10_000;
 
 /// Limits of remembered approvals and operator requests (`WITHDRAWN_PLANS_MAX` and `REQUESTS_MAX`
-/// in `control::state`).
+/// in `crates/controller/src/state.rs`).
 const ENDED_APPROVALS_MAX: usize = 16;
 const REQUESTS_MAX: usize = 1_024;
-/// Limit of remembered requests to the reviewer (`REVIEWS_MAX` in `control::review`).
+/// Limit of remembered requests to the reviewer (`REVIEWS_MAX` in
+/// `crates/controller/src/failover/review.rs`).
 const REVIEW_REQUESTS_MAX: usize = 64;
 
 /// Records that wait for the current batch. A new decision round only starts when no batch is

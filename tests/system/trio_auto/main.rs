@@ -56,7 +56,8 @@ macro_rules! case {
     };
 }
 
-/// Gray failures come first, because Tanist makes no diagnosis of them in the minute after a restart.
+/// Gray failures come first, because Tanist makes no diagnosis of them in the minute after a
+/// restart.
 const THREE_BROKERS: Group = Group {
     name: "auto",
     cluster: ClusterOptions::default,
@@ -243,7 +244,8 @@ const FORECASTS: Group = Group {
 };
 
 /// Here, Tanist moves no leader, so `tanist undo` has nothing to restore. If the broker follows an
-/// internal topic, its incident ends only after `act.failback_after`, which must therefore be short.
+/// internal topic, its incident ends only after `act.failback_after`, which must therefore be
+/// short.
 const FEW_REPLICAS: Group = Group {
     name: "few-replicas",
     trio: |_| mode_auto(),

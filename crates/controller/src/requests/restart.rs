@@ -1,8 +1,8 @@
 //! Keeps the progress of a rolling restart.
 //!
-//! `crates/monitor/src/next_restart.rs` decides who is next. The call of `tanist restart` records this
-//! decision here before it runs a command. So after a crash of the call or of a node, the state
-//! shows each process that may go down.
+//! `crates/monitor/src/next_restart.rs` decides who is next. The call of `tanist restart` records
+//! this decision here before it runs a command. So after a crash of the call or of a node, the
+//! state shows each process that may go down.
 
 use std::collections::BTreeSet;
 

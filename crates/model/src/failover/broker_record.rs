@@ -2,8 +2,7 @@
 //!
 //! Some failures show only while a broker leads, so their failover removes all signs of them. An
 //! incident tells people the story of a failure, but decisions read this record.
-//! `docs/internals/controller.md`
-//! shows the phases in a diagram.
+//! `docs/internals/controller.md` shows the phases in a diagram.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

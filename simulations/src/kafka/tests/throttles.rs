@@ -129,8 +129,8 @@ fn joined(
     (grew, None)
 }
 
-/// Measured on Kafka 4.3.1 with six records of 900 kB. `tests/system/kafka/wire.rs` repeats the first
-/// measurement.
+/// Measured on Kafka 4.3.1 with six records of 900 kB. `tests/system/kafka/wire.rs` repeats the
+/// first measurement.
 #[test]
 fn copy_times_under_a_throttle_match_measurements() {
     for (rate, within, least, most) in [
