@@ -76,7 +76,7 @@ deny: ## checks licences and sources of the dependencies
 	cargo deny --locked check --hide-inclusion-graph --allow duplicate bans licenses sources
 
 bench: ## measures the decision code and the optimiser (minutes)
-	cargo bench --locked --bench core --bench balance
+	cargo bench --locked --bench decisions --bench balance
 
 bench-clients bench-node: release ## measures failovers (hours, needs root) and the cost of a node
 	@tests/setup/setup.sh demo

@@ -25,7 +25,8 @@ use self::wire::{Endpoint, Options};
 use crate::ports::{Actuator, Probe};
 use tanist_kafka::timing::PollIntervals;
 use tanist_kafka::{Applied, Client, Network, ReadBackResult, StepSender};
-use tanist_model::basics::ids::{BrokerId, ClusterId, Listener, NodeRole, Term};
+use tanist_model::basics::ids::{BrokerId, ClusterId, Listener, Term};
+use tanist_model::basics::node_role::NodeRole;
 use tanist_model::failover::observation::{Observation, ProbeRequest};
 use tanist_model::failover::plan::Step;
 

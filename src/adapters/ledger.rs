@@ -19,7 +19,8 @@ use crate::adapters::vital::vital;
 use crate::ports::{Ledger, LedgerEvent, PeerMessage};
 use tanist_consensus::{Members, Peer, PeerOptions, PeerStatus, RaftRole, StartError, name_of};
 use tanist_model::basics::chain::ChainHead;
-use tanist_model::basics::ids::{NodeId, NodeRole, RaftIndex};
+use tanist_model::basics::ids::{NodeId, RaftIndex};
+use tanist_model::basics::node_role::NodeRole;
 
 /// The name under which the Raft store keeps the [`Checkpoint`].
 pub(crate) const CHECKPOINT_NOTE: &str = "audit-checkpoint";

@@ -364,8 +364,9 @@ mod tests {
     use tanist_model::audit::gap::{AuditGap, AuditGapReason};
     use tanist_model::basics::chain::ChainHead;
     use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+    use tanist_model::basics::risk::Risk;
     use tanist_model::change::demotion::DemotionEnd;
-    use tanist_model::change::plan::{ChangePlan, ChangePreview, Risk};
+    use tanist_model::change::plan::{ChangePlan, ChangePreview};
     use tanist_model::change::refusal::ChangeRefusal;
     use tanist_model::change::request::{BalanceGoal, ChangeRequest};
     use tanist_model::change::restart::Interruption;

@@ -74,9 +74,9 @@ const EXCEPTIONS: &[(&str, &[&str], &str)] = &[
 
 /// The files and folders of the controller that tell people about incidents, or keep them.
 const TELL_OF_INCIDENTS: &[&str] = &[
-    "alerts/",
+    "alert_rules/",
     "failover/story.rs",
-    "outages",
+    "write_outages",
     "requests/status.rs",
     "state/incidents.rs",
     "tests/",
@@ -259,7 +259,7 @@ fn source(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-/// Returns the files of a crate, such as `alerts::tracker`, each with the other ones that it
+/// Returns the files of a crate, such as `alert_rules::tracker`, each with the other ones that it
 /// imports.
 fn imports(folder: &str) -> BTreeMap<String, BTreeSet<String>> {
     let folder = source(folder);

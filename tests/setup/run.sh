@@ -71,7 +71,7 @@ if can_run "the lab, tanist-measure and all tests on real Kafka" librdkafka; the
   cargo_test+=(--workspace)
 fi
 programs=(--tests)
-[[ "$target" == test ]] || programs+=(--bench core --bench balance)
+[[ "$target" == test ]] || programs+=(--bench decisions --bench balance)
 
 stage "format" cargo fmt --all --check
 stage "build with Clippy" "${cargo_test[@]}" "${programs[@]}" --no-run

@@ -11,8 +11,9 @@ use super::{
     min_isr,
 };
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::risk::Risk;
 use tanist_model::change::plan::{
-    ChangePlan, ChangePreview, ChangeStep, ChangeWarning, DiskForecast, ReplicaChange, Risk,
+    ChangePlan, ChangePreview, ChangeStep, ChangeWarning, DiskForecast, ReplicaChange,
     SettingChange, SettingOwner,
 };
 use tanist_model::change::refusal::ChangeRefusal;

@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Planner;
 use super::copy::check_size;
 use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::risk::Risk;
 use tanist_model::change::demotion::with_demoted_last;
-use tanist_model::change::plan::{ChangePlan, ChangeWarning, ReplicaChange, Risk};
+use tanist_model::change::plan::{ChangePlan, ChangeWarning, ReplicaChange};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::kafka::topology::has_same_brokers;
 

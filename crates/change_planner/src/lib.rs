@@ -40,9 +40,10 @@ use tanist_balance::{Balance, Placement, PlacementRefusal, place_replicas};
 use tanist_failover::policy::Policy;
 use tanist_model::basics::exact::count;
 use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId, TopicId};
+use tanist_model::basics::risk::Risk;
 use tanist_model::change::demotion::ReplicaOrders;
 use tanist_model::change::plan::{
-    ChangePlan, ChangePreview, ChangeStep, ChangeWarning, ReplicaChange, Risk, SettingChange,
+    ChangePlan, ChangePreview, ChangeStep, ChangeWarning, ReplicaChange, SettingChange,
 };
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;

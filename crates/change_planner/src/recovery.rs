@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Planner;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning, Risk};
+use tanist_model::basics::risk::Risk;
+use tanist_model::change::plan::{ChangePlan, ChangeStep, ChangeWarning};
 use tanist_model::change::recovery::{
     ElectableCopy, Loss, MissingCopy, PartitionRecovery, RecoveryObstacle, RecoveryProgress,
     RecoveryScope, SurvivingCopy, Unrecovered,

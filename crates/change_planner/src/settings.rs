@@ -6,9 +6,10 @@ use super::ownership::OwnedField;
 use super::{Planner, factor};
 use tanist_model::basics::ids::{BrokerId, TopicId};
 use tanist_model::basics::input::TopicName;
+use tanist_model::basics::risk::Risk;
 use tanist_model::basics::similar::similar;
 use tanist_model::change::plan::{
-    ChangePlan, ChangeStep, ChangeWarning, Risk, SettingChange, SettingOwner,
+    ChangePlan, ChangeStep, ChangeWarning, SettingChange, SettingOwner,
 };
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;

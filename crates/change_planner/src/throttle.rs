@@ -205,7 +205,8 @@ fn read_setting(readings: &Readings, setting: &SettingChange) -> Option<String> 
 mod tests {
     use super::*;
     use tanist_failover::fixture::{parse, partition};
-    use tanist_model::change::plan::{ChangePreview, ReplicaChange, Risk};
+    use tanist_model::basics::risk::Risk;
+    use tanist_model::change::plan::{ChangePreview, ReplicaChange};
     use tanist_model::change::request::{BalanceGoal, ChangeRequest};
 
     const CLUSTER: &str = "broker b1\nbroker b2\nbroker b3 fenced\np0 led b1 of 1,2 isr 1\n";

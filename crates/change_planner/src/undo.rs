@@ -7,8 +7,9 @@ use super::copy::is_throttle;
 use super::{MOVED_PARTITIONS_MAX, Planner, moved_partitions, plan_change, setting_changes};
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
+use tanist_model::basics::risk::Risk;
 use tanist_model::change::plan::{
-    ChangePlan, ChangeWarning, ChangedSince, ReplicaChange, Risk, SettingChange, SettingOwner,
+    ChangePlan, ChangeWarning, ChangedSince, ReplicaChange, SettingChange, SettingOwner,
 };
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;

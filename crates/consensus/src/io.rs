@@ -210,21 +210,23 @@ pub struct Leadership {
 
 impl Leadership {
     /// Converts to the role that the controller works with.
-    pub fn to_node_role(self, me: NodeId) -> tanist_model::basics::ids::NodeRole {
+    pub fn to_node_role(self, me: NodeId) -> tanist_model::basics::node_role::NodeRole {
         match (self.role, self.leader) {
-            (RaftRole::Leading, _) => tanist_model::basics::ids::NodeRole::Leader(self.term),
+            (RaftRole::Leading, _) => tanist_model::basics::node_role::NodeRole::Leader(self.term),
             // An elected node may still lack entries that earlier leaders have committed, so it
             // does not lead yet.
             (RaftRole::Elected | RaftRole::Candidate, _) | (RaftRole::Follower, None) => {
-                tanist_model::basics::ids::NodeRole::Leaderless(self.term)
+                tanist_model::basics::node_role::NodeRole::Leaderless(self.term)
             }
             (RaftRole::Follower, Some(leader)) if leader == me => {
-                tanist_model::basics::ids::NodeRole::Leaderless(self.term)
+                tanist_model::basics::node_role::NodeRole::Leaderless(self.term)
             }
-            (RaftRole::Follower, Some(leader)) => tanist_model::basics::ids::NodeRole::Follower {
-                leader,
-                term: self.term,
-            },
+            (RaftRole::Follower, Some(leader)) => {
+                tanist_model::basics::node_role::NodeRole::Follower {
+                    leader,
+                    term: self.term,
+                }
+            }
         }
     }
 }

@@ -8,7 +8,7 @@ pub(super) mod restart;
 pub(super) mod steps;
 pub(super) mod views;
 
-use crate::failover::decision::DecisionContext;
+use super::failover::decision::DecisionContext;
 use lost_replicas::LostReplicas;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::operator::request::OperatorRequest;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::alerts::notifications::NotificationSender;
+use super::alert_rules::notifications::NotificationSender;
 use super::context::{ControllerOptions, Now, StepContext};
 use super::event::{Changed, CommittedRecord, Effect, Event, NodeRole, OperationId, PeerMessage};
 use super::leader::{Backlog, Leader};

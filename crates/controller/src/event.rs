@@ -31,7 +31,7 @@ use tanist_text::render::answer::groups::GroupAlerts;
 
 pub use tanist_kafka::ReadBackResult;
 pub use tanist_model::audit::record::PauseFile;
-pub use tanist_model::basics::ids::NodeRole;
+pub use tanist_model::basics::node_role::NodeRole;
 
 /// Kafka's policies for topics can answer with any text.
 const KAFKA_MESSAGE_CHARS_MAX: usize = 500;

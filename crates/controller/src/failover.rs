@@ -2,7 +2,7 @@
 
 pub(super) mod decision;
 pub(super) mod failback;
-pub(super) mod incident;
+pub(super) mod memory;
 pub(super) mod open_requests;
 pub(super) mod probe_requests;
 pub(super) mod review;

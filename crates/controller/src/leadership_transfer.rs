@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::context::StepContext;
 use super::records::{IncidentRef, RecordWriter};
-use crate::transfer_target::{transfer_target, unfit_to_lead};
+use super::transfer_target::{transfer_target, unfit_to_lead};
 use tanist_model::audit::record::{Body, LeaderFitness, UnfitToLead};
 use tanist_model::basics::ids::NodeId;
 use tanist_model::basics::time::{Timestamp, truncate_to_ms};

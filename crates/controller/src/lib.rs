@@ -8,11 +8,11 @@
 //! | --- | --- |
 //! | `controller` | the order of the phases of a step |
 //! | `leader` | the order of what only the Raft leader does |
-//! | `requests`, `alerts` | what people ask and request, and what they are told |
+//! | `requests`, `alert_rules` | what people ask and request, and what they are told |
 //! | `changes` | changes of topics, replicas and leaders: next steps, effects, lost replicas |
 //! | `failover` | from a finding to a verdict, reviews by the language model, failback |
 //! | `execution`, `leadership_transfer` | the running plan and its verification; the change of the Raft leader |
-//! | `outages` | the account of each time in which partitions took no writes |
+//! | `write_outages` | the account of each time in which partitions took no writes |
 //! | `records` | writes records in batches |
 //! | `context` | what every phase can use |
 //! | `broker_views` | each broker as the nodes see it |
@@ -23,7 +23,7 @@
 //! | `event` | events and effects |
 //! | `planning`, `timing`, `transfer_target` | plans that another thread makes; the tick; the best next Raft leader |
 
-mod alerts;
+mod alert_rules;
 mod broker_views;
 mod changes;
 mod context;
@@ -35,7 +35,6 @@ mod leader;
 mod leadership_transfer;
 mod node_records;
 mod observations;
-mod outages;
 pub mod planning;
 mod records;
 pub mod requests;
@@ -45,6 +44,7 @@ mod tests;
 pub mod timing;
 mod transfer_target;
 mod unreviewed;
+mod write_outages;
 
 pub use context::{ControllerOptions, LlmReview, Now};
 pub use controller::Controller;

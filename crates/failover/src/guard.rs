@@ -20,7 +20,8 @@ use self::context::{
 use super::policy::{Mode, Policy};
 use super::timing::COPIED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::change::plan::{ChangeStep, Risk};
+use tanist_model::basics::risk::Risk;
+use tanist_model::change::plan::ChangeStep;
 use tanist_model::failover::broker_record::Suspicion;
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::finding::Finding;

@@ -23,7 +23,7 @@ use self::steps::{PartitionMove, StepBuilder, original_orders};
 use super::policy::{Policy, digest_of};
 pub use super::votes::healthy_for;
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId, Person};
-use tanist_model::change::plan::Risk;
+use tanist_model::basics::risk::Risk;
 use tanist_model::failover::decision::NoPlan;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;

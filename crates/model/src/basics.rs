@@ -7,6 +7,8 @@ pub mod ids;
 pub mod input;
 pub(crate) mod json;
 pub mod moment;
+pub mod node_role;
 pub mod pairs;
+pub mod risk;
 pub mod similar;
 pub mod time;

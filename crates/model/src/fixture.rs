@@ -16,8 +16,8 @@ use crate::basics::ids::{
     BrokerId, ChangeId, ClusterId, ControllerEpoch, ControllerId, Digest, IncidentId, LeaderEpoch,
     NodeId, Offset, PartitionId, Person, Rack, RecordIndex, RequestId, Term, TopicId,
 };
+use crate::basics::risk::Risk;
 use crate::basics::time::{LogTime, Timestamp};
-use crate::change::plan::Risk;
 use crate::change::request::ChangeRequest;
 use crate::change::restart::{Interruption, Restart, RestartOptions, RestartPhase, RestartStatus};
 use crate::failover::decision::{DecidedAction, Decision, Inaction};

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Monitor;
 use super::changes::partitions_in_both;
-use tanist_model::answer::event::{ClusterChange, ClusterEvent, NamedPartitions, PastState};
+use tanist_model::answer::event::{ClusterChange, ClusterEvent, PastState, RangesByTopic};
 use tanist_model::basics::ids::{BrokerId, ControllerId, PartitionId, TopicId};
 use tanist_model::basics::input::TopicName;
 use tanist_model::basics::time::Timestamp;
@@ -360,7 +360,7 @@ fn partition_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> 
     let mut found: Vec<ClusterChange> = leaders.collect();
 
     let mut add = |groups: Groups<BrokerId>,
-                   change: fn(BrokerId, NamedPartitions) -> ClusterChange| {
+                   change: fn(BrokerId, RangesByTopic) -> ClusterChange| {
         found.extend(
             groups
                 .into_iter()
@@ -387,8 +387,8 @@ fn partition_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> 
 }
 
 /// Converts a sorted list of partitions.
-fn with_names(topology: &Topology, partitions: &[PartitionId]) -> NamedPartitions {
-    let mut named = NamedPartitions::new();
+fn with_names(topology: &Topology, partitions: &[PartitionId]) -> RangesByTopic {
+    let mut named = RangesByTopic::new();
     for of_topic in partitions.chunk_by(|one, next| one.topic == next.topic) {
         let topic = of_topic
             .first()
@@ -445,7 +445,7 @@ pub fn select(mut event: ClusterEvent, filter: &EventFilter) -> Option<ClusterEv
     };
 
     let is_about_topics = topic.is_some() || partition.is_some();
-    let keep = |partitions: &mut NamedPartitions| {
+    let keep = |partitions: &mut RangesByTopic| {
         partitions.retain(|name, ranges| {
             if let Some(NamedPartition { number, .. }) = partition {
                 ranges.retain_mut(|range| {
@@ -725,7 +725,7 @@ mod tests {
     #[test]
     fn filter_keeps_only_the_partitions_that_match() {
         let event = |change| ClusterEvent { wall_ms: 5, change };
-        let partitions: NamedPartitions = [
+        let partitions: RangesByTopic = [
             (
                 "a".to_owned(),
                 vec![PartitionRange(0, 4), PartitionRange(7, 9)],

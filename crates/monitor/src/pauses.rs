@@ -138,7 +138,7 @@ impl PauseHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::answer::event::NamedPartitions;
+    use tanist_model::answer::event::RangesByTopic;
 
     const B2: BrokerId = BrokerId(2);
 
@@ -176,11 +176,11 @@ mod tests {
         let fenced = BrokerState::Fenced;
         let left = || ClusterChange::LeftIsr {
             broker: B2,
-            partitions: NamedPartitions::new(),
+            partitions: RangesByTopic::new(),
         };
         let joined = || ClusterChange::JoinedIsr {
             broker: B2,
-            partitions: NamedPartitions::new(),
+            partitions: RangesByTopic::new(),
         };
 
         let restarted = || ClusterChange::BrokerEnded { broker: B2 };
@@ -212,7 +212,7 @@ mod tests {
         assert_eq!(advice(&[left(), joined()], 5, Mode::Auto), []);
         let moved = ClusterChange::ReplicasRemoved {
             broker: B2,
-            partitions: NamedPartitions::new(),
+            partitions: RangesByTopic::new(),
         };
         assert_eq!(advice(&[left(), moved, joined()], 5, Mode::Observe), []);
     }

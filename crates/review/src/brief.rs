@@ -8,14 +8,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::candidates::about_candidates;
-use super::effects::{about_side_effects, cost_of_waiting, isr_afterwards};
-use super::evidence::{
+use super::rules::plan_rule_check;
+use crate::facts_for_llm::candidates::about_candidates;
+use crate::facts_for_llm::effects::{about_side_effects, cost_of_waiting, isr_afterwards};
+use crate::facts_for_llm::evidence::{
     about_failed_trial, about_failure, about_other_brokers, about_recovery, diagnosis, last_day,
     metadata_log, probes,
 };
-use super::lists::{BROKERS_NAMED_MAX, broker_list};
-use super::rules::plan_rule_check;
+use crate::facts_for_llm::lists::{BROKERS_NAMED_MAX, broker_list};
 use tanist_failover::policy::Policy;
 use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{BrokerId, PartitionId};

@@ -4,17 +4,13 @@
 //! A review can hold back a plan that the guard allows. It can never allow more than the guard.
 
 mod brief;
-mod candidates;
-mod change;
-mod effects;
-mod evidence;
 pub mod exam;
-mod lists;
+mod facts_for_llm;
 mod reply;
 mod rules;
 
 pub use brief::{build_brief, hindsight, new_leaders};
-pub use change::build_change_brief;
+pub use facts_for_llm::change::build_change_brief;
 pub use reply::{REPLY_BYTES_MAX, evaluate_reply, reply_schema};
 pub use rules::{change_checked_as, plan_checked_as};
 pub use tanist_model::failover::review::{HoldReason, ProceedReason, ReviewOutcome};

@@ -459,7 +459,8 @@ mod tests {
     use crate::sim_rng::SimRng;
     use tanist_failover::policy::Policy;
     use tanist_model::basics::ids::{Digest, LeaderEpoch, RecordIndex, Term, TopicId};
-    use tanist_model::change::plan::{Risk, SettingChange, SettingOwner};
+    use tanist_model::basics::risk::Risk;
+    use tanist_model::change::plan::{SettingChange, SettingOwner};
     use tanist_model::failover::finding_kind::FindingKind;
     use tanist_model::failover::plan::{Plan, StepCondition};
 

@@ -20,7 +20,8 @@ use super::wire::{
 use crate::adapters::clock;
 use crate::adapters::vital::vital;
 use tanist_kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request};
-use tanist_model::basics::ids::{BrokerId, NodeRole, Term};
+use tanist_model::basics::ids::{BrokerId, Term};
+use tanist_model::basics::node_role::NodeRole;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{Fact, Observation, ProbeError};
 

@@ -13,7 +13,8 @@ use crate::adapters::peers::handshake::Reason;
 use crate::adapters::peers::{LinkEvent, PeerFrame, PeerLinks, SendOutcome};
 use crate::ports::{LedgerEvent, PeerMessage};
 use tanist_consensus::{Input, Output, Peer, PeerFault, RaftProposal, Rejected};
-use tanist_model::basics::ids::{NodeId, NodeRole};
+use tanist_model::basics::ids::NodeId;
+use tanist_model::basics::node_role::NodeRole;
 
 const MEMBERS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

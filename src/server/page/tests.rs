@@ -14,8 +14,9 @@ use tanist_model::audit::change::ChangeStatus;
 use tanist_model::basics::ids::{
     BrokerId, LeaderEpoch, NodeId, PartitionId, Person, Rack, TopicId,
 };
+use tanist_model::basics::risk::Risk;
 use tanist_model::basics::time::{LogTime, Timestamp};
-use tanist_model::change::plan::{ChangePlan, ChangePreview, Risk};
+use tanist_model::change::plan::{ChangePlan, ChangePreview};
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::failover::observation::{
     Fact, MetadataLagState, Observation, Reachability, TopologyReading,

@@ -2,7 +2,8 @@
 
 use super::clusters::Cluster;
 use super::{SMALL, setting};
-use tanist_model::change::plan::{ChangePlan, ChangeWarning, Risk};
+use tanist_model::basics::risk::Risk;
+use tanist_model::change::plan::{ChangePlan, ChangeWarning};
 use tanist_model::change::refusal::ChangeRefusal;
 
 /// Kafka keeps the records for 30 days, and the last 4 hours (6 GB) are on the disks.

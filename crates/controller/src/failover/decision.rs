@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::incident::{InactionLog, InactionUpdate, IncidentMemories};
+use super::memory::{InactionLog, InactionUpdate, IncidentMemories};
 use super::review::{
     PlanContext, ReviewWait, awaited_outcome, failovers_wait, review_outcome, urgent_plan_wait,
 };

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::incident::{FailoverChoice, IncidentMemories, ReviewRequest};
+use super::memory::{FailoverChoice, IncidentMemories, ReviewRequest};
 use super::story::write_stop;
 use crate::context::{LlmReview, StepContext};
 use crate::event::Effect;

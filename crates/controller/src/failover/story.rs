@@ -3,7 +3,7 @@
 //! This is the only file in `failover` that reads incidents. It says how a decision is recorded and
 //! reported, and never whether a plan runs.
 
-use super::incident::{InactionLog, InactionUpdate, IncidentMemory};
+use super::memory::{InactionLog, InactionUpdate, IncidentMemory};
 use crate::state::State;
 use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::IncidentId;

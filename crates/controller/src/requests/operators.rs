@@ -10,7 +10,7 @@ use super::status::{differences, maintenance};
 use crate::changes::views::copying_change;
 use crate::context::StepContext;
 use crate::failover::decision::{Proposal, act_verdict};
-use crate::failover::incident::IncidentMemories;
+use crate::failover::memory::IncidentMemories;
 use crate::failover::review::{PlanContext, review_outcome};
 use crate::failover::story::parent_plan;
 use crate::planning::{NewPlan, RequestSender};
@@ -24,7 +24,7 @@ use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal}
 use tanist_model::audit::record::{Body, Withdrawal};
 use tanist_model::basics::ids::{Actor, BrokerId, IncidentId};
 use tanist_model::basics::input::{DigestPrefix, Reason};
-use tanist_model::change::plan::Risk;
+use tanist_model::basics::risk::Risk;
 use tanist_model::failover::broker_record::{Isolation, Phase, Proof, Transition};
 use tanist_model::failover::decision::{DecidedAction, NoPlan};
 use tanist_model::failover::finding_kind::FindingKind;

@@ -536,7 +536,8 @@ fn note_cleanup(change: &mut Change, plan: &Plan) {
 mod tests {
     use super::*;
     use tanist_model::basics::ids::{PartitionId, Person, TopicId};
-    use tanist_model::change::plan::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange, Risk};
+    use tanist_model::basics::risk::Risk;
+    use tanist_model::change::plan::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange};
 
     /// The largest snapshot that the nodes send each other. See `PeerOptions`.
     const SNAPSHOT_BYTES_MAX: usize = 16 << 20;

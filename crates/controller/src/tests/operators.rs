@@ -18,8 +18,9 @@ use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal}
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::audit::record::{Body, Withdrawal};
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, NodeId, Person, Term};
+use tanist_model::basics::risk::Risk;
 use tanist_model::basics::time::LogTime;
-use tanist_model::change::plan::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange, Risk};
+use tanist_model::change::plan::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::failover::decision::DecidedAction;

@@ -12,7 +12,7 @@ use super::steps::{PartitionMove, StepBuilder};
 use crate::policy::Policy;
 use crate::votes::{self, healthy_for};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::change::plan::Risk;
+use tanist_model::basics::risk::Risk;
 use tanist_model::failover::decision::NoPlan;
 use tanist_model::failover::plan::{
     LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, StepCondition,

@@ -11,7 +11,7 @@ use crate::kafka::topology::{BrokerState, PartitionRange};
 use crate::operator::question::NamedPartition;
 
 /// Partitions by topic name. The numbers of each topic are sorted.
-pub type NamedPartitions = BTreeMap<String, Vec<PartitionRange>>;
+pub type RangesByTopic = BTreeMap<String, Vec<PartitionRange>>;
 
 /// A change of the Kafka cluster, with the time at which this node saw it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -49,23 +49,23 @@ pub enum ClusterChange {
     Leaders {
         from: Option<BrokerId>,
         to: Option<BrokerId>,
-        partitions: NamedPartitions,
+        partitions: RangesByTopic,
     },
     LeftIsr {
         broker: BrokerId,
-        partitions: NamedPartitions,
+        partitions: RangesByTopic,
     },
     JoinedIsr {
         broker: BrokerId,
-        partitions: NamedPartitions,
+        partitions: RangesByTopic,
     },
     ReplicasAdded {
         broker: BrokerId,
-        partitions: NamedPartitions,
+        partitions: RangesByTopic,
     },
     ReplicasRemoved {
         broker: BrokerId,
-        partitions: NamedPartitions,
+        partitions: RangesByTopic,
     },
     TopicCreated {
         topic: String,

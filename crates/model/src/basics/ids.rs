@@ -315,19 +315,6 @@ impl FromStr for Digest {
 
 serde_as_text!(TopicId, PartitionId, Digest);
 
-/// Whether this node leads the trio, follows a leader or knows none.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NodeRole {
-    /// This node leads and has applied all records of earlier terms.
-    Leader(Term),
-    Follower {
-        leader: NodeId,
-        term: Term,
-    },
-    /// This node knows no leader.
-    Leaderless(Term),
-}
-
 /// The ID of a change, such as `chg-31`. Changes and incidents share their numbers: the index of
 /// the first record.
 #[derive(

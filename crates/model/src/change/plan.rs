@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::request::ChangeRequest;
 use crate::basics::ids::{BrokerId, PartitionId, TopicId};
 use crate::basics::input::TopicName;
+use crate::basics::risk::Risk;
 use crate::change::recovery::{PartitionRecovery, Unrecovered};
 use crate::kafka::topology::{NamedPartitions, PartitionSet};
 use crate::settings::people::PersonSetting;
@@ -431,32 +432,6 @@ pub struct ChangedSince {
     pub settings: Vec<String>,
     /// Partitions that have other replicas now.
     pub partitions: NamedPartitions,
-}
-
-/// What a plan can cost, from the least to the most harm.
-#[derive(
-    Debug,
-    Clone,
-    Copy,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Serialize,
-    Deserialize,
-    JsonSchema,
-    strum::Display,
-)]
-#[serde(rename_all = "kebab-case")]
-#[strum(serialize_all = "kebab-case")]
-pub enum Risk {
-    None,
-    /// Can be undone in seconds.
-    Reversible,
-    /// Copies data or needs a restart.
-    Costly,
-    /// Can lose records that were acknowledged with acks=all.
-    DataLoss,
 }
 
 /// Which part of a change a plan carries out.

@@ -16,7 +16,8 @@ use super::finding_kind::FindingKind;
 use crate::basics::ids::{
     Actor, BrokerId, ChangeId, Digest, IncidentId, LeaderEpoch, PartitionId, Person,
 };
-use crate::change::plan::{ChangeStage, ChangeStep, Risk};
+use crate::basics::risk::Risk;
+use crate::change::plan::{ChangeStage, ChangeStep};
 use crate::kafka::topology::{Partition, PartitionSet};
 
 pub use choice::{

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::copying::BlockingFollowers;
 use crate::basics::ids::{BrokerId, IncidentId, PartitionId, Rack};
+use crate::basics::risk::Risk;
 use crate::basics::time::Millis;
-use crate::change::plan::Risk;
 use crate::kafka::topology::PartitionSet;
 
 /// The guard's answer about a plan: it may run, it needs approval, or it is held back.

@@ -12,7 +12,7 @@ use tanist_failover::evaluate::evaluate;
 use tanist_failover::fixture::{parse, partition};
 use tanist_failover::policy::Policy;
 use tanist_model::basics::ids::{BrokerId, ClusterId, LeaderEpoch, Listener, Rack};
-use tanist_model::change::plan::Risk;
+use tanist_model::basics::risk::Risk;
 use tanist_model::failover::finding::{Ballot, CatchUpResult, Finding, Vote};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};

@@ -19,9 +19,8 @@ use crate::adapters::kafka::wire::{Api, Endpoint, Options, Rights};
 use crate::adapters::kafka::{KafkaOptions, TcpNetwork};
 use tanist_kafka::timing::PollIntervals;
 use tanist_kafka::{ApplyError, Client, StepSender};
-use tanist_model::basics::ids::{
-    BrokerId, LeaderEpoch, Listener, NodeRole, PartitionId, Term, TopicId,
-};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Listener, PartitionId, Term, TopicId};
+use tanist_model::basics::node_role::NodeRole;
 use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::plan::{Action, Move, Precondition, Step, StepCondition};
 

@@ -156,8 +156,8 @@ mod tests {
     use tanist_model::audit::record::RECORD_VERSION;
     use tanist_model::basics::canonical_json::to_canonical_bytes;
     use tanist_model::basics::ids::{Digest, LeaderEpoch, NodeId, Term, TopicId};
+    use tanist_model::basics::risk::Risk;
     use tanist_model::basics::time::LogTime;
-    use tanist_model::change::plan::Risk;
     use tanist_model::failover::plan::{Step, StepCondition};
 
     fn record(incident: Option<IncidentId>, body: Body) -> Record {

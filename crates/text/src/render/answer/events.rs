@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tanist_model::answer::event::{
-    ClusterChange, ClusterEvent, EventsView, NamedPartitions, PastPartitionView, PastState,
+    ClusterChange, ClusterEvent, EventsView, PastPartitionView, PastState, RangesByTopic,
 };
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::kafka::topology::{BrokerState, PartitionRange};
@@ -84,7 +84,7 @@ pub fn event_rows(view: &EventsView) -> Vec<(String, String)> {
 /// Describes the changes of one moment. Leaders that one broker lost to several others share a
 /// line.
 fn lines(moment: &[ClusterEvent]) -> Vec<String> {
-    let mut moved: BTreeMap<BrokerId, Vec<(BrokerId, &NamedPartitions)>> = BTreeMap::new();
+    let mut moved: BTreeMap<BrokerId, Vec<(BrokerId, &RangesByTopic)>> = BTreeMap::new();
     for event in moment {
         if let ClusterChange::Leaders {
             from: Some(from),
@@ -110,8 +110,8 @@ fn lines(moment: &[ClusterEvent]) -> Vec<String> {
         .collect()
 }
 
-fn moved_leaders(from: BrokerId, moved: &[(BrokerId, &NamedPartitions)]) -> String {
-    let mut all = NamedPartitions::new();
+fn moved_leaders(from: BrokerId, moved: &[(BrokerId, &RangesByTopic)]) -> String {
+    let mut all = RangesByTopic::new();
     for (topic, ranges) in moved.iter().flat_map(|(_, partitions)| *partitions) {
         all.entry(topic.clone()).or_default().extend(ranges);
     }
@@ -250,7 +250,7 @@ fn broker_text(broker: BrokerId, from: Option<BrokerState>, to: Option<BrokerSta
     }
 }
 
-fn count(partitions: &NamedPartitions) -> i64 {
+fn count(partitions: &RangesByTopic) -> i64 {
     partitions
         .values()
         .flatten()
@@ -259,7 +259,7 @@ fn count(partitions: &NamedPartitions) -> i64 {
 }
 
 /// Returns `orders-7`, or `12 partitions: orders-0..9, payments-2..3`.
-fn partitions_text(partitions: &NamedPartitions) -> String {
+fn partitions_text(partitions: &RangesByTopic) -> String {
     let ranges: Vec<(&String, &PartitionRange)> = partitions
         .iter()
         .flat_map(|(topic, ranges)| ranges.iter().map(move |range| (topic, range)))
@@ -342,7 +342,7 @@ mod tests {
     /// 2026-11-22 03:10:00 UTC.
     const START_MS: u64 = 1_795_317_000_000;
 
-    fn partitions(topics: &[(&str, &[(i32, i32)])]) -> NamedPartitions {
+    fn partitions(topics: &[(&str, &[(i32, i32)])]) -> RangesByTopic {
         let ranges = |ranges: &[(i32, i32)]| {
             ranges
                 .iter()

@@ -12,7 +12,7 @@ use tanist_model::answer::advice::{
     Advice, AdviceView, Goal, HotPartition, KafkaTimeout, Problem, Remedy, UncheckedLoad,
 };
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::change::plan::Risk;
+use tanist_model::basics::risk::Risk;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::settings::topic::MIN_ISR;
 

@@ -8,7 +8,8 @@ mod warnings;
 
 use tanist_model::answer::change::ChangeView;
 use tanist_model::basics::ids::ChangeId;
-use tanist_model::change::plan::{ChangePlan, Risk};
+use tanist_model::basics::risk::Risk;
+use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::topology::Topology;
 

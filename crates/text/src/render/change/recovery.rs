@@ -579,7 +579,8 @@ mod tests {
     use crate::render::change::plan::{plan_text, refusal_text};
     use tanist_model::audit::change::ChangeStatus;
     use tanist_model::basics::ids::{ChangeId, IncidentId, LeaderEpoch, PartitionId};
-    use tanist_model::change::plan::{ChangePreview, ChangeStep, Risk};
+    use tanist_model::basics::risk::Risk;
+    use tanist_model::change::plan::{ChangePreview, ChangeStep};
     use tanist_model::change::recovery::ElectableCopy;
     use tanist_model::change::refusal::ChangeRefusal;
     use tanist_model::fixture::ORDERS;

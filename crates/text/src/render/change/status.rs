@@ -462,7 +462,8 @@ mod tests {
 
     use super::*;
     use tanist_model::basics::ids::Person;
-    use tanist_model::change::plan::{ChangePlan, ChangePreview, Risk};
+    use tanist_model::basics::risk::Risk;
+    use tanist_model::change::plan::{ChangePlan, ChangePreview};
     use tanist_model::change::request::{BalanceGoal, ChangeRequest};
 
     fn view(status: ChangeStatus, waits: Option<ChangeWait>) -> ChangeView {

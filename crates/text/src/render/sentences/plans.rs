@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::change::plan::{ChangeStep, Risk};
+use tanist_model::basics::risk::Risk;
+use tanist_model::change::plan::ChangeStep;
 use tanist_model::failover::plan::{Action, Origin, Plan, StepCondition};
 
 use super::findings::problem;

@@ -65,7 +65,7 @@ enum RackRelation {
 
 /// Returns one statement for each of the groups whose new leader is the least complete, and one for
 /// all others. So a bad choice cannot hide behind many good ones.
-pub(super) fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> {
+pub(crate) fn about_candidates(plan: &Plan, snapshot: &Snapshot) -> Vec<String> {
     let mut choices = plan.choices.clone();
 
     // A failback also lists partitions that keep their leader.

@@ -257,13 +257,13 @@ fn cpu_time() -> anyhow::Result<Duration> {
 const PARTITION_COUNTS: [i32; 4] = [10_000, 50_000, 100_000, 200_000];
 
 fn main() -> anyhow::Result<()> {
-    // `cargo bench --bench core -- recover` writes only that table.
+    // `cargo bench --bench decisions -- recover` writes only that table.
     if std::env::args().any(|argument| argument == "recover") {
         return recovery::write();
     }
 
     trends::write()?;
-    // `cargo bench --bench core -- whatif` leaves out the decisions, which take longest.
+    // `cargo bench --bench decisions -- whatif` leaves out the decisions, which take longest.
     if !std::env::args().any(|argument| argument == "whatif") {
         table::write()?;
     }

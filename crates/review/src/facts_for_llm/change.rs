@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lists::{BROKERS_NAMED_MAX, broker_list};
-use super::rules::change_rule_check;
+use crate::rules::change_rule_check;
 use tanist_failover::policy::Policy;
 use tanist_model::audit::change::Change;
 use tanist_model::basics::ids::{Actor, BrokerId};

@@ -18,7 +18,7 @@ use tanist_model::kafka::topology::BrokerState;
 use tanist_text::render::formatting::{count_text, duration_text, join_and};
 use tanist_text::render::sentences;
 
-pub(super) fn about_failure(
+pub(crate) fn about_failure(
     finding: &Finding,
     snapshot: &Snapshot,
     policy: &Policy,
@@ -104,7 +104,7 @@ fn about_gray_failure(finding: &Finding, snapshot: &Snapshot) -> Vec<String> {
 }
 
 /// Says what shows that a broker works again, and since when.
-pub(super) fn about_recovery(
+pub(crate) fn about_recovery(
     broker: BrokerId,
     plan: &Plan,
     snapshot: &Snapshot,
@@ -153,7 +153,7 @@ pub(super) fn about_recovery(
 }
 
 /// Says why Tanist takes back the partition of a trial.
-pub(super) fn about_failed_trial(broker: BrokerId, snapshot: &Snapshot) -> Vec<String> {
+pub(crate) fn about_failed_trial(broker: BrokerId, snapshot: &Snapshot) -> Vec<String> {
     let mut statements: Vec<String> = outage_text(broker, snapshot).into_iter().collect();
     let record = snapshot.constraints.brokers.get(&broker);
     if let Some(trial) = record.and_then(BrokerRecord::failed_trial) {
@@ -195,7 +195,7 @@ fn trial_loss(broker: BrokerId, snapshot: &Snapshot) -> Option<String> {
 }
 
 /// Says what is wrong with a broker in this snapshot, or for how long nothing has been.
-pub(super) fn diagnosis(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> String {
+pub(crate) fn diagnosis(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> String {
     let findings = detect(snapshot, policy);
     let kind = findings
         .iter()
@@ -236,7 +236,7 @@ pub(super) fn diagnosis(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
 }
 
 /// Says whether a broker answers each node on its client port.
-pub(super) fn probes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> String {
+pub(crate) fn probes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> String {
     let unreachable_for = votes::count_votes(broker, snapshot, policy).unreachable_for;
     let mut parts = Vec::new();
     let mut groups: BTreeMap<&str, Vec<(NodeId, Option<Duration>)>> = BTreeMap::new();
@@ -317,7 +317,7 @@ fn weaknesses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Vec<Str
 
 /// Says whether a broker stores Kafka's metadata log. It needs its process, a disk and the
 /// controllers for that, but no client.
-pub(super) fn metadata_log(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> String {
+pub(crate) fn metadata_log(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> String {
     catch_up_text(broker, votes::catch_up(broker, snapshot, policy))
 }
 
@@ -340,7 +340,7 @@ fn catch_up_text(broker: BrokerId, catch_up: CatchUpResult) -> String {
 }
 
 /// Says what is wrong with the rest of the cluster, which has all new leaders of a failover.
-pub(super) fn about_other_brokers(
+pub(crate) fn about_other_brokers(
     subjects: &BTreeSet<BrokerId>,
     snapshot: &Snapshot,
     policy: &Policy,
@@ -384,7 +384,7 @@ pub(super) fn about_other_brokers(
     )
 }
 
-pub(super) fn last_day(broker: BrokerId, snapshot: &Snapshot) -> String {
+pub(crate) fn last_day(broker: BrokerId, snapshot: &Snapshot) -> String {
     let earlier = snapshot.earlier_outages(broker);
     let Some(last) = earlier.last() else {
         return format!("This is the only known outage of {broker} in the last 24 h.");

@@ -17,7 +17,7 @@ const ISR_SHRINKS_TO_LEADER: &str = "Kafka alone drops the followers from the IS
     after 30 s. No other broker can take over after that.";
 
 /// Returns `None` for the step of a change.
-pub(super) fn cost_of_waiting(plan: &Plan, snapshot: &Snapshot) -> Option<String> {
+pub(crate) fn cost_of_waiting(plan: &Plan, snapshot: &Snapshot) -> Option<String> {
     let cost = match plan.origin {
         _ if plan.isolated_broker().is_some() => {
             "clients that were connected to the broker wait for their own timeouts, by default for \
@@ -131,7 +131,7 @@ fn concerned_partitions(plan: &Plan, snapshot: &Snapshot) -> BTreeSet<PartitionI
 
 /// Describes the weakest ISR after all steps of a plan. This comes from the steps and
 /// the snapshot, so that the model can notice a mistake of the planner.
-pub(super) fn isr_afterwards(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Vec<String> {
+pub(crate) fn isr_afterwards(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Vec<String> {
     let topology = &snapshot.topology;
     let failures: BTreeMap<BrokerId, FindingKind> = detect(snapshot, policy)
         .iter()
@@ -208,7 +208,7 @@ fn isr_statement(in_sync: usize, minimum: Option<usize>) -> String {
     )
 }
 
-pub(super) fn about_side_effects(plan: &Plan, snapshot: &Snapshot) -> Vec<String> {
+pub(crate) fn about_side_effects(plan: &Plan, snapshot: &Snapshot) -> Vec<String> {
     let mut statements = Vec::new();
     for step in &plan.steps {
         let effect = match step.action {

@@ -8,10 +8,10 @@ use tanist_model::failover::snapshot::Snapshot;
 use tanist_text::render::formatting::{count_text, join_and};
 
 /// How many brokers a list names before it only counts them.
-pub(super) const BROKERS_NAMED_MAX: usize = 5;
+pub(crate) const BROKERS_NAMED_MAX: usize = 5;
 
 /// Returns "b1, b2 and b3", or "b1, b2, b3, b4, b5 and 35 other brokers".
-pub(super) fn broker_list(brokers: &BTreeSet<BrokerId>) -> String {
+pub(crate) fn broker_list(brokers: &BTreeSet<BrokerId>) -> String {
     let mut items: Vec<String> = brokers
         .iter()
         .take(BROKERS_NAMED_MAX)
@@ -27,7 +27,7 @@ pub(super) fn broker_list(brokers: &BTreeSet<BrokerId>) -> String {
 }
 
 /// Returns how many records a partition got per second when it last grew. 0 if it is idle.
-pub(super) fn records_per_s(id: PartitionId, snapshot: &Snapshot) -> u64 {
+pub(crate) fn records_per_s(id: PartitionId, snapshot: &Snapshot) -> u64 {
     let partition = snapshot.topology.partitions.get(&id);
     write_rate(
         &id,
@@ -37,7 +37,7 @@ pub(super) fn records_per_s(id: PartitionId, snapshot: &Snapshot) -> u64 {
 }
 
 /// Returns "4 partitions (about 80 records a second)".
-pub(super) fn partitions_with_traffic(partitions: &[PartitionId], snapshot: &Snapshot) -> String {
+pub(crate) fn partitions_with_traffic(partitions: &[PartitionId], snapshot: &Snapshot) -> String {
     let count = count_text(partitions.len(), "partition");
     let rates = partitions.iter().map(|id| records_per_s(*id, snapshot));
     match rates.fold(0, u64::saturating_add) {

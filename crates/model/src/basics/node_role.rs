@@ -1,0 +1,16 @@
+//! The Raft role of this node.
+
+use super::ids::{NodeId, Term};
+
+/// Whether this node leads the trio, follows a leader or knows none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeRole {
+    /// This node leads and has applied all records of earlier terms.
+    Leader(Term),
+    Follower {
+        leader: NodeId,
+        term: Term,
+    },
+    /// This node knows no leader.
+    Leaderless(Term),
+}
