@@ -500,7 +500,7 @@ fn has_failed_recently(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -
         .outage(broker)
         .is_some_and(|outage| outage.cause == FindingKind::BrokerCrashed);
     if (has_restarted && leads_nothing)
-        || votes::long_pauses(broker, snapshot, policy) >= votes::LONG_PAUSES_MIN
+        || votes::keeps_pausing(votes::long_pauses(broker, snapshot, policy))
     {
         return true;
     }

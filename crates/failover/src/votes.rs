@@ -17,7 +17,7 @@ use tanist_model::failover::observation::{
 use tanist_model::failover::snapshot::{ReceivedReport, Snapshot};
 
 /// A broker that pauses this often within some minutes will probably do so again.
-pub(super) const LONG_PAUSES_MIN: u32 = 3;
+const LONG_PAUSES_MIN: u32 = 3;
 
 #[derive(Debug, Clone, Copy)]
 pub struct VoteCount {
@@ -383,6 +383,10 @@ pub fn healthy_for(broker: BrokerId, snapshot: &Snapshot) -> Option<Duration> {
         .values()
         .filter_map(|received| received.report.brokers.get(&broker)?.healthy_for);
     reached_by_majority(times, snapshot)
+}
+
+pub(super) fn keeps_pausing(long_pauses: u32) -> bool {
+    long_pauses >= LONG_PAUSES_MIN
 }
 
 /// Returns how many long pauses of the broker a majority has seen recently.

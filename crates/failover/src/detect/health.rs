@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{BrokerEvidence, broker_evidence, classify, has_failed_again, is_crashed, led_alone};
 use crate::policy::Policy;
-use crate::votes::{self, LONG_PAUSES_MIN, VoteCount};
+use crate::votes::{self, VoteCount};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
@@ -152,7 +152,7 @@ impl BrokerHealth {
 
     /// Returns whether the broker has paused so often that it will probably do so again.
     pub fn keeps_pausing(&self) -> bool {
-        self.long_pauses >= LONG_PAUSES_MIN
+        votes::keeps_pausing(self.long_pauses)
     }
 }
 

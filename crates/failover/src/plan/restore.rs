@@ -306,7 +306,7 @@ fn may_lead_again(
 pub fn is_stable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     healthy_for(broker, snapshot)
         .is_some_and(|healthy_for| healthy_for >= policy.act.failback_after)
-        && votes::long_pauses(broker, snapshot, policy) < votes::LONG_PAUSES_MIN
+        && !votes::keeps_pausing(votes::long_pauses(broker, snapshot, policy))
 }
 
 fn restricted(
