@@ -44,7 +44,10 @@ pub(crate) fn cost_of_waiting(plan: &Plan, snapshot: &Snapshot) -> Option<String
                 partitions_with_traffic(&moved, snapshot)
             )
         }
-        Origin::UnwantedRemoval { .. } | Origin::Isolation { .. } | Origin::Change { .. } => {
+        Origin::UnwantedRemoval { .. } => {
+            "Kafka deletes replicas that the failover meant to keep.".to_owned()
+        }
+        Origin::Isolation { .. } | Origin::Change { .. } => {
             return None;
         }
     };
