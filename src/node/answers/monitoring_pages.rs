@@ -166,17 +166,80 @@ async fn ask_for_status(handler: &RequestHandler) -> Result<Arc<StatusView>, Pag
     }
 }
 
+/// Kubernetes stops the next pod only while this one is ready. So an outage of Kafka must not count
+/// against a node: it would block drains of machines, and the upgrade that switches `auto` off.
 fn ready(status: &StatusView) -> Result<(), PageUnavailable> {
     let unavailable = |reason: &str| Err(PageUnavailable(reason.to_owned()));
-    if status.leader.is_none() {
+    let Some(leader) = status.leader else {
         return unavailable(
             "Tanist has no leader: at least two of its three nodes must reach each other.",
         );
+    };
+
+    let others = || {
+        status
+            .nodes
+            .iter()
+            .filter(|node| node.id != status.node && node.is_heard())
+    };
+    let has_caught_up = leader == status.node
+        || others()
+            .find(|node| node.id == leader)
+            .and_then(|node| node.last_record)
+            .is_some_and(|last| status.audit.index >= last);
+    if !has_caught_up {
+        return unavailable("This node has not caught up with the records of Tanist's leader.");
     }
-    if status.missing.contains(&MissingData::Topology) {
+
+    if status.missing.contains(&MissingData::Topology)
+        && others().any(|node| node.reaches_controller == Some(true))
+    {
         return unavailable(
-            "This node has no current metadata from Kafka. `tanist status` shows the reason.",
+            "This node cannot read Kafka, but another one can. `tanist status` shows the reason.",
         );
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_model::answer::status::NodeView;
+    use tanist_model::basics::ids::{NodeId, RecordIndex};
+
+    /// Returns the status of n1, which has all records of the leader n2.
+    fn follower() -> StatusView {
+        let mut status = StatusView::empty();
+        status.node = NodeId(1);
+        status.leader = Some(NodeId(2));
+        status.audit.index = RecordIndex(9);
+        status.nodes = vec![NodeView {
+            id: NodeId(2),
+            heard_ago: Some(std::time::Duration::ZERO),
+            local_health: Some(0),
+            reaches_controller: Some(true),
+            policy: None,
+            last_record: Some(RecordIndex(9)),
+        }];
+        status
+    }
+
+    #[test]
+    fn node_that_lacks_records_is_not_ready() {
+        let mut status = follower();
+        assert!(ready(&status).is_ok());
+
+        status.audit.index = RecordIndex(8);
+        assert!(ready(&status).is_err());
+    }
+
+    #[test]
+    fn blind_node_is_ready_only_if_all_are_blind() {
+        let mut status = follower();
+        status.missing.insert(MissingData::Topology);
+        assert!(ready(&status).is_err());
+
+        status.nodes[0].reaches_controller = Some(false);
+        assert!(ready(&status).is_ok());
+    }
 }

@@ -192,6 +192,7 @@ fn node_view(context: &StepContext<'_>, id: NodeId) -> NodeView {
         local_health: peer.map(|peer| peer.report.local_health),
         reaches_controller: peer.map(|peer| peer.report.reaches_controller),
         policy: peer.map(|peer| peer.policy),
+        last_record: peer.map(|peer| peer.head.index),
     }
 }
 

@@ -148,6 +148,8 @@ pub struct NodeView {
     pub reaches_controller: Option<bool>,
     /// The digest of the policy in its own settings.
     pub policy: Option<Digest>,
+    /// Its newest record, according to its last message.
+    pub last_record: Option<RecordIndex>,
 }
 
 impl NodeView {

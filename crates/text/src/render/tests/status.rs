@@ -313,6 +313,7 @@ fn status() -> StatusView {
     };
     let green = seen(Reachability::Reachable, MetadataLagState::CaughtUp);
     let node = |id, heard, local_health| NodeView {
+        last_record: None,
         id: NodeId(id),
         heard_ago: heard,
         local_health,
