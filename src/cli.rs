@@ -30,6 +30,7 @@ mod restart;
 mod setup;
 mod simulate;
 mod test_alerts;
+mod token;
 mod watch;
 
 use std::ffi::OsString;
@@ -295,8 +296,10 @@ fn print_config(file: Option<&Path>, output: OutputFormat) -> anyhow::Result<Exi
 
 fn find_endpoint(target: Target) -> anyhow::Result<ApiEndpoint> {
     let tls = target.tls;
+    let token = token::read(target.token_file.as_deref())?;
     if let Some(address) = target.server {
         return Ok(ApiEndpoint {
+            token,
             address,
             tls,
             others: Vec::new(),
@@ -318,6 +321,7 @@ fn find_endpoint(target: Target) -> anyhow::Result<ApiEndpoint> {
     };
 
     Ok(ApiEndpoint {
+        token,
         address: ApiAddress::Unix(settings.api.socket.clone()),
         tls,
         others,

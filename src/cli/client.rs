@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Certificate, Client, Identity, redirect, retry};
+use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 
 use crate::command_language::address::{ApiAddress, AskError, TlsError, TlsFiles, read};
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::respondent::{Respondent, request_id};
+use crate::server::access::is_this_machine;
 use crate::server::command_line::{self, Envelope};
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::basics::ids::RequestId;
@@ -28,6 +30,7 @@ const ANSWER_MARGIN: Duration = Duration::from_secs(8);
 pub(super) async fn send(
     address: &ApiAddress,
     tls: Option<&TlsFiles>,
+    token: Option<&SecretString>,
     id: RequestId,
     body: &RequestBody,
 ) -> Result<OperatorResponse, AskError> {
@@ -54,7 +57,7 @@ pub(super) async fn send(
         address: address.clone(),
         source,
     })?;
-    let request = client
+    let mut request = client
         .post(origin + command_line::PATH)
         .header(CONTENT_TYPE, "application/json")
         .body(
@@ -66,6 +69,16 @@ pub(super) async fn send(
             .map_err(unreadable)?,
         )
         .timeout(body.rule().within.saturating_add(ANSWER_MARGIN));
+
+    if let Some(token) = token {
+        if tls.is_none() && matches!(address, ApiAddress::Tcp(place) if !is_this_machine(place)) {
+            return Err(AskError::Tls {
+                address: address.clone(),
+                source: TlsError::TokenInPlainText,
+            });
+        }
+        request = request.bearer_auth(token.expose_secret());
+    }
 
     let response = request.send().await.map_err(failed)?;
     let status = response.status();
@@ -152,6 +165,7 @@ pub(super) fn is_unavailable(answer: &Result<OperatorResponse, AskError>) -> boo
 pub(super) struct ApiEndpoint {
     pub address: ApiAddress,
     pub tls: Option<TlsFiles>,
+    pub token: Option<SecretString>,
     /// The other nodes, which are asked if there is no connection to the first one.
     pub others: Vec<ApiAddress>,
 }
@@ -223,12 +237,13 @@ impl ApiEndpoint {
         let Self {
             address,
             tls,
+            token,
             others,
         } = self;
-        let first = send(address, tls.as_ref(), id, body).await;
+        let first = send(address, tls.as_ref(), token.as_ref(), id, body).await;
         if matches!(first, Err(AskError::Unreachable { .. })) {
             for other in others {
-                match send(other, tls.as_ref(), id, body).await {
+                match send(other, tls.as_ref(), token.as_ref(), id, body).await {
                     // The error about the first node says more.
                     Err(AskError::Unreachable { .. }) => {}
                     answer => return answer,

@@ -269,6 +269,7 @@ async fn examine_model(
 /// machine and answers.
 async fn status_of_running_node(settings: &Settings, cluster: &str) -> Option<Box<StatusView>> {
     let node = ApiEndpoint {
+        token: None,
         address: ApiAddress::Unix(settings.api.socket.clone()),
         tls: None,
         others: Vec::new(),

@@ -9,6 +9,11 @@ use anyhow::Context as _;
 
 use tanist_model::audit::export::read_lines;
 
+/// Returns whether the path is `-`, which stands for standard input or output.
+pub(super) fn is_standard_stream(path: &Path) -> bool {
+    path == Path::new("-")
+}
+
 /// An open file that can be read several times, even if its path names a pipe.
 pub(super) struct InputFile(File);
 

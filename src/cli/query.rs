@@ -389,6 +389,7 @@ mod tests {
 
     fn endpoint(folder: &tempfile::TempDir) -> ApiEndpoint {
         ApiEndpoint {
+            token: None,
             address: ApiAddress::Unix(folder.path().join("s")),
             tls: None,
             others: Vec::new(),
@@ -660,6 +661,7 @@ mod tests {
         let down = ApiAddress::Unix(folder.path().join("down"));
         let ask = |others| {
             let endpoint = ApiEndpoint {
+                token: None,
                 address: down.clone(),
                 tls: None,
                 others,

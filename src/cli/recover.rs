@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use nix::unistd::{Uid, User};
+use nix::unistd::Uid;
 use uuid::Uuid;
 
 use super::audit_export::copy_records;
@@ -24,6 +24,7 @@ use crate::command_language::output::OutputFormat;
 use crate::config::Settings;
 use crate::node::audit_options;
 use crate::node::data_dir::{raft_dir, read_cluster_id};
+use crate::server::socket::recorded_name;
 use tanist_consensus::wire::EntryKind;
 use tanist_consensus::{HardState, LogPosition, RecoveredState, SnapshotData, TrioId, raft_id};
 use tanist_controller::state::{State, UnappliedEntry};
@@ -234,9 +235,7 @@ fn replay(log: &RecoveredState) -> anyhow::Result<State> {
 
 /// Returns the Unix user of this process. Anybody can set variables such as `SUDO_USER`.
 fn person() -> Person {
-    let uid = Uid::effective();
-    let user = User::from_uid(uid).ok().flatten();
-    Person(user.map_or_else(|| format!("uid {uid}"), |user| user.name))
+    recorded_name(Uid::effective())
 }
 
 #[cfg(test)]

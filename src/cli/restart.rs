@@ -442,6 +442,7 @@ mod tests {
 
         serve_in(folder.path(), node).await;
         let mut node = ApiEndpoint {
+            token: None,
             address: ApiAddress::Unix(folder.path().join("s")),
             tls: None,
             others: Vec::new(),

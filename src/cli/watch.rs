@@ -172,6 +172,7 @@ pub(super) async fn ask_own_node(
         };
 
         let mut node = ApiEndpoint {
+            token: None,
             address: ApiAddress::Unix(settings.api.socket.clone()),
             tls: None,
             others: Vec::new(),

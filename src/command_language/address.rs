@@ -102,6 +102,8 @@ pub struct TlsFiles {
 /// Why a command or a node cannot use its TLS files for the API.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
+    #[error("the token was not sent in plain text: add --tls-cert, --tls-key and --tls-ca")]
+    TokenInPlainText,
     #[error("cannot read the TLS file {}", .0.display())]
     Unreadable(PathBuf, #[source] std::io::Error),
     #[error("cannot use the TLS files ({0}): check that certificate, key and CA belong together")]

@@ -100,6 +100,10 @@ struct CommonArguments {
     /// Certificate of the authority that signed the node's certificate (PEM)
     #[arg(long, global = true, value_name = "FILE", requires = "tls_cert")]
     tls_ca: Option<PathBuf>,
+    /// Act as the owner of the token in this file, or on standard input with - [env: TANIST_TOKEN
+    /// for the token itself]
+    #[arg(long, global = true, value_name = "FILE")]
+    token_file: Option<PathBuf>,
     /// Print text for people, or one line of JSON for programs
     #[arg(short, long, global = true, value_enum, default_value_t = OutputFormat::Table)]
     output: OutputFormat,
@@ -443,6 +447,7 @@ impl Arguments {
             tls_cert,
             tls_key,
             tls_ca,
+            token_file,
             output: _,
         } = self.common;
         let tls = tls_cert
@@ -454,6 +459,7 @@ impl Arguments {
             server,
             config,
             tls,
+            token_file,
         })
     }
 }
@@ -938,6 +944,7 @@ mod tests {
             server: Some(ApiAddress::Unix("/s".into())),
             config: None,
             tls: None,
+            token_file: None,
         };
 
         assert_eq!(whom("status --server unix:/s"), plain);

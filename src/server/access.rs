@@ -349,7 +349,7 @@ impl Access {
     }
 }
 
-fn token_of_program(headers: &HeaderMap) -> Option<String> {
+pub(super) fn token_of_program(headers: &HeaderMap) -> Option<String> {
     let header = headers.get(AUTHORIZATION)?.to_str().ok()?;
     header
         .strip_prefix("Bearer ")
@@ -370,7 +370,7 @@ pub(super) fn cookie(headers: &HeaderMap, name: &str) -> Option<String> {
 }
 
 /// Returns whether a `Host` header names this machine.
-pub(super) fn is_this_machine(host: &str) -> bool {
+pub(crate) fn is_this_machine(host: &str) -> bool {
     let name = host.rsplit_once(':').map_or(
         host,
         |(name, port)| if port.ends_with(']') { host } else { name },

@@ -1,5 +1,5 @@
 //! The Unix socket for commands on the node's own machine. The kernel reports which user has
-//! connected, so users need no token.
+//! connected, so only people who share a Unix user need a token.
 //!
 //! It shares no thread and no limit with the HTTP port, so it answers even if strangers flood the
 //! port.
@@ -12,16 +12,18 @@ use axum::extract::connect_info::Connected;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::StatusCode;
 use axum::middleware::map_request_with_state;
+use axum::response::Response;
 use axum::serve::IncomingStream;
 use nix::unistd::{Uid, User};
 use tokio::net::{UnixListener, UnixStream};
 
-use super::access::Visitor;
+use super::access::{Denied, Visitor, token_of_program};
 use super::command_line;
 use super::page::site::Answer;
 use super::people::People;
-use tanist_model::basics::ids::Person;
-use tanist_model::operator::access::Login;
+use super::rest::problem;
+use tanist_model::basics::ids::{Actor, Person};
+use tanist_model::operator::access::{Login, LoginKind, RefusalCause};
 use tanist_model::settings::people::{UserRole, is_valid_name};
 
 /// Why a node cannot listen at `api.socket`.
@@ -111,20 +113,59 @@ async fn identify(
     State(people): State<People>,
     ConnectInfo(SocketUser(user)): ConnectInfo<SocketUser>,
     mut request: Request,
-) -> Result<Request, StatusCode> {
-    request
-        .extensions_mut()
-        .insert(visitor(user.ok_or(StatusCode::UNAUTHORIZED)?, &people));
+) -> Result<Request, Response> {
+    let visitor = match token_of_program(request.headers()) {
+        Some(token) => owner(&token, &people).ok_or(Denied::WrongToken),
+        None => user
+            .map(|uid| visitor(uid, &people))
+            .ok_or(Denied::Anonymous),
+    };
+    let visitor =
+        visitor.map_err(|denied| problem(StatusCode::UNAUTHORIZED, denied.text(), None))?;
+
+    request.extensions_mut().insert(visitor);
     Ok(request)
 }
 
-fn visitor(uid: Uid, people: &People) -> Visitor {
+/// The owner of a token has only their own role, even if the Unix user has a higher one.
+fn owner(token: &str, people: &People) -> Option<Visitor> {
+    let login = Login {
+        kind: LoginKind::Token,
+        ..Login::SOCKET
+    };
+    let Some(person) = people.owner_of(token) else {
+        people.refusals.count(None, login, RefusalCause::WrongToken);
+        return None;
+    };
+
+    let role = people.role_of(&person).unwrap_or(UserRole::Reader);
+    Some(Visitor::new(person, role).connected(login, people.refusals.clone()))
+}
+
+/// Returns the name of a Unix user in the audit log.
+///
+/// All who use `kubectl exec` or `sudo -u tanist` are the user "tanist". Under that name, their acts
+/// would look like Tanist's own.
+pub(crate) fn recorded_name(uid: Uid) -> Person {
+    let person = user_name(uid);
+    if person.0.eq_ignore_ascii_case(Actor::Tanist.name()) {
+        Person(format!("Unix user {}", person.0))
+    } else {
+        person
+    }
+}
+
+fn user_name(uid: Uid) -> Person {
     let name = User::from_uid(uid)
         .ok()
         .flatten()
         .map(|user| user.name)
         .filter(|name| is_valid_name(name));
-    let person = Person(name.unwrap_or_else(|| format!("uid {uid}")));
+    Person(name.unwrap_or_else(|| format!("uid {uid}")))
+}
+
+fn visitor(uid: Uid, people: &People) -> Visitor {
+    let person = user_name(uid);
 
     // Root and the node's own user can edit the settings file and replace the program. A role that
     // somebody else has given them would protect nothing, and could lock them out.
@@ -133,7 +174,7 @@ fn visitor(uid: Uid, people: &People) -> Visitor {
     } else {
         people.role_of(&person).unwrap_or(UserRole::Reader)
     };
-    Visitor::new(person, role).connected(Login::SOCKET, people.refusals.clone())
+    Visitor::new(recorded_name(uid), role).connected(Login::SOCKET, people.refusals.clone())
 }
 
 #[cfg(test)]

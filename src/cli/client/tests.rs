@@ -140,7 +140,9 @@ async fn user_of_the_socket_is_identified_by_name() {
     }));
     let address = ApiAddress::Unix(path.clone());
     assert_eq!(
-        send(&address, None, RequestId(41), &pause()).await.unwrap(),
+        send(&address, None, None, RequestId(41), &pause())
+            .await
+            .unwrap(),
         DONE
     );
 
@@ -158,10 +160,24 @@ async fn user_of_the_socket_is_identified_by_name() {
         }]
     );
 
+    // A wrong token does not fall back to the rights of the Unix user.
+    let refused = send(
+        &address,
+        None,
+        Some(&"wrong".into()),
+        RequestId(1),
+        &pause(),
+    )
+    .await;
+    assert!(
+        matches!(refused, Err(AskError::Refused { .. })),
+        "{refused:?}"
+    );
+
     stop.send(()).unwrap();
     served.await.unwrap();
     assert!(!path.exists(), "the socket was not removed");
-    let error = send(&address, None, RequestId(42), &pause())
+    let error = send(&address, None, None, RequestId(42), &pause())
         .await
         .unwrap_err();
     assert!(matches!(error, AskError::Unreachable { .. }), "{error}");
@@ -172,9 +188,15 @@ async fn owner_of_a_certificate_gets_the_role_from_the_settings() {
     let authority = Authority::new();
     let (address, asked) = port(Some(authority.files("node")), UserRole::Excluded).await;
     let ask = async |name, body| {
-        send(&address, Some(&authority.files(name)), RequestId(1), &body)
-            .await
-            .unwrap()
+        send(
+            &address,
+            Some(&authority.files(name)),
+            None,
+            RequestId(1),
+            &body,
+        )
+        .await
+        .unwrap()
     };
     assert_eq!(ask("olga", pause()).await, DONE);
     assert_eq!(asked.lock().unwrap()[0].by, Person("olga".to_owned()));
@@ -193,7 +215,7 @@ async fn unknown_or_missing_certificate_is_refused() {
     };
     for tls in [Some(&forged), None] {
         assert!(
-            send(&address, tls, RequestId(1), &RequestBody::Status)
+            send(&address, tls, None, RequestId(1), &RequestBody::Status)
                 .await
                 .is_err()
         );
@@ -206,18 +228,20 @@ async fn unknown_or_missing_certificate_is_refused() {
 async fn plain_text_can_only_read_and_only_if_the_settings_allow_it() {
     let (address, _) = port(None, UserRole::Reader).await;
     assert_eq!(
-        send(&address, None, RequestId(1), &RequestBody::Status)
+        send(&address, None, None, RequestId(1), &RequestBody::Status)
             .await
             .unwrap(),
         DONE
     );
     assert_eq!(
-        send(&address, None, RequestId(2), &pause()).await.unwrap(),
+        send(&address, None, None, RequestId(2), &pause())
+            .await
+            .unwrap(),
         needs_operator("somebody")
     );
 
     let (address, _) = port(None, UserRole::Excluded).await;
-    let error = send(&address, None, RequestId(1), &RequestBody::Status)
+    let error = send(&address, None, None, RequestId(1), &RequestBody::Status)
         .await
         .unwrap_err();
     assert!(matches!(error, AskError::Refused { .. }), "{error}");
@@ -240,4 +264,18 @@ fn printed_address_parses_to_the_same_address() {
     ] {
         assert!(text.parse::<ApiAddress>().is_err(), "{text}");
     }
+}
+
+#[tokio::test]
+async fn token_never_leaves_the_machine_in_plain_text() {
+    let address = ApiAddress::Tcp("node.invalid:7403".to_owned());
+    let refused = send(
+        &address,
+        None,
+        Some(&"secret".into()),
+        RequestId(1),
+        &pause(),
+    )
+    .await;
+    assert!(matches!(refused, Err(AskError::Tls { .. })), "{refused:?}");
 }

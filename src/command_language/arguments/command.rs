@@ -217,6 +217,7 @@ pub struct Target {
     pub config: Option<PathBuf>,
     /// Certificates for connections over TCP.
     pub tls: Option<TlsFiles>,
+    pub token_file: Option<PathBuf>,
 }
 
 /// A command line that clap accepts but that makes no sense.

@@ -1,0 +1,38 @@
+//! The token with which the command line names its person. It is never an argument, because other
+//! users can see those.
+
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use secrecy::SecretString;
+
+use super::input_file::is_standard_stream;
+
+/// Reads `--token-file`, or else `TANIST_TOKEN`. Returns `None` without both.
+///
+/// An empty token is an error. Otherwise a script whose secret is missing would act with the rights
+/// of its Unix user.
+pub(super) fn read(file: Option<&Path>) -> anyhow::Result<Option<SecretString>> {
+    let text = match file {
+        // Further lines can be answers to the command's questions.
+        Some(file) if is_standard_stream(file) => std::io::stdin()
+            .lines()
+            .next()
+            .transpose()?
+            .unwrap_or_default(),
+        Some(file) => std::fs::read_to_string(file)
+            .context("cannot read the --token-file: name a file, not the token itself")?,
+        None => match std::env::var_os("TANIST_TOKEN") {
+            Some(value) => value.to_string_lossy().into_owned(),
+            None => return Ok(None),
+        },
+    };
+
+    let token = text.trim();
+    ensure!(
+        !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic()),
+        "--token-file or TANIST_TOKEN must hold one token and nothing else: create one with \
+         `tanist people token NAME`"
+    );
+    Ok(Some(token.into()))
+}
