@@ -1,17 +1,18 @@
 //! `tanist audit verify PATH` and `tanist audit export FOLDER`, which need no running node.
 
-use std::fs::File;
-use std::io::{self, BufReader, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use serde_json::json;
 
+use super::backup;
+use super::input_file::InputFile;
 use crate::adapters::store::audit::{export_folder, verify_folder};
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputFormat;
 use crate::node::data_dir::TemporaryFolder;
-use tanist_model::audit::export::{ExportCheck, read_lines, verify_export};
+use tanist_model::audit::export::verify_export;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::RecordIndex;
 use tanist_text::render;
@@ -26,13 +27,13 @@ pub(super) fn verify(
     out: &mut impl Write,
 ) -> anyhow::Result<ExitStatus> {
     let (is_intact, result) = match check(path, head) {
-        Ok(check) => (check.is_good(), check.to_string()),
+        Ok(checked) => checked,
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             (false, format!("broken: {error}"))
         }
         Err(error) => {
             return Err(error).context(format!(
-                "cannot verify {}: name an export or the data directory of a stopped node",
+                "cannot verify {}: name an export, a backup or the data directory of a stopped node",
                 path.display()
             ));
         }
@@ -61,13 +62,39 @@ pub(super) fn verify(
     })
 }
 
-fn check(path: &Path, head: Option<ChainHead>) -> io::Result<ExportCheck> {
-    if !path.is_dir() {
-        return verify_export(read_lines(BufReader::new(File::open(path)?)), head);
+/// Returns whether the copy is intact, and the result in words.
+fn check(path: &Path, head: Option<ChainHead>) -> io::Result<(bool, String)> {
+    let check = if path.is_dir() {
+        let copy = folder_for_copy();
+        verify_folder(&audit_folder(path), &copy.0, head)?
+    } else {
+        let mut file = InputFile::open(path, &std::env::temp_dir()).map_err(io::Error::other)?;
+        if backup::is_backup(&mut file)? {
+            return check_backup(&mut file, head);
+        }
+        verify_export(file.lines()?, head)?
+    };
+    Ok((check.is_good(), check.to_string()))
+}
+
+fn check_backup(file: &mut InputFile, head: Option<ChainHead>) -> io::Result<(bool, String)> {
+    let backup = match backup::check(file) {
+        Ok(backup) => backup,
+        Err(error) => return Ok((false, format!("broken: {error:#}"))),
+    };
+
+    // An older state would hide later records from a restore, such as the end of a role.
+    let last = backup.state.head.index;
+    if head.is_some_and(|head| head.index > last) {
+        return Ok((
+            false,
+            format!("a restore would end before that head, at record {last}"),
+        ));
     }
 
-    let copy = folder_for_copy();
-    verify_folder(&audit_folder(path), &copy.0, head)
+    let check = verify_export(backup::export_lines(file)?, head)?;
+    let summary = backup.summary(OutputFormat::Table).replace('\n', " ");
+    Ok((check.is_good(), format!("{check}. {}", summary.trim_end())))
 }
 
 /// Writes the records of a stopped node, as a running node would export them.

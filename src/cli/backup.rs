@@ -5,15 +5,14 @@
 //! cut off is noticed too.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io::{self, BufWriter, IsTerminal as _, Seek as _, Write};
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
 
 use super::client::ApiEndpoint;
 use super::find_endpoint;
-use super::input_file::InputFile;
+use super::input_file::{InputFile, is_standard_stream, nameless_file, private_file};
 use crate::command_language::arguments::Target;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::{OutputFormat, OutputStyle};
@@ -21,62 +20,110 @@ use crate::command_language::respondent::Respondent as _;
 use tanist_controller::state::State;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::verification::MissingRecords;
-use tanist_model::audit::export::{ExportCheck, verify_export};
-use tanist_model::basics::chain::sha256;
-use tanist_model::basics::ids::{ClusterId, RecordIndex};
+use tanist_model::audit::chunk::to_entries;
+use tanist_model::audit::export::{ExportCheck, from_line, verify_export};
+use tanist_model::basics::chain::{ChainHead, sha256};
+use tanist_model::basics::ids::{ClusterId, Digest, RecordIndex};
 use tanist_model::operator::request::RequestBody;
 use tanist_text::render;
 
-/// Writes a backup into a new file, and checks it. Leaves no file behind after an error.
+const FORMAT: &str = "tanist-backup-1";
+
+/// Writes a backup into a new file, and checks it. Leaves no file behind after an error. Standard
+/// output gets a backup only after this check.
 pub(super) async fn run(
     path: &Path,
     target: Target,
     style: OutputStyle,
     out: &mut impl Write,
 ) -> anyhow::Result<ExitStatus> {
+    let is_streamed = is_standard_stream(path);
+    ensure!(
+        !(is_streamed && io::stdout().is_terminal()),
+        "a terminal would change the backup: redirect it into a file, and leave out the option -t \
+         of kubectl, or give -T to docker compose"
+    );
+
     let mut node = find_endpoint(target)?;
     let answer = node.ask(&RequestBody::StateExport).await?;
     let OperatorResponse::ExportPage { lines, .. } = answer else {
-        return style.print(&answer, out);
+        return if is_streamed {
+            style.print(&answer, &mut io::stderr())
+        } else {
+            style.print(&answer, out)
+        };
     };
 
-    let file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)
-        .with_context(|| format!("cannot create {}: choose a new file", path.display()))?;
+    let file = if is_streamed {
+        nameless_file(&std::env::temp_dir())
+            .context("cannot create a temporary file: set TMPDIR to a writable folder")?
+    } else {
+        private_file(path)
+            .with_context(|| format!("cannot create {}: choose a new file", path.display()))?
+    };
     let written = write_file(&file, &lines.concat(), &mut node).await;
-    let (_, state) = written.and_then(|()| check_path(path)).map_err(|error| {
-        // If the file stays, a restore refuses it.
-        let _ = fs::remove_file(path);
+    let mut file = InputFile(file);
+    let backup = written.and_then(|()| check(&mut file)).map_err(|error| {
+        if !is_streamed {
+            // If the file stays, a restore refuses it.
+            let _ = fs::remove_file(path);
+        }
         error.context("no backup was made: try again, or use another node")
     })?;
 
-    write!(out, "{}", summary(path, &state, style.format))?;
+    let summary = backup.summary(style.format);
+    if is_streamed {
+        file.0.rewind()?;
+        io::copy(&mut file.0, out)?;
+        out.flush()?;
+        write!(io::stderr(), "{summary}")?;
+    } else {
+        write!(out, "{summary}")?;
+    }
     Ok(ExitStatus::Yes)
 }
 
-/// Says what a backup has, and which records it lacks.
-fn summary(path: &Path, state: &State, format: OutputFormat) -> String {
-    let missing = MissingRecords {
-        gaps: state.audit_gaps.clone(),
-        unstored_from: None,
-        is_unreadable: false,
-    };
-    match format {
-        OutputFormat::Table => {
-            let mut lines = render::missing_records(&missing);
-            lines.push(format!(
-                "{} has the state and the audit log up to record {}\n",
-                path.display(),
-                state.head.index
-            ));
-            lines.join("\n")
-        }
-        OutputFormat::Json => {
-            let content = serde_json::json!({ "head": state.head, "missing_records": missing });
-            render::answer::json::line("backup", content)
+/// A backup that has passed its check.
+pub(super) struct Backup {
+    pub(super) cluster: ClusterId,
+    pub(super) state: State,
+    /// The SHA-256 of the whole file.
+    pub(super) digest: Digest,
+}
+
+impl Backup {
+    /// Says what it has, and which records it lacks.
+    pub(super) fn summary(&self, format: OutputFormat) -> String {
+        let Self { state, digest, .. } = self;
+        let missing = MissingRecords {
+            gaps: state.audit_gaps.clone(),
+            unstored_from: None,
+            is_unreadable: false,
+        };
+
+        match format {
+            OutputFormat::Table => {
+                let mut lines = render::missing_records(&missing);
+                if !missing.gaps.is_empty() {
+                    lines.push(
+                        "Without these records, only the digest shows an edited state.".into(),
+                    );
+                }
+                lines.push(format!(
+                    "The backup has the state and the audit log up to record {}.",
+                    state.head.index
+                ));
+                lines.push(format!("Its SHA-256 is {digest}.\n"));
+                lines.join("\n")
+            }
+            OutputFormat::Json => {
+                let content = serde_json::json!({
+                    "head": state.head,
+                    "missing_records": missing,
+                    "sha256": digest,
+                });
+                render::answer::json::line("backup", content)
+            }
         }
     }
 }
@@ -108,15 +155,16 @@ async fn write_file(file: &File, state: &str, node: &mut ApiEndpoint) -> anyhow:
 }
 
 fn first_line(state: &[u8]) -> String {
-    format!("tanist-backup-1 {}", sha256(state))
+    format!("{FORMAT} {}", sha256(state))
 }
 
-fn check_path(path: &Path) -> anyhow::Result<(ClusterId, State)> {
-    check(&mut InputFile::open(path, &std::env::temp_dir())?)
+pub(super) fn is_backup(file: &mut InputFile) -> io::Result<bool> {
+    let first = file.lines()?.next().transpose()?;
+    Ok(first.is_some_and(|line| line.starts_with(FORMAT.as_bytes())))
 }
 
-/// Checks a whole backup, and returns its Kafka cluster and its state.
-pub(super) fn check(file: &mut InputFile) -> anyhow::Result<(ClusterId, State)> {
+/// Checks a whole backup.
+pub(super) fn check(file: &mut InputFile) -> anyhow::Result<Backup> {
     let mut lines = file.lines()?;
     let first = lines.next().transpose()?.unwrap_or_default();
     let state = lines.next().transpose()?.unwrap_or_default();
@@ -127,26 +175,71 @@ pub(super) fn check(file: &mut InputFile) -> anyhow::Result<(ClusterId, State)> 
 
     let state = State::decode_snapshot(&state)?;
     ensure!(state.head.index.0 > 0, "the node had no data");
-    match verify_export(lines, Some(state.head))? {
-        ExportCheck::Good { header, gaps, .. } => {
-            // A restore ends at the state, so it would lack the record that names a later gap.
-            for gap in gaps {
-                ensure!(
-                    state.audit_gaps.iter().any(|known| known.covers(&gap)),
-                    "records were deleted while the backup was made"
-                );
-            }
-            Ok((ClusterId(header.cluster), state))
-        }
+    let (header, gaps) = match verify_export(lines, Some(state.head))? {
+        ExportCheck::Good { header, gaps, .. } => (header, gaps),
         damage => bail!("its audit log is {damage}"),
+    };
+    ensure!(
+        header.after == ChainHead::GENESIS,
+        "its audit log lacks the first records"
+    );
+
+    // A restore ends at the state, so it would lack the record that names a later gap.
+    for gap in &gaps {
+        ensure!(
+            state.audit_gaps.iter().any(|known| known.covers(gap)),
+            "records were deleted while the backup was made"
+        );
     }
+
+    let state = if gaps.is_empty() {
+        derive_state(file, &state)?
+    } else {
+        state
+    };
+    Ok(Backup {
+        cluster: ClusterId(header.cluster),
+        state,
+        digest: file.digest()?,
+    })
+}
+
+/// Returns the state that follows from the records.
+///
+/// The hash chain does not cover the saved state, so anybody who can edit the file could give
+/// themselves a role there. The saved state is therefore not used. Only its settings, which include
+/// roles and tokens, must agree: another version of Tanist may derive other details differently,
+/// and that must not make an old backup useless.
+fn derive_state(file: &mut InputFile, saved: &State) -> anyhow::Result<State> {
+    let mut state = State::default();
+    for line in record_lines(file)? {
+        if state.head == saved.head {
+            break;
+        }
+        for entry in to_entries(from_line(&line?)?.bytes)? {
+            state.apply(saved.applied, &entry)?;
+        }
+    }
+
+    ensure!(
+        state.settings == saved.settings,
+        "its roles, tokens or settings do not follow from its records, so somebody has edited it"
+    );
+    Ok(state)
+}
+
+/// Returns the lines of the export in a backup.
+pub(super) fn export_lines(
+    file: &mut InputFile,
+) -> io::Result<impl Iterator<Item = io::Result<Vec<u8>>>> {
+    Ok(file.lines()?.skip(2))
 }
 
 /// Returns the lines of a backup that follow the header of its export.
 pub(super) fn record_lines(
     file: &mut InputFile,
 ) -> io::Result<impl Iterator<Item = io::Result<Vec<u8>>>> {
-    Ok(file.lines()?.skip(3))
+    Ok(export_lines(file)?.skip(1))
 }
 
 #[cfg(test)]
@@ -154,51 +247,72 @@ mod tests {
     use super::*;
     use tanist_model::audit::export::{ExportHeader, to_line};
     use tanist_model::audit::gap::{AuditGap, AuditGapReason};
-    use tanist_model::basics::chain::{ChainHead, ChainedRecord};
+    use tanist_model::audit::record::RECORD_VERSION;
+    use tanist_model::basics::canonical_json::to_canonical_bytes;
+    use tanist_model::basics::chain::ChainedRecord;
+    use tanist_model::basics::ids::RaftIndex;
+    use tanist_model::fixture;
 
-    #[test]
-    fn changed_or_shortened_backup_is_refused() {
-        let bytes = br#"{"by":"ada"}"#.to_vec();
+    /// Returns a backup with a valid first line, whatever `edit` does to its state.
+    fn backup(edit: impl FnOnce(&mut State)) -> String {
         let mut state = State::default();
-        state.head = ChainHead::GENESIS.extend(&bytes);
-        let encoded = state.encode_snapshot().unwrap();
-        let lines = [
-            first_line(&encoded).into_bytes(),
-            encoded,
+        let mut lines = vec![
             ExportHeader::new("c", ChainHead::GENESIS)
                 .to_line()
                 .unwrap(),
-            to_line(&ChainedRecord {
+        ];
+        for (_, mut record) in fixture::history() {
+            record.version = RECORD_VERSION;
+            let bytes = to_canonical_bytes(&record).unwrap();
+            state.apply(RaftIndex(7), &bytes).unwrap();
+            lines.push(to_line(&ChainedRecord {
                 index: state.head.index,
                 bytes,
                 hash: state.head.hash,
-            }),
-        ]
-        .map(|line| String::from_utf8(line).unwrap());
+            }));
+        }
 
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let is_accepted = |text: &str| {
-            fs::write(file.path(), text).unwrap();
-            check_path(file.path()).is_ok()
-        };
-        let good = lines.join("\n");
-        assert!(is_accepted(&good));
-        assert!(!is_accepted(&good.replace(r#""ada""#, r#""eve""#)));
-        assert!(!is_accepted(
-            &good.replace(r#""applied":0"#, r#""applied":1"#)
-        ));
-        assert!(!is_accepted(&lines[..3].join("\n")));
+        edit(&mut state);
+        let encoded = state.encode_snapshot().unwrap();
+        lines.splice(..0, [first_line(&encoded).into_bytes(), encoded]);
+        String::from_utf8(lines.join(&b'\n')).unwrap()
+    }
+
+    fn check_text(text: &str) -> anyhow::Result<Backup> {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(text.as_bytes()).unwrap();
+        check(&mut InputFile(file))
+    }
+
+    #[test]
+    fn changed_or_shortened_backup_is_refused() {
+        let good = backup(|_| {});
+        assert_eq!(check_text(&good).unwrap().digest, sha256(good.as_bytes()));
+
+        assert!(check_text(&good.replace(r#""written_by":"#, r#""written_by":1"#)).is_err());
+        assert!(check_text(&good.replace(r#""applied":7"#, r#""applied":8"#)).is_err());
+        assert!(check_text(good.rsplit_once('\n').unwrap().0).is_err());
+    }
+
+    #[test]
+    fn edited_state_is_not_restored() {
+        let good = backup(|_| {});
+        let edited = backup(|state| state.cluster_id = Some(ClusterId("edited".into())));
+        assert_eq!(
+            check_text(&edited).unwrap().state,
+            check_text(&good).unwrap().state
+        );
     }
 
     #[test]
     fn summary_names_the_gaps() {
-        let mut state = State::default();
-        state.audit_gaps.push(AuditGap {
+        let mut backup = check_text(&backup(|_| {})).unwrap();
+        backup.state.audit_gaps.push(AuditGap {
             after: ChainHead::GENESIS,
             end: ChainHead::GENESIS.extend(b"1").extend(b"2"),
             reason: AuditGapReason::Lost,
         });
-        let text = summary(Path::new("backup"), &state, OutputFormat::Table);
+        let text = backup.summary(OutputFormat::Table);
         assert!(text.contains("records 1 to 2 were lost"), "{text}");
     }
 }

@@ -1,13 +1,16 @@
 //! Files that a command reads twice: first to check them, and then to use them.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, Seek as _};
+use std::io::{self, BufRead as _, BufReader, Seek as _};
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use anyhow::Context as _;
+use sha2::{Digest as _, Sha256};
 
 use tanist_model::audit::export::read_lines;
+use tanist_model::basics::ids::Digest;
 
 /// Returns whether the path is `-`, which stands for standard input or output.
 pub(super) fn is_standard_stream(path: &Path) -> bool {
@@ -15,13 +18,18 @@ pub(super) fn is_standard_stream(path: &Path) -> bool {
 }
 
 /// An open file that can be read several times, even if its path names a pipe.
-pub(super) struct InputFile(File);
+pub(super) struct InputFile(pub(super) File);
 
 impl InputFile {
     /// A pipe gives its content only once, so it is copied to a nameless file in `copy_folder`.
     pub(super) fn open(path: &Path, copy_folder: &Path) -> anyhow::Result<Self> {
-        let mut file = File::open(path)
-            .with_context(|| format!("cannot read {}: check the path", path.display()))?;
+        let opened = if is_standard_stream(path) {
+            io::stdin().as_fd().try_clone_to_owned().map(File::from)
+        } else {
+            File::open(path)
+        };
+        let mut file =
+            opened.with_context(|| format!("cannot read {}: check the path", path.display()))?;
         if file.rewind().is_ok() {
             return Ok(Self(file));
         }
@@ -36,6 +44,23 @@ impl InputFile {
         Ok(Self(copy))
     }
 
+    /// Returns what `sha256sum` prints for the file.
+    pub(super) fn digest(&mut self) -> io::Result<Digest> {
+        self.0.rewind()?;
+        let mut reader = BufReader::new(&self.0);
+        let mut hash = Sha256::new();
+        loop {
+            let bytes = reader.fill_buf()?;
+            if bytes.is_empty() {
+                return Ok(Digest(hash.finalize().into()));
+            }
+
+            hash.update(bytes);
+            let length = bytes.len();
+            reader.consume(length);
+        }
+    }
+
     /// Returns all lines, from the first one on.
     pub(super) fn lines(&mut self) -> io::Result<impl Iterator<Item = io::Result<Vec<u8>>>> {
         self.0.rewind()?;
@@ -44,15 +69,25 @@ impl InputFile {
 }
 
 fn nameless_copy(pipe: &mut File, folder: &Path) -> io::Result<File> {
+    let mut copy = nameless_file(folder)?;
+    io::copy(pipe, &mut copy)?;
+    Ok(copy)
+}
+
+/// Creates a file that disappears with this process.
+pub(super) fn nameless_file(folder: &Path) -> io::Result<File> {
     let path = folder.join(format!("tanist-input-{}", uuid::Uuid::new_v4()));
-    let mut copy = File::options()
+    let file = private_file(&path)?;
+    fs::remove_file(&path)?;
+    Ok(file)
+}
+
+/// Creates a file for its owner only. Fails if it exists.
+pub(super) fn private_file(path: &Path) -> io::Result<File> {
+    File::options()
         .read(true)
         .write(true)
         .create_new(true)
         .mode(0o600)
-        .open(&path)?;
-    fs::remove_file(&path)?;
-
-    io::copy(pipe, &mut copy)?;
-    Ok(copy)
+        .open(path)
 }

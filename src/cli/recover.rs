@@ -88,7 +88,7 @@ async fn continue_alone(settings: &Settings) -> anyhow::Result<ClusterId> {
     let store_id = *Uuid::new_v4().as_bytes();
     let body = Body::TrioRecovered {
         by: person(),
-        from_backup: false,
+        backup: None,
     };
     let first = with_record(settings, log, store_id, body)?;
 
@@ -117,7 +117,11 @@ async fn restore(settings: &Settings, path: &Path) -> anyhow::Result<ClusterId> 
     } else {
         InputFile::open(path, &std::env::temp_dir())?
     };
-    let (cluster, state) = backup::check(&mut file)
+    let backup::Backup {
+        cluster,
+        state,
+        digest,
+    } = backup::check(&mut file)
         .with_context(|| format!("cannot restore {}: use another backup", path.display()))?;
     let watched = find_cluster_id(settings).await?;
     ensure!(
@@ -173,7 +177,7 @@ async fn restore(settings: &Settings, path: &Path) -> anyhow::Result<ClusterId> 
     let store_id = *Uuid::new_v4().as_bytes();
     let body = Body::TrioRecovered {
         by: person(),
-        from_backup: true,
+        backup: Some(digest),
     };
     let first = with_record(settings, log, store_id, body)?;
     prepare(settings, &cluster, store_id, &first)?;
@@ -298,7 +302,7 @@ mod tests {
         let old = RecoveredState::bootstrap(Members::voters([settings.node.id]));
         let body = Body::TrioRecovered {
             by: person(),
-            from_backup: true,
+            backup: Some(tanist_model::basics::chain::sha256(b"backup")),
         };
         let new = with_record(&settings, old.clone(), [7; 16], body).unwrap();
 
@@ -318,7 +322,7 @@ mod tests {
         });
         let body = Body::TrioRecovered {
             by: person(),
-            from_backup: false,
+            backup: None,
         };
         let new = with_record(&Settings::example(), old.clone(), [7; 16], body).unwrap();
 

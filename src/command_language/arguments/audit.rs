@@ -36,7 +36,7 @@ pub(super) enum AuditArguments {
     },
     /// Check that no record was changed, removed or inserted
     Verify {
-        /// Check this export, or this data directory of a stopped node, instead of asking a node
+        /// Check this export, backup, or data directory of a stopped node, instead of asking a node
         #[arg(value_name = "PATH")]
         path: Option<PathBuf>,
         /// The same as PATH, and as in the other commands

@@ -21,12 +21,12 @@ pub(super) enum NodeArguments {
     },
     /// Save the state and the audit log of a running node
     Backup {
-        /// The file to create
+        /// The file to create, or - for standard output
         file: PathBuf,
     },
     /// Begin a new trio from a backup, after all three nodes have lost their data
     Restore {
-        /// A file from `tanist node backup`
+        /// A file from `tanist node backup`, or - for standard input
         file: PathBuf,
         /// Confirm that all nodes with old data are stopped, and will not start again
         #[arg(long, required = true)]

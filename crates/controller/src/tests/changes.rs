@@ -407,7 +407,7 @@ fn recovery_cancels_a_waiting_change_and_says_so() {
     let at = world.controller.state().last_record_at;
     let body = Body::TrioRecovered {
         by: Person("alice".to_owned()),
-        from_backup: false,
+        backup: None,
     };
     let record = record_of_n2(at, 0, TERM, Digest([0; 32]), body);
     world

@@ -120,7 +120,7 @@ pub(super) fn says(verdict: ReviewVerdict) -> ReviewAnswer {
 pub(super) fn recover(world: &mut World) {
     let body = Body::TrioRecovered {
         by: Person("ada".to_owned()),
-        from_backup: false,
+        backup: None,
     };
     let policy = world.controller.policy_digest;
     let state = world.controller.state_mut();

@@ -78,8 +78,9 @@ pub enum Body {
     /// lost. This pauses Tanist and all changes, and ends all waits for an approval.
     TrioRecovered {
         by: Person,
-        /// False if the records come from the surviving node that has written this one.
-        from_backup: bool,
+        /// The SHA-256 of the restored file. `None` if the records come from the surviving node that
+        /// has written this one.
+        backup: Option<Digest>,
     },
     /// The Raft leader has asked another node to lead.
     LeadershipTransferred {

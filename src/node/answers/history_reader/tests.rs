@@ -571,7 +571,7 @@ async fn last_report_of_a_killed_node_confirms_nothing() {
 async fn restored_node() -> TestNode {
     let recovery = Body::TrioRecovered {
         by: Person("olga".to_owned()),
-        from_backup: true,
+        backup: Some(tanist_model::basics::chain::sha256(b"backup")),
     };
     let mut records = vec![
         record(HOUR_MS, Body::LeaderElected),

@@ -189,8 +189,11 @@ pub(crate) fn summary(record: &Record, names: &TopicNames) -> Text {
         Body::MemberJoined { node, store } => {
             text!("{node} is a member with the Raft store {store}")
         }
-        Body::TrioRecovered { by, from_backup } => {
-            let source = if *from_backup { "a backup" } else { "one node" };
+        Body::TrioRecovered { by, backup } => {
+            let source = match backup {
+                Some(digest) => format!("the backup with the SHA-256 {digest}"),
+                None => "one node".to_owned(),
+            };
             text!(
                 "{} recovered Tanist from {source}; newer records may be lost",
                 escape(&by.0)
