@@ -48,6 +48,29 @@ resources:
   requests: { cpu: 100m, memory: 64Mi }
   limits: { memory: 1Gi }
 
+podLabels: {}
+podAnnotations: {}
+service:
+  annotations: {}
+
+# Written as in a pod.
+extraVolumes: []
+extraVolumeMounts: []
+
+# If your cluster assigns the IDs, as OpenShift does, set the three numbers to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  seccompProfile: { type: RuntimeDefault }
+
+# During an upgrade, a node must be ready for this long before the next one stops.
+minReadySeconds: 10
+
+# Only for a restore (docs/guides/backups.md): "backup", or the number of the node that still has its data.
+restoreFrom: ""
+
 # The three nodes prefer different zones and machines. Pods of the brokers should run on other machines.
 topologyKey: topology.kubernetes.io/zone
 # Whether a node waits if it would share a zone with another one. If your machines have no zone label, no node starts then.

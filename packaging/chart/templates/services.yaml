@@ -4,6 +4,9 @@ kind: Service
 metadata:
   name: {{ $name }}
   labels: {{- include "tanist.labels" . | nindent 4 }}
+  {{- with .Values.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
   # Without a majority, no node is ready. People need the page then more than ever.
   publishNotReadyAddresses: true

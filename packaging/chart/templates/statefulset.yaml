@@ -1,14 +1,20 @@
 {{- $name := include "tanist.name" . }}
 {{- $scheme := ternary "https" "http" .Values.http.tls }}
+{{- $from := .Values.restoreFrom | default "" | toString }}
+{{- if not (has $from (list "" "backup" "1" "2" "3")) }}
+{{- fail "restoreFrom must be empty, backup, or the number of the node that still has its data" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "tanist.labels" . | nindent 4 }}
 spec:
-  replicas: 3
+  # A restore runs on one node. The other two would begin an empty trio meanwhile.
+  replicas: {{ if $from }}1{{ else }}3{{ end }}
   ordinals:
-    start: 1
+    start: {{ atoi $from | default 1 }}
+  minReadySeconds: {{ .Values.minReadySeconds }}
   serviceName: {{ $name }}-nodes
   # Two nodes must run before Tanist has a majority.
   podManagementPolicy: Parallel
@@ -17,8 +23,14 @@ spec:
   template:
     metadata:
       labels: {{- include "tanist.labels" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations:
         checksum/config: {{ include (print $.Template.BasePath "/config.yaml") . | sha256sum }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
     spec:
       serviceAccountName: {{ include "tanist.serviceAccount" . }}
       automountServiceAccountToken: {{ .Values.serviceAccount.mountToken }}
@@ -48,17 +60,20 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels: {{- include "tanist.selector" . | nindent 20 }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        seccompProfile: { type: RuntimeDefault }
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
       initContainers:
         # Prepares an empty volume. Later, this changes nothing.
         - name: prepare
           {{- include "tanist.container" . | nindent 10 }}
+          {{- if eq $from "backup" }}
+          args: [node, restore, "-", --old-nodes-stopped, --config, /etc/tanist/tanist.toml]
+          stdin: true
+          stdinOnce: true
+          {{- else if $from }}
+          args: [node, recover, --old-nodes-stopped, --config, /etc/tanist/tanist.toml]
+          {{- else }}
           args: [node, init, --if-needed, --config, /etc/tanist/tanist.toml]
+          {{- end }}
       containers:
         - name: tanist
           {{- include "tanist.container" . | nindent 10 }}
@@ -73,7 +88,6 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: http, scheme: {{ $scheme | upper }} }
             periodSeconds: 5
-          resources: {{- toYaml .Values.resources | nindent 12 }}
       volumes:
         - name: config
           configMap: { name: {{ $name }} }
@@ -85,6 +99,12 @@ spec:
         {{- end }}
         - name: run
           emptyDir: {}
+        # A backup is checked here before it leaves the pod.
+        - name: tmp
+          emptyDir: {}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -98,6 +118,7 @@ spec:
 {{- define "tanist.container" -}}
 image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
+resources: {{- toYaml .Values.resources | nindent 2 }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -123,4 +144,8 @@ volumeMounts:
   {{- end }}
   - { name: run, mountPath: /run/tanist }
   - { name: data, mountPath: /var/lib/tanist }
+  - { name: tmp, mountPath: /tmp }
+  {{- with .Values.extraVolumeMounts }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
 {{- end }}
