@@ -146,8 +146,7 @@ services:
     volumes: *volumes-1
     depends_on:
       init-1: { condition: service_completed_successfully }
-    # This port leads to the service "page". Keep 127.0.0.1, because visitors can read without a login.
-    ports: ["127.0.0.1:7403:8080"]
+    network_mode: service:page
 
   init-2:
     <<: *init
@@ -180,13 +179,15 @@ services:
       init-3: { condition: service_completed_successfully }
 
   # Without TLS, a node shows its page only on its loopback interface, which a published port does not reach.
-  # This service forwards the connections, as `ssh -L` would.
+  # This service forwards the connections, as `ssh -L` would. It owns the network of tanist-1, so that it outlives a restart of that node.
   page:
     image: alpine/socat:1.8.0.3
     command: TCP4-LISTEN:8080,fork,reuseaddr TCP4:127.0.0.1:7403
-    network_mode: service:tanist-1
-    depends_on:
-      tanist-1: { condition: service_started, restart: true }
+    stop_signal: SIGKILL
+    networks:
+      default: { aliases: [tanist-1] }
+    # Keep 127.0.0.1, because visitors can read without a login.
+    ports: ["127.0.0.1:7403:8080"]
 
 configs:
   tanist:
