@@ -11,7 +11,8 @@ permissions:
 
 concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
-  cancel-in-progress: true
+  # A cancelled run for a tag could leave half a release.
+  cancel-in-progress: ${{ github.ref_type != 'tag' }}
 
 env:
   # Each run builds the workspace once, so files for later builds only cost time.
@@ -38,9 +39,36 @@ jobs:
       - run: cargo run --locked -- demo
       - run: cargo test --locked
 
+  check-tag:
+    if: startsWith(github.ref, 'refs/tags/')
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v4
+      - name: Compare the tag with the version of the crate
+        run: |
+          version="$(python3 -c 'import tomllib; print(tomllib.load(open("Cargo.toml", "rb"))["workspace"]["package"]["version"])')"
+          if [[ "$GITHUB_REF_NAME" != "v$version" ]]; then
+            echo "::error::The tag is $GITHUB_REF_NAME, but Cargo.toml has version $version: correct one of them."
+            exit 1
+          fi
+      - name: Check the settings of the registry
+        env:
+          REGISTRY: ${{ vars.REGISTRY }}
+          HAS_LOGIN: ${{ vars.REGISTRY_USER != '' && secrets.REGISTRY_TOKEN != '' }}
+        run: |
+          if [[ ! "$REGISTRY" =~ ^[a-z0-9-]+[.:][a-z0-9.:-]+(/[a-z0-9._-]+)+$ ]]; then
+            echo "::error::The repository variable REGISTRY is missing or invalid: set it to HOST/NAMESPACE, in lower case."
+            exit 1
+          fi
+          if [[ "$HAS_LOGIN" != true ]]; then
+            echo "::error::The login for the registry is missing: set the repository variable REGISTRY_USER and the secret REGISTRY_TOKEN."
+            exit 1
+          fi
+
   dist:
     if: startsWith(github.ref, 'refs/tags/')
-    needs: test
+    needs: [test, check-tag]
     runs-on: ubuntu-24.04
     container: rust:1.95-bookworm
     timeout-minutes: 60
@@ -58,7 +86,7 @@ jobs:
   # The job "dist" skips the image, because its container has no Docker.
   image:
     if: startsWith(github.ref, 'refs/tags/')
-    needs: test
+    needs: [test, check-tag]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
@@ -84,3 +112,74 @@ jobs:
           name: tanist-${{ github.ref_name }}-image
           path: tanist-*-image.tar*
           if-no-files-found: error
+
+  # Only this job can write. It builds nothing, so the build scripts of dependencies never see its tokens.
+  publish:
+    if: startsWith(github.ref, 'refs/tags/')
+    needs: [test, macos, dist, image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    permissions:
+      contents: write
+    env:
+      REGISTRY: ${{ vars.REGISTRY }}
+      GH_REPO: ${{ github.repository }}
+    steps:
+      - name: Refuse to replace a release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          tags="$(gh api --paginate "repos/$GH_REPO/releases" --jq '.[].tag_name')"
+          if grep --quiet --line-regexp --fixed-strings "$GITHUB_REF_NAME" <<<"$tags"; then
+            echo "::error::The release $GITHUB_REF_NAME exists already: delete it if it is a draft, or choose a new version."
+            exit 1
+          fi
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: tanist-*
+          merge-multiple: true
+      - name: Point the chart at the image, and update the checksums
+        run: |
+          sha256sum --check SHA256SUMS ./*.sha256
+          rm SHA256SUMS ./*.sha256
+
+          version="${GITHUB_REF_NAME#v}"
+          chart="tanist-chart-$version.tgz"
+          tar -C "$RUNNER_TEMP" -xzf "$chart"
+          sed -i "s|^  repository: tanist\b|  repository: $REGISTRY/tanist|" "$RUNNER_TEMP/tanist/values.yaml"
+          tar -C "$RUNNER_TEMP" --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner -czf "$chart" tanist
+
+          pods="$(helm template tanist "$chart" --kube-version 1.31.0 --set kafka.bootstrapServers=kafka:9092)"
+          images="$(sed -n 's/^[ -]*image: //p' <<<"$pods" | tr -d '"' | sort --unique)"
+          if [[ "$images" != "$REGISTRY/tanist:$version" ]]; then
+            echo "::error::The chart uses '$images' instead of $REGISTRY/tanist:$version: check 'image' in its values.yaml."
+            exit 1
+          fi
+          sha256sum tanist* >SHA256SUMS
+      - name: Push the image and the chart
+        env:
+          REGISTRY_USER: ${{ vars.REGISTRY_USER }}
+          REGISTRY_TOKEN: ${{ secrets.REGISTRY_TOKEN }}
+        run: |
+          version="${GITHUB_REF_NAME#v}"
+          docker login "${REGISTRY%%/*}" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_TOKEN"
+          helm registry login "${REGISTRY%%/*}" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_TOKEN"
+
+          docker load --input tanist-*-image.tar
+          docker tag "tanist:$version" "$REGISTRY/tanist:$version"
+          docker push "$REGISTRY/tanist:$version"
+          # The chart has the name and the version of the image, so it needs another path.
+          helm push "tanist-chart-$version.tgz" "oci://$REGISTRY/charts"
+      - name: Create the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          version="${GITHUB_REF_NAME#v}"
+          prerelease=false
+          if [[ "$version" == *-* ]]; then prerelease=true; fi
+          gh release create "$GITHUB_REF_NAME" tanist* SHA256SUMS --verify-tag --prerelease="$prerelease" \
+            --title "Tanist $version" --notes-file - <<END
+          - [Changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md)
+          - Image: \`$REGISTRY/tanist:$version\`
+          - Helm chart: \`oci://$REGISTRY/charts/tanist\`, version $version
+          END
