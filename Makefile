@@ -102,11 +102,12 @@ dist: ## writes the archive, the Debian package, the container image (with Docke
 	@! ldd $(TARGET)/lto/tanist-measure | grep -vE 'linux-vdso|lib(c|m|gcc_s)\.so|ld-linux'
 	packaging/dist.sh $(TARGET)/lto/tanist $(TARGET)/dist
 
-dist-test: dist ## installs and starts all packages, restarts a trio node by node, and tests the compose file (needs root)
+dist-test: dist ## installs and starts all packages, restarts a trio node by node, and tests the compose file and the chart (needs root)
 	@LLM=off tests/setup/setup.sh demo
 	cargo build --locked --workspace
 	packaging/test.py $(TARGET)/dist $(TARGET)/debug/tanist-lab
-	packaging/test_compose.py $(TARGET)/lto/tanist
+	packaging/containers/run.sh compose $(TARGET)/lto/tanist
+	packaging/containers/run.sh chart $(TARGET)/lto/tanist
 
 clean: ## removes what was built; the cache in ~/.cache/tanist stays
 	cargo clean

@@ -20,8 +20,7 @@ from testing import PACKAGING, TOOLS, dockerfile_settings, fetch, run, say, wait
 
 DIST, LAB = (Path(argument).resolve() for argument in sys.argv[1:])
 HELM = "helm.sh/helm/v4/cmd/helm@v4.3.2"
-# The last three are for test_compose.py.
-DEBIAN_PACKAGES = ("lintian", "debootstrap", "skopeo", "umoci", "iproute2", "python3-yaml", "socat")
+DEBIAN_PACKAGES = ("lintian", "debootstrap", "skopeo", "umoci")
 
 
 def only(pattern: str) -> Path:

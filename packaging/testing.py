@@ -1,4 +1,4 @@
-"""Helpers for test.py and test_compose.py."""
+"""Helpers for test.py."""
 
 import http.client
 import json
