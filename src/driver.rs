@@ -297,6 +297,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
             LedgerEvent::MemberStores(stores) => self.step(Event::MemberStores(stores)),
             LedgerEvent::RaftVoters(count) => self.step(Event::RaftVoters(count)),
             LedgerEvent::OtherTrio(node) => self.step(Event::OtherTrio(node)),
+            LedgerEvent::DuplicateNode(node) => self.step(Event::DuplicateNode(node)),
             LedgerEvent::ProposalDropped => self.step(Event::ProposalDropped),
             LedgerEvent::InstallSnapshot { index, state } => match State::decode_snapshot(&state) {
                 Ok(state) => {

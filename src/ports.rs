@@ -85,6 +85,8 @@ pub enum LedgerEvent {
     RaftVoters(usize),
     /// The named node runs with the data of another trio. Each attempt to connect repeats this.
     OtherTrio(NodeId),
+    /// This node has refused a second node with this name. Each attempt to connect repeats this.
+    DuplicateNode(NodeId),
     Committed {
         index: RaftIndex,
         entry: Vec<u8>,

@@ -103,6 +103,8 @@ struct OutgoingLink {
     address: String,
     outbox: Arc<Outbox>,
     task: AbortHandle,
+    /// The Raft ID of the node that answers at the address. `None` while the link is down.
+    answered_by: Option<NodeId>,
 }
 
 /// The connections of one node. Dropping this value closes them.
@@ -200,6 +202,7 @@ impl PeerLinks {
                         address: address.clone(),
                         outbox,
                         task,
+                        answered_by: None,
                     },
                 );
             }
@@ -280,6 +283,30 @@ impl Shared {
             };
             Refusal::new(reason, why.to_string())
         })
+    }
+
+    /// Refuses a second node with a name that is in use, such as one on a cloned machine.
+    ///
+    /// A name belongs to the node that answers at its address in `peers`. The second node would take
+    /// over that node's connection, and the leader would begin to replace a healthy member. A true
+    /// successor waits only until the link to the lost node times out.
+    fn refuse_duplicate(&self, hello: &wire::Hello) -> Result<(), Refusal> {
+        let node = NodeId(hello.node_id);
+        match lock(&self.outgoing).get(&node) {
+            Some(link) if link.answered_by.is_some_and(|id| id.0 != hello.raft_id) => {
+                Err(Refusal::new(
+                    handshake::Reason::DuplicateNode,
+                    format!("{node} runs at {}", link.address),
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn set_answered_by(&self, node: NodeId, raft_id: Option<NodeId>) {
+        if let Some(link) = lock(&self.outgoing).get_mut(&node) {
+            link.answered_by = raft_id;
+        }
     }
 
     async fn emit(&self, event: LinkEvent) {

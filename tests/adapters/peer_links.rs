@@ -63,6 +63,27 @@ async fn connected_nodes_exchange_frames_in_both_directions() {
 }
 
 #[tokio::test]
+async fn second_node_with_a_name_waits_until_the_first_is_gone() {
+    let (mut a, mut b) = pair().await;
+    a.until(|event| *event == LinkEvent::Up(B)).await;
+    b.until(|event| *event == LinkEvent::Up(A)).await;
+
+    let mut other = options(B, free_address(), &[(A, a.links.address())], certificate(B));
+    other.admission.own.raft_id = raft_id(B, b"another store");
+    let mut second = Node::start(other).await;
+    a.until(|event| match event {
+        LinkEvent::Refused { refusal, .. } => refusal.reason == Reason::DuplicateNode,
+        _ => false,
+    })
+    .await;
+    b.links.send(A, text_frame("still here"));
+    assert_eq!(a.frame().await, (B, text_frame("still here")));
+
+    drop(b);
+    second.until(|event| *event == LinkEvent::Up(A)).await;
+}
+
+#[tokio::test]
 async fn largest_snapshot_is_transferred() {
     let (mut a, mut b) = pair().await;
     a.until(|event| *event == LinkEvent::Up(B)).await;

@@ -301,6 +301,10 @@ impl Controller {
                 self.observations.votes_alone = count == 1 && self.options.voters.len() > 1;
                 Changed::Nothing
             }
+            Event::DuplicateNode(node) => {
+                self.observations.duplicates.insert(node, now.at);
+                Changed::Nothing
+            }
             Event::OtherTrio(node) => {
                 self.observations.in_other_trio.insert(node, now.at);
                 Changed::Nothing

@@ -98,6 +98,8 @@ pub enum Event {
     RaftVoters(usize),
     /// The named node runs with the data of another trio. Each attempt to connect repeats this.
     OtherTrio(NodeId),
+    /// This node has refused a second node with this name. Each attempt to connect repeats this.
+    DuplicateNode(NodeId),
     /// Another node stops, because its Raft log contradicts that of the leader.
     PeerFaulted { from: NodeId, reason: String },
     /// This node has read the consumer groups. No failover depends on them.

@@ -62,6 +62,8 @@ pub(super) struct Observations {
     pub(super) votes_alone: bool,
     /// When each node last answered as a member of another trio. Only alerts depend on this.
     pub(super) in_other_trio: BTreeMap<NodeId, Timestamp>,
+    /// When a second node with this name was last refused. Only alerts depend on this.
+    pub(super) duplicates: BTreeMap<NodeId, Timestamp>,
     /// When and why other nodes have stopped with a faulty Raft log.
     pub(super) faults: BTreeMap<NodeId, (Timestamp, String)>,
     /// Whether this node's audit log was damaged, and no record says so yet.
@@ -94,6 +96,7 @@ impl Observations {
             member_stores: BTreeMap::new(),
             votes_alone: false,
             in_other_trio: BTreeMap::new(),
+            duplicates: BTreeMap::new(),
             faults: BTreeMap::new(),
             pause_file,
             history_rebuilt: false,

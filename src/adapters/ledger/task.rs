@@ -9,7 +9,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::disk::{Disk, DiskResult};
 use super::{FAULT_NOTE, LedgerCommand, LedgerStatus};
-use crate::adapters::peers::handshake::Reason;
+use crate::adapters::peers::handshake::{Reason, RefusedBy};
 use crate::adapters::peers::{LinkEvent, PeerFrame, PeerLinks, SendOutcome};
 use crate::ports::{LedgerEvent, PeerMessage};
 use tanist_consensus::{Input, Output, Peer, PeerFault, RaftProposal, Rejected};
@@ -244,7 +244,15 @@ impl LedgerTask {
             }
             LinkEvent::Refused { node, refusal } => {
                 tracing::warn!("{refusal}");
-                if let Some(node) = node {
+                let Some(node) = node else {
+                    return;
+                };
+
+                if refusal.reason == Reason::DuplicateNode
+                    && refusal.refused_by == RefusedBy::ThisNode
+                {
+                    self.emit(LedgerEvent::DuplicateNode(node));
+                } else {
                     self.refusals.insert(node, refusal.to_string());
                     if refusal.reason == Reason::OtherTrio {
                         self.emit(LedgerEvent::OtherTrio(node));

@@ -100,6 +100,7 @@ impl fmt::Display for Refusal {
             Reason::OtherTrio => {
                 "only one trio may run: follow \"Two trios\" in docs/guides/backups.md"
             }
+            Reason::DuplicateNode => "two nodes have the same `node.id`: stop one of them",
             Reason::ConfigDiffers => {
                 "settings differ that must be equal on all nodes: compare `tanist config print` \
                  on both nodes"

@@ -76,7 +76,11 @@ async fn perform_handshake(shared: &Shared, tcp: TcpStream) -> Option<(NodeId, P
         .identity
         .check(&hello)
         .and_then(|peer| connection.verify_node(peer.node).map(|()| peer));
-    let admitted = verified.and_then(|peer| shared.admit(&hello).map(|()| peer.node));
+    let admitted = verified.and_then(|peer| {
+        shared.admit(&hello)?;
+        shared.refuse_duplicate(&hello)?;
+        Ok(peer.node)
+    });
 
     match admitted {
         Ok(node) => {
@@ -89,12 +93,10 @@ async fn perform_handshake(shared: &Shared, tcp: TcpStream) -> Option<(NodeId, P
         }
         Err(refusal) => {
             connection.refuse(&refusal).await;
-            shared
-                .emit(LinkEvent::Refused {
-                    node: None,
-                    refusal,
-                })
-                .await;
+
+            // The alert needs the name of a duplicate, which its certificate has proved.
+            let node = (refusal.reason == Reason::DuplicateNode).then_some(NodeId(hello.node_id));
+            shared.emit(LinkEvent::Refused { node, refusal }).await;
             None
         }
     }

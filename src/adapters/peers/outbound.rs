@@ -48,6 +48,7 @@ pub(super) async fn maintain_link(
                 shared.emit(LinkEvent::Up(node)).await;
                 let failure = send_until_closed(connection, &outbox).await;
                 outbox.close();
+                shared.set_answered_by(node, None);
                 failure
             }
             Err(LinkFailure::Broken(error)) => {
@@ -102,15 +103,16 @@ async fn perform_handshake(
     };
 
     let admitted = match peer {
-        Ok((peer, hello)) if peer.node == node => shared.admit(&hello),
+        Ok((peer, hello)) if peer.node == node => shared.admit(&hello).map(|()| hello.raft_id),
         Ok((peer, _)) => Err(Refusal::new(
             Reason::WrongNode,
             format!("{} answers at the address of {node}", peer.node),
         )),
         Err(refusal) => Err(refusal),
     };
-    match admitted.and_then(|()| connection.verify_node(node)) {
-        Ok(()) => {
+    match admitted.and_then(|id| connection.verify_node(node).map(|()| id)) {
+        Ok(raft_id) => {
+            shared.set_answered_by(node, Some(NodeId(raft_id)));
             connection.accept_large_frames();
             Ok(connection)
         }

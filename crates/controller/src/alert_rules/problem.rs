@@ -82,6 +82,7 @@ pub(crate) struct Situation<'a> {
     pub(super) readings: &'a Readings,
     pub(super) group_alerts: &'a GroupAlerts,
     pub(super) in_other_trio: &'a BTreeMap<NodeId, Timestamp>,
+    pub(super) duplicates: &'a BTreeMap<NodeId, Timestamp>,
     pub(super) faults: &'a BTreeMap<NodeId, (Timestamp, String)>,
     pub(super) now: Timestamp,
 }
@@ -106,6 +107,7 @@ impl<'a> Situation<'a> {
             readings,
             group_alerts,
             in_other_trio: &step.observations.in_other_trio,
+            duplicates: &step.observations.duplicates,
             faults: &step.observations.faults,
             now: step.now.at,
         }

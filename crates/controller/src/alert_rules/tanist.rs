@@ -16,8 +16,8 @@ use tanist_model::kafka::login::LoginProblems;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::{
     AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost, certificate_expired,
-    certificate_expires, changes_denied, controller_unreachable, faulted_node, login_failed, over,
-    paused_for_long, silent_node, two_trios,
+    certificate_expires, changes_denied, controller_unreachable, duplicate_node, faulted_node,
+    login_failed, over, paused_for_long, silent_node, two_trios,
 };
 use tanist_text::render::audit::access::settings_differ;
 
@@ -29,8 +29,8 @@ const SLOW_CONTROLLER_MAX: Duration = Duration::from_secs(30);
 
 const SILENT_NODE_MAX: Duration = Duration::from_mins(10);
 
-/// A refused node tries again every 2 s. After this time, the other trio counts as stopped.
-const OTHER_TRIO_GONE_AFTER: Duration = Duration::from_secs(10);
+/// A refused node tries again every 2 s. After this time, it counts as stopped.
+const REFUSED_NODE_GONE_AFTER: Duration = Duration::from_secs(10);
 
 /// Long enough to restart one node after the other with a new settings file.
 const DIFFERENT_SETTINGS_MAX: Duration = Duration::from_mins(5);
@@ -120,6 +120,7 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
 
     problems.extend(raft_log_problems(situation));
     problems.extend(other_trio_problem(situation));
+    problems.extend(duplicate_node_problems(situation));
     problems.extend(audit_problems(situation));
     problems
 }
@@ -151,7 +152,7 @@ fn other_trio_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let others: BTreeSet<NodeId> = situation
         .in_other_trio
         .iter()
-        .filter(|(_, at)| situation.now.since(**at) < OTHER_TRIO_GONE_AFTER)
+        .filter(|(_, at)| situation.now.since(**at) < REFUSED_NODE_GONE_AFTER)
         .map(|(node, _)| *node)
         .collect();
 
@@ -159,6 +160,19 @@ fn other_trio_problem(situation: Situation<'_>) -> Option<AlertProblem> {
         let text = two_trios(situation.snapshot.taken_by, &others);
         AlertProblem::new("two-trios", text, AlertLevel::Page, Duration::ZERO)
     })
+}
+
+fn duplicate_node_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
+    // The successor of a lost node can be refused for a moment too.
+    let after = 2 * REFUSED_NODE_GONE_AFTER;
+    situation
+        .duplicates
+        .iter()
+        .filter(|(_, at)| situation.now.since(**at) < REFUSED_NODE_GONE_AFTER)
+        .map(|(node, _)| {
+            AlertProblem::ticket(format!("duplicate-{node}"), duplicate_node(*node), after)
+        })
+        .collect()
 }
 
 fn audit_problems(situation: Situation<'_>) -> Vec<AlertProblem> {

@@ -517,6 +517,23 @@ fn node_of_another_trio_pages_but_stops_no_failover() {
 }
 
 #[test]
+fn second_node_with_a_name_gets_a_ticket_if_it_stays() {
+    let mut world = auto();
+    world.event(Event::DuplicateNode(NodeId(3)));
+    world.commit_for_seconds(25);
+    assert_eq!(active(&world), [""; 0]);
+
+    for _ in 0..12 {
+        world.event(Event::DuplicateNode(NodeId(3)));
+        world.commit_for_seconds(2);
+    }
+    assert_eq!(
+        active(&world),
+        ["Ticket duplicate-n3: a second Tanist node calls itself n3"]
+    );
+}
+
+#[test]
 fn faulted_node_pages_with_its_reason_until_it_is_back() {
     let mut world = auto();
     world.event(Event::PeerFaulted {

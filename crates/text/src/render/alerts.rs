@@ -27,8 +27,9 @@ pub use partitions::{
 };
 pub use tanist::{
     audit_copies_differ, audit_log_rebuilt, audit_records_lost, certificate_expired,
-    certificate_expires, changes_denied, controller_unreachable, empty_nodes_wait, faulted_node,
-    login_failed, no_majority, nothing_recorded, paused_for_long, silent_node, two_trios,
+    certificate_expires, changes_denied, controller_unreachable, duplicate_node, empty_nodes_wait,
+    faulted_node, login_failed, no_majority, nothing_recorded, paused_for_long, silent_node,
+    two_trios,
 };
 
 pub(super) use listing::{alert_line, alert_text, level_name};

@@ -86,6 +86,18 @@ pub fn two_trios(me: NodeId, others: &BTreeSet<NodeId>) -> AlertText {
     )
 }
 
+pub fn duplicate_node(node: NodeId) -> AlertText {
+    AlertText::new(
+        format!("a second Tanist node calls itself {node}"),
+        vec![
+            "The trio refuses it, and works on with the node at the address in `peers`.".into(),
+            "Look for a cloned machine or the trial of a restore, and stop that node. If you find \
+             none, its key may be stolen: see docs/guides/certificates.md."
+                .into(),
+        ],
+    )
+}
+
 /// Says that a node has stopped for good. `reason` is its own message, which says what to do.
 pub fn faulted_node(node: NodeId, reason: &str) -> AlertText {
     AlertText::new(
