@@ -92,6 +92,7 @@ pub enum LinkError {
 
 struct Shared {
     identity: PeerIdentity,
+    incarnation: u64,
     tls: Renewed<tls::LoadedTls>,
     admission: Mutex<Admission>,
     outgoing: Mutex<BTreeMap<NodeId, OutgoingLink>>,
@@ -103,8 +104,8 @@ struct OutgoingLink {
     address: String,
     outbox: Arc<Outbox>,
     task: AbortHandle,
-    /// The Raft ID of the node that answers at the address. `None` while the link is down.
-    answered_by: Option<NodeId>,
+    /// The incarnation of the node that answers at the address. `None` while the link is down.
+    answered_by: Option<u64>,
 }
 
 /// The connections of one node. Dropping this value closes them.
@@ -137,6 +138,7 @@ impl PeerLinks {
         let address = listener.local_addr().map_err(failed)?;
         let shared = Arc::new(Shared {
             identity,
+            incarnation: uuid::Uuid::new_v4().as_u64_pair().0,
             tls,
             admission: Mutex::new(admission),
             outgoing: Mutex::new(BTreeMap::new()),
@@ -257,6 +259,7 @@ impl Shared {
             raft_id: own.raft_id.0,
             trio: own.trio.0,
             applied: own.applied.0,
+            incarnation: self.incarnation,
             ..self.identity.to_wire(expected)
         }
     }
@@ -293,7 +296,7 @@ impl Shared {
     fn refuse_duplicate(&self, hello: &wire::Hello) -> Result<(), Refusal> {
         let node = NodeId(hello.node_id);
         match lock(&self.outgoing).get(&node) {
-            Some(link) if link.answered_by.is_some_and(|id| id.0 != hello.raft_id) => {
+            Some(link) if link.answered_by.is_some_and(|id| id != hello.incarnation) => {
                 Err(Refusal::new(
                     handshake::Reason::DuplicateNode,
                     format!("{node} runs at {}", link.address),
@@ -303,9 +306,9 @@ impl Shared {
         }
     }
 
-    fn set_answered_by(&self, node: NodeId, raft_id: Option<NodeId>) {
+    fn set_answered_by(&self, node: NodeId, incarnation: Option<u64>) {
         if let Some(link) = lock(&self.outgoing).get_mut(&node) {
-            link.answered_by = raft_id;
+            link.answered_by = incarnation;
         }
     }
 

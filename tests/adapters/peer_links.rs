@@ -68,8 +68,7 @@ async fn second_node_with_a_name_waits_until_the_first_is_gone() {
     a.until(|event| *event == LinkEvent::Up(B)).await;
     b.until(|event| *event == LinkEvent::Up(A)).await;
 
-    let mut other = options(B, free_address(), &[(A, a.links.address())], certificate(B));
-    other.admission.own.raft_id = raft_id(B, b"another store");
+    let other = options(B, free_address(), &[(A, a.links.address())], certificate(B));
     let mut second = Node::start(other).await;
     a.until(|event| match event {
         LinkEvent::Refused { refusal, .. } => refusal.reason == Reason::DuplicateNode,

@@ -103,7 +103,7 @@ async fn perform_handshake(
     };
 
     let admitted = match peer {
-        Ok((peer, hello)) if peer.node == node => shared.admit(&hello).map(|()| hello.raft_id),
+        Ok((peer, hello)) if peer.node == node => shared.admit(&hello).map(|()| hello.incarnation),
         Ok((peer, _)) => Err(Refusal::new(
             Reason::WrongNode,
             format!("{} answers at the address of {node}", peer.node),
@@ -111,8 +111,8 @@ async fn perform_handshake(
         Err(refusal) => Err(refusal),
     };
     match admitted.and_then(|id| connection.verify_node(node).map(|()| id)) {
-        Ok(raft_id) => {
-            shared.set_answered_by(node, Some(NodeId(raft_id)));
+        Ok(incarnation) => {
+            shared.set_answered_by(node, Some(incarnation));
             connection.accept_large_frames();
             Ok(connection)
         }
