@@ -21,7 +21,7 @@ use tanist_controller::state::State;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::verification::MissingRecords;
 use tanist_model::audit::chunk::to_entries;
-use tanist_model::audit::export::{ExportCheck, from_line, verify_export};
+use tanist_model::audit::export::{ExportCheck, from_line, gap_from_line, verify_export};
 use tanist_model::basics::chain::{ChainHead, sha256};
 use tanist_model::basics::ids::{ClusterId, Digest, RecordIndex};
 use tanist_model::operator::request::RequestBody;
@@ -192,7 +192,7 @@ pub(super) fn check(file: &mut InputFile) -> anyhow::Result<Backup> {
         );
     }
 
-    let state = if gaps.is_empty() {
+    let state = if gaps.is_empty() || !has_gaps_up_to(file, state.head)? {
         derive_state(file, &state)?
     } else {
         state
@@ -202,6 +202,21 @@ pub(super) fn check(file: &mut InputFile) -> anyhow::Result<Backup> {
         state,
         digest: file.digest()?,
     })
+}
+
+/// Checks only the part that a restore uses. Otherwise a gap that somebody has invented behind it
+/// would switch off the check of the state, and leave no trace in the restored log.
+fn has_gaps_up_to(file: &mut InputFile, head: ChainHead) -> anyhow::Result<bool> {
+    let is_later = |line: &Vec<u8>| match gap_from_line(line) {
+        Some(gap) => gap.end.index > head.index,
+        None => from_line(line).is_ok_and(|record| record.index > head.index),
+    };
+    let restored = export_lines(file)?.take_while(|line| !line.as_ref().is_ok_and(is_later));
+
+    match verify_export(restored, Some(head))? {
+        ExportCheck::Good { gaps, .. } => Ok(!gaps.is_empty()),
+        damage => bail!("its audit log is {damage}"),
+    }
 }
 
 /// Returns the state that follows from the records.
@@ -245,9 +260,9 @@ pub(super) fn record_lines(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::audit::export::{ExportHeader, to_line};
+    use tanist_model::audit::export::{ExportHeader, gap_to_line, to_line};
     use tanist_model::audit::gap::{AuditGap, AuditGapReason};
-    use tanist_model::audit::record::RECORD_VERSION;
+    use tanist_model::audit::record::{Body, RECORD_VERSION};
     use tanist_model::basics::canonical_json::to_canonical_bytes;
     use tanist_model::basics::chain::ChainedRecord;
     use tanist_model::basics::ids::RaftIndex;
@@ -302,6 +317,31 @@ mod tests {
             check_text(&edited).unwrap().state,
             check_text(&good).unwrap().state
         );
+    }
+
+    #[test]
+    fn invented_gap_behind_the_state_does_not_end_its_check() {
+        let good = check_text(&backup(|_| {})).unwrap().state;
+        let gap = AuditGap {
+            after: good.head,
+            end: good.head.extend(b"invented"),
+            reason: AuditGapReason::Lost,
+        };
+        let (_, mut record) = fixture::history().remove(0);
+        record.body = Body::AuditGap {
+            gap,
+            earlier: Vec::new(),
+        };
+        let bytes = to_canonical_bytes(&record).unwrap();
+        let ChainHead { index, hash } = gap.end.extend(&bytes);
+
+        let forged = [
+            backup(|state| state.audit_gaps.push(gap)).into_bytes(),
+            gap_to_line(gap).unwrap(),
+            to_line(&ChainedRecord { index, bytes, hash }),
+        ];
+        let forged = String::from_utf8(forged.join(&b'\n')).unwrap();
+        assert_eq!(check_text(&forged).unwrap().state, good);
     }
 
     #[test]
