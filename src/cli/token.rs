@@ -1,6 +1,9 @@
 //! The token with which the command line names its person. It is never an argument, because other
 //! users can see those.
 
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader};
+use std::os::fd::AsFd as _;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
@@ -14,12 +17,7 @@ use super::input_file::is_standard_stream;
 /// of its Unix user.
 pub(super) fn read(file: Option<&Path>) -> anyhow::Result<Option<SecretString>> {
     let text = match file {
-        // Further lines can be answers to the command's questions.
-        Some(file) if is_standard_stream(file) => std::io::stdin()
-            .lines()
-            .next()
-            .transpose()?
-            .unwrap_or_default(),
+        Some(file) if is_standard_stream(file) => first_line_of_input()?,
         Some(file) => std::fs::read_to_string(file)
             .context("cannot read the --token-file: name a file, not the token itself")?,
         None => match std::env::var_os("TANIST_TOKEN") {
@@ -35,4 +33,12 @@ pub(super) fn read(file: Option<&Path>) -> anyhow::Result<Option<SecretString>> 
          `tanist people token NAME`"
     );
     Ok(Some(token.into()))
+}
+
+/// Reads without a buffer, because the rest belongs to the command, such as `tanist mcp`.
+fn first_line_of_input() -> io::Result<String> {
+    let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let mut line = String::new();
+    BufReader::with_capacity(1, input).read_line(&mut line)?;
+    Ok(line)
 }
