@@ -40,6 +40,7 @@ say "a node copies its lost data from the others"
 
 add_person
 back_up
+shows "still exists" upgrade --set restoreFrom=2
 kubectl delete statefulset tanist --cascade=foreground
 kubectl delete pvc data-tanist-{1,2,3}
 upgrade --set restoreFrom=backup

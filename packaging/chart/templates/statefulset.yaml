@@ -4,6 +4,13 @@
 {{- if not (has $from (list "" "backup" "1" "2" "3")) }}
 {{- fail "restoreFrom must be empty, backup, or the number of the node that still has its data" }}
 {{- end }}
+{{- /* Two nodes with old data would return as a second trio, which is not paused. */}}
+{{- range $node := list 1 2 3 }}
+{{- $claim := printf "data-%s-%d" $name $node }}
+{{- if and $from (ne (toString $node) (replace "backup" "1" $from)) (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim) }}
+{{- fail (printf "restoreFrom is set, but the claim %s still exists: follow docs/guides/backups.md" $claim) }}
+{{- end }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
