@@ -11,6 +11,12 @@ trap 'docker compose down --volumes --timeout 0; rm -r "$folder"' EXIT
 
 on() { docker compose exec -T "tanist-$1" tanist "${@:2}"; }
 has_page() { shows /brokers/b3 curl --silent localhost:7403; }
+led_by_b2() {
+  on 1 status -o json | python3 -c 'import json, sys
+print(sum(broker["partitions_led"] for broker in json.load(sys.stdin)["status"]["brokers"] if broker["id"] == 2))'
+}
+producer_reports() { docker compose logs producer | grep --count "records sent"; }
+has_reports() { (($(producer_reports) >= $1)) && echo yes; }
 lose_volume() {
   docker compose rm --stop --force "tanist-$1" "init-$1"
   docker volume rm "${COMPOSE_PROJECT_NAME}_tanist-$1"
@@ -20,13 +26,17 @@ docker compose up --detach --build
 has_page
 shows " 401 " curl --silent --include --header "Host: example.com" localhost:7403/api/v1/status
 shows '^127\.0\.0\.1:' docker compose port page 8080
-shows "records sent" docker compose logs producer
+shows '^yes$' has_reports 4
+shows '^[1-9]$' led_by_b2
 
 docker compose kill kafka-2
+shows '^0$' led_by_b2
 has_failover 1
+shows '^yes$' has_reports $(($(producer_reports) + 3))
 docker compose start kafka-2
+shows '^[1-9]$' led_by_b2
 shows '"incidents":\[\]' on 1 status -o json
-say "a killed broker loses its leadership, and recovers"
+say "writes go on without a killed broker, and it gets its leadership back"
 
 docker compose kill tanist-1
 docker compose start tanist-1
