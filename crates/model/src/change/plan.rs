@@ -357,7 +357,7 @@ pub enum ChangeWarning {
     RefusesLargeBatches,
     /// Kafka acknowledges a write when fewer replicas have it.
     FewerCopies,
-    /// Kafka writes so many small files that brokers can run out of file descriptors.
+    /// Kafka writes many small files, and brokers can run out of file descriptors.
     ManyFiles,
     /// Producers that send records with older or later timestamps get errors.
     RefusesTimestamps,

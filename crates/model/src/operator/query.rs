@@ -175,7 +175,7 @@ pub struct GroupQuery {
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 pub struct Traffic {
-    /// So many times the present traffic.
+    /// Forecast for this many times the present traffic.
     pub times: u32,
     /// What a new topic with three replicas receives in addition, if Kafka keeps its records for 7
     /// days.
