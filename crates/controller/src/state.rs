@@ -475,11 +475,11 @@ impl State {
     fn note_first_failure(&mut self, record: &Record, finding: &Finding) {
         // The index of this record is the incident ID.
         let id = IncidentId(self.head.index.0);
+        self.open_incident(id, record, finding);
 
         // A part of a dropped batch can be committed before the batch that replaces it. The records
         // of both belong to the first incident.
         if self.outage(finding.broker).is_none() {
-            self.open_incident(id, record, finding);
             self.begin_outage(id, finding, record.at);
         }
     }

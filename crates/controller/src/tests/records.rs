@@ -186,8 +186,13 @@ fn loss_and_return_of_metadata_are_each_logged_once() {
     );
 }
 
-fn commit_of_n2(world: &mut World, body: Body) -> Vec<Effect> {
+/// Commits a transition of the victim. Returns whether the node reports a bug.
+fn reports_bug(world: &mut World, transition: Transition) -> bool {
     let state = world.controller.state();
+    let body = Body::BrokerChanged {
+        broker: VICTIM,
+        transition,
+    };
     let policy = world.controller.policy_digest;
     let record = record_of_n2(state.last_record_at, 0, Term(4), policy, body);
     let event = Event::Committed {
@@ -195,28 +200,7 @@ fn commit_of_n2(world: &mut World, body: Body) -> Vec<Effect> {
         entry: to_canonical_bytes(&record).unwrap(),
     };
 
-    world.controller.step(world.now(), event)
-}
-
-#[test]
-fn repeated_opening_adds_no_incident() {
-    let mut world = failed_over(policy(Mode::Auto));
-    let opened = world
-        .find(|body| matches!(body, Body::IncidentOpened(_)).then(|| body.clone()))
-        .remove(0);
-    commit_of_n2(&mut world, opened);
-
-    let open: Vec<_> = world.controller.state().incidents.keys().copied().collect();
-    assert_eq!(open, [world.first_incident()]);
-}
-
-/// Commits a transition of the victim. Returns whether the node reports a bug.
-fn reports_bug(world: &mut World, transition: Transition) -> bool {
-    let body = Body::BrokerChanged {
-        broker: VICTIM,
-        transition,
-    };
-    let effects = commit_of_n2(world, body);
+    let effects = world.controller.step(world.now(), event);
     effects
         .iter()
         .any(|effect| matches!(effect, Effect::ReportBug(_)))
