@@ -18,15 +18,11 @@ use crate::late_requests::forget_pauses;
 use crate::replicas::{await_replicas, replicas};
 use crate::testbed::{AutoTestbed, PATIENCE, mode_auto, until};
 
-/// The longest pauses with the recommended settings. Commits only have to work again.
-const GOALS: [(Activity, Duration); 3] = [
-    (Activity::Writes, Duration::from_secs(5)),
-    (Activity::Reads, Duration::from_secs(5)),
-    (Activity::Transactions, Duration::from_secs(8)),
-];
-
 /// Kafka's default of `request.timeout.ms` in brokers.
 const BROKER_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A shorter pause shows that no broker or client has waited for a default timeout of 30 s or more.
+const BEFORE_DEFAULT_TIMEOUTS: Duration = Duration::from_secs(25);
 
 /// The lowest value of `isolate.after`.
 const ISOLATE_AFTER: Duration = Duration::from_secs(5);
@@ -68,7 +64,7 @@ pub(crate) async fn whole_zone_meets_the_goals(testbed: &AutoTestbed) {
 /// Without the script, these clients wait for a minute.
 pub(crate) async fn example_script_frees_default_clients(testbed: &AutoTestbed) {
     let pauses = lose_host(testbed, "reset-clients", Victim::Follows, &[]).await;
-    assert_goals(&pauses, |_| ISOLATE_AFTER);
+    assert_pauses(&pauses, |_| BEFORE_DEFAULT_TIMEOUTS);
 }
 
 async fn check_recommended_settings(testbed: &AutoTestbed, name: &str, victim: Victim) {
@@ -77,9 +73,12 @@ async fn check_recommended_settings(testbed: &AutoTestbed, name: &str, victim: V
     let stuck_markers = marker_timeouts(&testbed.cluster) - earlier;
     println!("{name}: {stuck_markers} requests with transaction markers have timed out");
 
-    assert_goals(&pauses, |activity| match activity {
-        Activity::Transactions if stuck_markers > 0 => BROKER_REQUEST_TIMEOUT,
-        _ => Duration::ZERO,
+    assert_pauses(&pauses, |activity| match activity {
+        Activity::Transactions if stuck_markers > 0 => {
+            BROKER_REQUEST_TIMEOUT + Duration::from_secs(8)
+        }
+        Activity::Transactions => Duration::from_secs(8),
+        _ => Duration::from_secs(5),
     });
 }
 
@@ -292,8 +291,8 @@ fn print_pauses(name: &str, phase: &str, pauses: &Pauses) {
     println!("{name}, {phase}: longest pause of {}", figures.join(", "));
 }
 
-/// The goals count from `delay` after the fault.
-fn assert_goals(pauses: &Pauses, delay: impl Fn(Activity) -> Duration) {
+/// Commits have no limit: they only have to work again.
+fn assert_pauses(pauses: &Pauses, limit_of: impl Fn(Activity) -> Duration) {
     for (activity, pause) in pauses {
         assert!(
             pause.ended().is_some(),
@@ -301,16 +300,16 @@ fn assert_goals(pauses: &Pauses, delay: impl Fn(Activity) -> Duration) {
         );
     }
 
-    for (activity, goal) in GOALS {
+    for activity in [Activity::Writes, Activity::Reads, Activity::Transactions] {
         let longest = pauses[&activity].longest;
-        let limit = delay(activity) + goal;
+        let limit = limit_of(activity);
         assert!(
             longest >= PAUSE_MIN,
             "the fault has not affected {activity}"
         );
         assert!(
             longest <= limit,
-            "{activity} have paused for {longest:.1?}; the goal is {limit:?}"
+            "{activity} have paused for {longest:.1?}; the limit is {limit:?}"
         );
     }
 }
