@@ -49,15 +49,27 @@ enum Victim {
     Leads,
 }
 
-pub(crate) async fn host_without_active_controller_meets_the_goals(testbed: &AutoTestbed) {
+impl Victim {
+    /// Returns how long Kafka alone needs at least to replace the leaders on this host.
+    fn earliest_fence(self) -> Duration {
+        match self {
+            // A session lasts 9 s from the last heartbeat, which is up to 2 s old.
+            Self::Follows => Duration::from_secs(7),
+            // The next controller takes over after more than 1 s, and starts all sessions anew.
+            Self::Leads => Duration::from_secs(10),
+        }
+    }
+}
+
+pub(crate) async fn host_without_active_controller_is_replaced(testbed: &AutoTestbed) {
     check_recommended_settings(testbed, "host", Victim::Follows).await;
 }
 
-pub(crate) async fn host_with_controller_and_leader_meets_the_goals(testbed: &AutoTestbed) {
+pub(crate) async fn host_with_controller_and_leader_is_replaced(testbed: &AutoTestbed) {
     check_recommended_settings(testbed, "leading-host", Victim::Leads).await;
 }
 
-pub(crate) async fn whole_zone_meets_the_goals(testbed: &AutoTestbed) {
+pub(crate) async fn whole_zone_is_replaced(testbed: &AutoTestbed) {
     check_recommended_settings(testbed, "zone", Victim::Leads).await;
 }
 
@@ -78,7 +90,7 @@ async fn check_recommended_settings(testbed: &AutoTestbed, name: &str, victim: V
             BROKER_REQUEST_TIMEOUT + Duration::from_secs(8)
         }
         Activity::Transactions => Duration::from_secs(8),
-        _ => Duration::from_secs(5),
+        _ => victim.earliest_fence(),
     });
 }
 

@@ -259,8 +259,8 @@ const HOSTS: Group = Group {
     cluster: || lost_host::cluster(3, KraftMode::Combined),
     trio: |_| mode_auto(),
     cases: &[
-        case!(lost_host::host_without_active_controller_meets_the_goals),
-        case!(lost_host::host_with_controller_and_leader_meets_the_goals),
+        case!(lost_host::host_without_active_controller_is_replaced),
+        case!(lost_host::host_with_controller_and_leader_is_replaced),
     ],
 };
 
@@ -269,7 +269,7 @@ const ZONES: Group = Group {
     name: "zones",
     cluster: || lost_host::cluster(6, KraftMode::Combined),
     trio: |_| mode_auto(),
-    cases: &[case!(lost_host::whole_zone_meets_the_goals)],
+    cases: &[case!(lost_host::whole_zone_is_replaced)],
 };
 
 /// A group of its own, because the trio's `isolate.command` would help the clients of other cases.
