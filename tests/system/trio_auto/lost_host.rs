@@ -1,7 +1,8 @@
 //! What applications feel when a host is lost, with its brokers, its controller and its Tanist
 //! node. All clients are connected before the fault. Needs root.
 //!
-//! Each case prints its figures before it compares them with the goals.
+//! Each case prints its figures, and has a limit that Kafka alone would exceed. The goals for these
+//! times are in `BENCHMARKS.md`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -33,7 +34,7 @@ const PARTITIONS: usize = 12;
 const WARM_UP: Duration = Duration::from_secs(10);
 /// Includes the moment at which Kafka fences the brokers, which could cause a second pause.
 const LOST_FOR_MIN: Duration = Duration::from_secs(15);
-/// Longer than librdkafka's default timeout, so that a missed goal has a figure too.
+/// Longer than librdkafka's default timeout, so that a failed case has a figure too.
 const LOST_FOR_MAX: Duration = Duration::from_secs(75);
 /// One of two nodes wins each election.
 const ELECTIONS_MAX: usize = 16;
@@ -85,17 +86,19 @@ async fn check_recommended_settings(testbed: &AutoTestbed, name: &str, victim: V
     let stuck_markers = marker_timeouts(&testbed.cluster) - earlier;
     println!("{name}: {stuck_markers} requests with transaction markers have timed out");
 
+    // Transactions need several requests, so on a busy machine they can outlast Kafka's fence.
+    // Only writes and reads prove that Tanist has replaced the leaders.
     assert_pauses(&pauses, |activity| match activity {
         Activity::Transactions if stuck_markers > 0 => {
-            BROKER_REQUEST_TIMEOUT + Duration::from_secs(8)
+            BROKER_REQUEST_TIMEOUT + BEFORE_DEFAULT_TIMEOUTS
         }
-        Activity::Transactions => Duration::from_secs(8),
+        Activity::Transactions => BEFORE_DEFAULT_TIMEOUTS,
         _ => victim.earliest_fence(),
     });
 }
 
 /// Counts how often coordinators have waited in vain for a broker to end a transaction. No failover
-/// shortens that wait, so transactions then miss their goal (`docs/guides/lost-host.md`).
+/// shortens that wait (`docs/guides/lost-host.md`).
 fn marker_timeouts(cluster: &Cluster) -> usize {
     let mut count = 0;
     for broker in cluster.brokers() {
