@@ -324,7 +324,7 @@ const FENCED_LAST_COPY: Group = Group {
 
 const MANY_LAST_COPIES: Group = Group {
     name: "many-last-copies",
-    cases: &[case!(last_copy::thousand_partitions_are_planned_in_time)],
+    cases: &[case!(last_copy::thousand_partitions_get_their_best_copies)],
     ..LAST_COPY
 };
 
