@@ -14,10 +14,9 @@ use tanist::adapters::kafka::wire::{
 };
 use tanist_lab::trio::{NODE_IDS, Trio, TrioOptions};
 use tanist_lab::{
-    Authorization, Cluster, ClusterOptions, KraftMode, Listener, Login, NodeId, TopicPlan, secrets,
+    Authorization, BrokerId, Cluster, ClusterOptions, Fault, KraftMode, Listener, Login, NodeId,
+    TopicPlan, secrets,
 };
-#[cfg(feature = "soak")]
-use tanist_lab::{BrokerId, Fault};
 use tanist_model::kafka::login::{LoginFailure, SaslMechanism};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::task::JoinHandle;
@@ -28,6 +27,13 @@ use crate::{acls, alone};
 const PATIENCE: Duration = Duration::from_secs(90);
 /// How long nothing may happen while the sessions end again and again.
 const CALM: Duration = Duration::from_secs(if cfg!(feature = "soak") { 600 } else { 30 });
+
+/// The releases of Kafka on which the printed ACLs are tried. Each needs a download and a cluster.
+const ACL_RELEASES: &[&str] = if cfg!(feature = "soak") {
+    &["3.9.1", "4.1.0", "4.3.1", "4.4.0"]
+} else {
+    &["4.4.0"]
+};
 
 const SCRAM: NodeId = NodeId(1);
 const CERTIFICATE: NodeId = NodeId(2);
@@ -777,12 +783,11 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
 
 /// A user with the rights that `tanist doctor --acls` prints, and without access to the
 /// controllers, must be enough.
-#[cfg(feature = "soak")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
 async fn printed_acls_are_enough_for_a_failover() {
     let _turn = alone::alone();
-    for kafka in ["3.9.1", "4.1.0", "4.3.1", "4.4.0"] {
+    for &kafka in ACL_RELEASES {
         let login = Login::Sasl(SaslMechanism::ScramSha512);
         let cluster = Cluster::start(ClusterOptions {
             kafka: kafka.to_owned(),
@@ -862,7 +867,6 @@ async fn printed_acls_are_enough_for_a_failover() {
 }
 
 /// Until then, a node that has just started sends no fast failover.
-#[cfg(feature = "soak")]
 fn knows_log_dirs(status: &Value) -> bool {
     status["brokers"]
         .as_array()
@@ -870,7 +874,6 @@ fn knows_log_dirs(status: &Value) -> bool {
 }
 
 /// Reads the commands that `tanist doctor --acls` prints.
-#[cfg(feature = "soak")]
 fn printed_acls(text: &str) -> Vec<kafka_protocol::messages::create_acls_request::AclCreation> {
     let number = |operation: &str| match operation {
         "Read" => 3,
