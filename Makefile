@@ -33,8 +33,8 @@ check: setup scenarios ## adds all scenarios, 100 random worlds, a real language
 	tests/setup/fault_matrix.py $(SIMULATOR) --only '^calm:'
 	@tests/setup/run.sh check
 
-soak: setup ## runs every case on real clusters, 1,000 random worlds and all injected bugs; takes hours, and continues where it stopped (BUDGET=minutes ONLY=regex)
-	@exec tests/setup/soak.py $(if $(BUDGET),--budget=$(BUDGET)) --only='$(value ONLY)'
+soak: setup ## runs every case on real clusters, 1,000 random worlds and all injected bugs; takes hours, and continues where it stopped (PART=name BUDGET=minutes ONLY=regex)
+	@exec tests/setup/soak.py $(if $(PART),--part=$(PART)) $(if $(BUDGET),--budget=$(BUDGET)) --only='$(value ONLY)'
 
 demo: ## starts a real Kafka cluster and Tanist, and kills a leader (KEEP=1 keeps them running, SECURE=1 uses TLS and SCRAM, LLM=off asks no model)
 	@LLM=$(LLM) tests/setup/setup.sh demo

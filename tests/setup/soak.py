@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the long tests that have not passed for this code yet. `make soak` calls it.
 
-Results and logs are kept in TARGET/soak/STATE, where STATE is a hash of the files at build time.
+Results and logs are kept in TARGET/soak/STATE, where STATE is a hash of the files that a part depends on, at build time.
 """
 
 import argparse
@@ -22,24 +22,53 @@ from pathlib import Path
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or "target")
 CARGO_TEST = ["cargo", "test", "--locked", "--workspace", "--features", "soak"]
 MAKE = ["make", "--no-print-directory"]
-TESTED_MARKDOWN = {"README.md", "docs/tutorial.md", "docs/internals/injected-bugs.md", "docs/reference/metrics.md"}
+# These files count only for the parts that name them in `reads`. All other files count for every part.
+DOCUMENTS = r".*\.md$|benches/results/|docs/images/"
 # The lab needs some seconds to unfreeze and unmount its disks. SIGKILL would leave them frozen.
 CLEANUP_SECONDS_MAX = 15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 PASSED, FAILED, NOT_RUN, SKIPPED = "passed", "failed", "not run", "skipped on this machine"
 
+# `cases` matches the start of SUITE/CASE. `builds` has targets of the Makefile, or "tests" for Cargo's test programs.
+Part = collections.namedtuple("Part", "cases builds reads", defaults=[["tests"], None])
+
+# A case belongs to the first part that matches it, and the last part matches all. Split a part that takes over an hour.
+PARTS = {
+    "documents": Part(
+        "test/logic/documents::|test/adapters/first_hour::|test/demo/first_command_|lib/tanist/server::metrics::"
+        "|lib/tanist_lab/(bench|demo)::|test/lab/differential::fitted::",
+        reads=DOCUMENTS,
+    ),
+    "scenarios": Part("scenarios/", builds=["simulator"]),
+    "matrix": Part("matrix/", builds=["checked"]),
+    "worlds": Part("worlds/", builds=["checked"]),
+    "bugs": Part("test/logic/injected_bugs::", reads="docs/internals/injected-bugs.md"),
+    "logic": Part("test/logic/"),
+    "failovers": Part("test/trio_auto/(attacks|faults|gray|limits|replicas|restarts|rolling)::"),
+    "races": Part("test/trio_auto/late_requests::"),
+    "outages": Part("test/trio_auto/(drain|dry_runs|last_copy|lost_host|racks|releases|repeated_requests)::"),
+    "clusters": Part("test/trio_auto/"),
+    "people": Part("test/trio_people/"),
+    "kafka": Part("test/(kafka|lab)/"),
+    "model": Part("test/real_model/"),
+    "rest": Part(""),
+}
+
 # Only test programs have a `folder`. Any other command is one case, which its exit code decides.
-Suite = collections.namedtuple("Suite", "name command cases folder", defaults=[["all"], None])
+Suite = collections.namedtuple("Suite", "name command cases folder part", defaults=[["all"], None, None])
 
 
 class Results:
     """The newest result of each case for one state of the code."""
 
-    def __init__(self, state):
-        self.folder = TARGET / "soak" / state
+    def __init__(self, states):
+        self.states = states
+
+    def folder(self, suite):
+        return TARGET / "soak" / self.states[suite.part] / suite.name
 
     def path(self, suite, case, ending):
-        return self.folder / suite.name / f"{case}.{ending}"
+        return self.folder(suite) / f"{case}.{ending}"
 
     def read(self, suite, case):
         """Returns the verdict and the seconds. A half-written file counts as no result."""
@@ -84,24 +113,29 @@ def output_of(command):
     return output
 
 
-def code_state():
-    """Hashes the files themselves, so that a commit or a rebase alone keeps all results."""
+def code_states(parts):
+    """Returns a hash for each part. It covers the files themselves, so that a commit or a rebase alone keeps all results."""
     names = output_of(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"])
-    digest = hashlib.sha256()
+    digests = {part: hashlib.sha256() for part in parts}
     for name in sorted(set(names.split("\0"))):
-        if name in TESTED_MARKDOWN or not name.endswith(".md"):
-            with contextlib.suppress(FileNotFoundError, IsADirectoryError):
-                digest.update(name.encode() + hashlib.sha256(Path(name).read_bytes()).digest())
-    return digest.hexdigest()[:12]
+        with contextlib.suppress(FileNotFoundError, IsADirectoryError):
+            entry = name.encode() + hashlib.sha256(Path(name).read_bytes()).digest()
+            for part, digest in digests.items():
+                reads = PARTS[part].reads
+                if not re.match(DOCUMENTS, name) or (reads and re.match(reads, name)):
+                    digest.update(entry)
+    return {part: digest.hexdigest()[:12] for part, digest in digests.items()}
+
+
+def part_of(suite, case):
+    return next(name for name, part in PARTS.items() if re.match(part.cases, f"{suite.name}/{case}"))
 
 
 def list_cases(program, *options):
     return re.findall(r"^(.+): test$", output_of([program, "--list", *options]), re.M)
 
 
-def build():
-    """Builds all programs and returns the suites. Commands that read the sources come first."""
-    output_of([*MAKE, "simulator", "checked"])
+def build_test_programs():
     messages = output_of([*CARGO_TEST, "--no-run", "--message-format=json-render-diagnostics"])
 
     programs = []
@@ -113,16 +147,34 @@ def build():
             cases = [case for case in list_cases(program) if case not in ignored]
             name = f"{message['target']['kind'][0]}/{message['target']['name']}"
             programs.append(Suite(name, [program], cases, Path(message["manifest_path"]).parent))
+    return sorted(programs)
+
+
+def build(parts):
+    """Builds what these parts need, and returns their suites. Commands that read the sources come first."""
+    builds = {name for part in parts for name in PARTS[part].builds}
+    for target in sorted(builds - {"tests"}):
+        output_of([*MAKE, target])
+    programs = build_test_programs() if "tests" in builds else []
 
     worlds = ["tests/setup/random_worlds.py", TARGET / "checked/release/tanist", "1000"]
-    return [
+    suites = [
         Suite("doc", [*CARGO_TEST, "--doc", "--no-fail-fast"]),
         Suite("deny", [*MAKE, "deny"]),
         Suite("scenarios", [*MAKE, "--assume-old=simulator", "scenarios"]),
-        *sorted(programs),
+        *programs,
         Suite("matrix", ["tests/setup/fault_matrix.py", TARGET / "checked/release/tanist"]),
         Suite("worlds", worlds),
     ]
+
+    selected = []
+    for suite in suites:
+        for part in parts:
+            if cases := [case for case in suite.cases if part_of(suite, case) == part]:
+                selected.append(suite._replace(cases=cases, part=part))
+    if empty := set(parts) - {suite.part for suite in selected}:
+        sys.exit(f"No case belongs to {', '.join(sorted(empty))}: correct PARTS in {__file__}")
+    return selected
 
 
 def run_command(suite, case, results):
@@ -204,22 +256,22 @@ def run(suites, results, only, deadline):
 
     for suite, waiting in batches:
         while waiting and time.monotonic() < deadline:
-            print(f"{suite.name}: running {len(waiting)} of {len(suite.cases)}")
-            (results.folder / suite.name).mkdir(parents=True, exist_ok=True)
+            print(f"{suite.part}: running {len(waiting)} of {len(suite.cases)} in {results.folder(suite)}")
+            results.folder(suite).mkdir(parents=True, exist_ok=True)
             if suite.folder:
                 run_program(suite, waiting, results, deadline)
             else:
                 run_command(suite, waiting.pop(), results)
 
 
-def summarise(suites, results):
+def summarise(parts, suites, results):
     """Prints the results of all runs of this code, and returns whether every case has passed."""
     rows = [(suite, case, *results.read(suite, case)) for suite in suites for case in suite.cases]
     columns = (PASSED, FAILED, NOT_RUN, SKIPPED)
 
     print(f"\n{'':20}", *columns, "minutes", sep="  ")
-    for name in [suite.name for suite in suites if suite.cases] + ["total"]:
-        own = [result for suite, _, *result in rows if name in (suite.name, "total")]
+    for name in [*parts, "total"]:
+        own = [result for suite, _, *result in rows if name in (suite.part, "total")]
         counts = collections.Counter(verdict for verdict, _ in own)
         cells = [f"{counts[column]:{len(column)}}" for column in columns]
         print(f"{name:20}", *cells, f"{sum(seconds for _, seconds in own) / 60:7.1f}", sep="  ")
@@ -234,7 +286,9 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--budget", type=float, default=math.inf, metavar="MINUTES")
     parser.add_argument("--only", type=re.compile, default="", metavar="REGEX")
+    parser.add_argument("--part", choices=PARTS, help="run only this part")
     options = parser.parse_args()
+    parts = [options.part] if options.part else list(PARTS)
 
     sys.stdout.reconfigure(line_buffering=True)
     # With this variable, tests accept any output.
@@ -245,25 +299,25 @@ def main():
             signal.signal(number, signal.default_int_handler)
 
     # If a file changes during the build, it is not known which version the compiler has read.
-    state = None
-    while (current := code_state()) != state:
-        state = current
-        results = Results(state)
-        print(f"Building. Results and logs go to {results.folder}.")
-        suites = build()
+    states = None
+    while (current := code_states(parts)) != states:
+        states = current
+        print("Building.")
+        suites = build(parts)
+    results = Results(states)
 
     with contextlib.suppress(KeyboardInterrupt):
         run(suites, results, options.only, time.monotonic() + 60 * options.budget)
 
-    has_passed = summarise(suites, results)
-    if code_state() != state:
-        print("Files have changed since the build. These results do not count for the new code.")
+    has_passed = summarise(parts, suites, results)
+    if outdated := [part for part, state in code_states(parts).items() if state != states[part]]:
+        print(f"Files have changed since the build. Run these parts again for the new code: {', '.join(outdated)}.")
     if not has_passed:
-        sys.exit("Not every case has passed. Run `make soak` to continue.")
+        sys.exit("Not every case has passed. Repeat the command to continue.")
 
 
 if __name__ == "__main__":
     try:
         main()
     except KeyboardInterrupt:
-        sys.exit("Stopped. Run `make soak` to continue.")
+        sys.exit("Stopped. Repeat the command to continue.")
