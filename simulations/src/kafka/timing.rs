@@ -97,7 +97,7 @@ pub(super) const QUOTA_HEAD_START: Duration = Duration::from_millis(1_500);
 pub(super) const IDLE_FETCH_BYTES_PER_S: u64 = 200;
 /// From an append until the in-sync followers have the record and the leader knows it. Measured:
 /// `acks=all` takes 2–6 ms. Recorded: 6.7–7.4 ms through librdkafka, including its own work
-/// (BENCHMARKS.md).
+/// (BENCHMARKS.md at commit 6fc9f8e1).
 pub const REPLICATE: Range = millis(1, 4);
 /// How long before its death a leader still acknowledges `acks=1` records that no follower fetches
 /// in time. It is the middle of [`REPLICATE`] and a constant, because an additional random number

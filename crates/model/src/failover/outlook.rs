@@ -157,8 +157,8 @@ pub struct CrashOutage {
 }
 
 impl CrashOutage {
-    /// Medians of trials on two cores, in the order of the fields. `BENCHMARKS.md` has the first
-    /// two.
+    /// Medians of trials on two cores, in the order of the fields. The runs of the first two are in
+    /// `tests/fixtures/kafka_behaviour/failovers.ndjson`.
     ///
     /// With 2,000 partitions, only writes with acks=all were measured. Other requests never wait
     /// longer.

@@ -6,8 +6,8 @@ use serde::Deserialize;
 
 use crate::options::KAFKA_DEFAULT;
 
-/// The runs of the section "Failover" in BENCHMARKS.md. Like the demo, they use new connections.
-const STORED_RUNS: &str = include_str!("../../../../benches/results/failover.ndjson");
+/// Failovers that were recorded on real clusters. Like the demo, they use new connections.
+const STORED_RUNS: &str = include_str!("../../../fixtures/kafka_behaviour/failovers.ndjson");
 
 #[derive(Deserialize)]
 struct StoredRun {

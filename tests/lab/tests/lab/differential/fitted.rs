@@ -17,7 +17,7 @@ use tanist_sim::kafka::spec::{Settings, Version};
 use tanist_sim::kafka::timing::{self, Range};
 
 const RUNS: [&str; 2] = [
-    include_str!("../../../../../benches/results/failover.ndjson"),
+    include_str!("../../../../fixtures/kafka_behaviour/failovers.ndjson"),
     include_str!("../../../../fixtures/kafka_behaviour/outages.ndjson"),
 ];
 const RELEASES: [(&str, &str); 3] = [
