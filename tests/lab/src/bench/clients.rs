@@ -107,8 +107,9 @@ async fn measure_missing(
     let began = clock::now();
     let mut testbed = None;
     let mut failed = Vec::new();
-    for (run, environment) in results.unmeasured(runs, |(run, _)| run.key()) {
-        if kafka_never_recovers(run, &results.all()) {
+    for (run, environment) in runs {
+        if results.has(&run.key(), &environment.commit) || kafka_never_recovers(run, &results.all())
+        {
             continue;
         }
         if args.budget.is_some_and(|budget| began.elapsed() >= budget) {

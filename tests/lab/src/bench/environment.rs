@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
+use super::origin;
 use super::results::{BenchArgs, RunConditions};
 use crate::LabError;
 use crate::trio::TrioOptions;
@@ -17,6 +18,8 @@ pub(super) const WARM_UP_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) struct BenchEnvironment {
     program: PathBuf,
     pub(super) program_sha256: String,
+    /// The commit from which the program was built.
+    pub(super) commit: String,
     /// Set if the program is an older one, for a comparison.
     pub(super) baseline_commit: Option<String>,
     pub(super) kafka: String,
@@ -49,7 +52,13 @@ impl BenchEnvironment {
             );
         }
 
+        let commit = match &args.commit {
+            Some(commit) => commit.clone(),
+            None => origin::program_commit(&program)?,
+        };
+
         Ok(Self {
+            commit,
             program_sha256: checksum(&program)?,
             program,
             baseline_commit: None,
@@ -73,6 +82,7 @@ impl BenchEnvironment {
         Ok(Self {
             program: program.to_owned(),
             program_sha256: checksum(program)?,
+            commit: commit.to_owned(),
             baseline_commit: Some(commit.to_owned()),
             ..self.clone()
         })
@@ -90,7 +100,11 @@ impl BenchEnvironment {
     }
 
     pub(super) fn conditions(&self, has_trio: bool) -> RunConditions {
-        RunConditions::now(&self.kafka, has_trio.then(|| self.build.clone()))
+        RunConditions::now(
+            &self.commit,
+            &self.kafka,
+            has_trio.then(|| self.build.clone()),
+        )
     }
 }
 

@@ -38,9 +38,8 @@ pub async fn run(args: NodeArgs) -> Result<(), LabError> {
     let mut results: Results<NodeMeasurement> = args.common.open("node")?;
     if !args.common.report {
         let environment = BenchEnvironment::new(&args.common, args.watch)?;
-        let todo = results.unmeasured(planned_runs(&args), |planned_run| {
-            planned_run.key(&args.common.kafka)
-        });
+        let mut todo = planned_runs(&args);
+        todo.retain(|run| !results.has(&run.key(&args.common.kafka), &environment.commit));
         let total = todo.len();
         for (done, planned_run) in todo.into_iter().enumerate() {
             let measurement = planned_run.measure(&environment).await?;

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time;
 
 use super::other_work::{self, CpuTicks};
-use super::page;
 use super::results::{self, BenchArgs, Results, RunConditions};
+use super::{origin, page};
 use crate::client::{BatchLoad, Traffic};
 use crate::{Cluster, ClusterOptions, LabError, NetworkKind, Site};
 use tanist::adapters::clock;
@@ -64,7 +64,12 @@ impl results::Measurement for Measurement {
 /// Runs `bench-noise`. Skips rows that have a result already, and all rows with `--report`.
 pub fn run(NoiseArgs { common }: &NoiseArgs) -> Result<(), LabError> {
     let mut results: Results<Measurement> = common.open(NAME)?;
-    let missing = results.unmeasured(ROWS.to_vec(), key);
+    let commit = match &common.commit {
+        Some(commit) => commit.clone(),
+        None => origin::checked_out_commit()?,
+    };
+    let mut missing = ROWS.to_vec();
+    missing.retain(|traffic| !results.has(&key(traffic), &commit));
 
     if !common.report && !missing.is_empty() {
         // On hosts, no proxy of the lab delays the followers.
@@ -78,7 +83,7 @@ pub fn run(NoiseArgs { common }: &NoiseArgs) -> Result<(), LabError> {
             let cluster = Cluster::start(options).await?;
             for traffic in missing {
                 eprintln!("{}", key(&traffic));
-                results.append(measure(&cluster, traffic).await?)?;
+                results.append(measure(&cluster, traffic, &commit).await?)?;
             }
             Ok::<(), LabError>(())
         })??;
@@ -95,12 +100,16 @@ fn key(traffic: &Traffic) -> String {
     )
 }
 
-async fn measure(cluster: &Cluster, traffic: Traffic) -> Result<Measurement, LabError> {
+async fn measure(
+    cluster: &Cluster,
+    traffic: Traffic,
+    commit: &str,
+) -> Result<Measurement, LabError> {
     let key = key(&traffic);
     let load = BatchLoad::start(cluster, &key, traffic).await?;
     time::sleep(WARM_UP_TIME).await;
 
-    let conditions = RunConditions::now(&cluster.options().kafka, None);
+    let conditions = RunConditions::now(commit, &cluster.options().kafka, None);
     let cpu = CpuTicks::read()?;
     let began = clock::now();
     let mut readings = time::interval(READING_INTERVAL);

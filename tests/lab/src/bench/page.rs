@@ -6,6 +6,7 @@ use std::path::Path;
 use comfy_table::Table;
 use comfy_table::presets::ASCII_MARKDOWN;
 
+use super::origin;
 use super::results::{Measurement, RunConditions};
 use crate::LabError;
 use tanist_text::render::count_text;
@@ -70,9 +71,32 @@ pub(super) fn describe_conditions<F: Measurement>(measurements: &[&F]) -> String
     let load = load_range(measurements);
     format!(
         "{}. Kafka {kafka}; cores: {cores}; load average in the minute before a run: \
-         {load}; build of Tanist: {builds}.",
-        count_text(runs.len(), "run")
+         {load}; build of Tanist: {builds}.\n{}",
+        count_text(runs.len(), "run"),
+        describe_origins(&runs)
     )
+}
+
+/// Names the commits and dates. Runs of Kafka alone are named apart, because they may be older.
+fn describe_origins(runs: &[&RunConditions]) -> String {
+    let [tanist, alone] = [true, false].map(|has_trio| {
+        let chosen = runs
+            .iter()
+            .filter(|run| run.tanist_build.is_some() == has_trio);
+        origin::describe(chosen.map(|run| &run.origin))
+    });
+
+    let mut sentences = Vec::new();
+    if tanist.len() > 1 {
+        sentences.push("**The figures are from several commits of Tanist.**".to_owned());
+    }
+    if !tanist.is_empty() {
+        sentences.push(format!("Measured {}.", tanist.join(" and ")));
+    }
+    if !alone.is_empty() && alone != tanist {
+        sentences.push(format!("Kafka alone was measured {}.", alone.join(" and ")));
+    }
+    sentences.join(" ")
 }
 
 fn load_range<F: Measurement>(measurements: &[&F]) -> String {

@@ -10,13 +10,14 @@ use clap::Args;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::origin::Origin;
 use super::page;
 use crate::LabError;
 use crate::options::KAFKA_DEFAULT;
 use tanist_text::render::count_text;
 
 pub(super) trait Measurement: Serialize + DeserializeOwned {
-    /// Returns the name that identifies the run.
+    /// Returns the name that identifies the run. Runs of one table cell differ only after a `#`.
     fn key(&self) -> &str;
 
     fn conditions(&self) -> &RunConditions;
@@ -25,6 +26,7 @@ pub(super) trait Measurement: Serialize + DeserializeOwned {
 /// What a reader must know to judge the result of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RunConditions {
+    pub(super) origin: Origin,
     pub(super) kafka: String,
     pub(super) cores: usize,
     /// `release`, `debug` or `make simulator`, or `None` without Tanist.
@@ -35,13 +37,19 @@ pub(super) struct RunConditions {
 }
 
 impl RunConditions {
-    pub(super) fn now(kafka: &str, tanist_build: Option<String>) -> Self {
+    pub(super) fn now(commit: &str, kafka: &str, tanist_build: Option<String>) -> Self {
         Self {
+            origin: Origin::today(commit),
             kafka: kafka.to_owned(),
             cores: std::thread::available_parallelism().map_or(0, usize::from),
             tanist_build,
             load_before: load_average(),
         }
+    }
+
+    /// Returns whether the run counts for this commit. A run of Kafka alone counts for all commits.
+    fn counts_for(&self, commit: &str) -> bool {
+        self.tanist_build.is_none() || self.origin.commit == commit
     }
 }
 
@@ -61,6 +69,9 @@ pub(super) struct BenchArgs {
     /// Release build of tanist [default: next to this program]
     #[arg(long)]
     pub(super) program: Option<PathBuf>,
+    /// Commit to store with the results [default: from `tanist --version`, or from git without Tanist]
+    #[arg(long)]
+    pub(super) commit: Option<String>,
     /// File for the results [default: benches/results/<BENCHMARK>.ndjson]
     #[arg(long)]
     results: Option<PathBuf>,
@@ -136,11 +147,11 @@ impl<F: Measurement> Results<F> {
         Ok(Self { measurements, file })
     }
 
-    pub(super) fn unmeasured<C>(&self, cells: Vec<C>, key: impl Fn(&C) -> String) -> Vec<C> {
-        cells
-            .into_iter()
-            .filter(|cell| !self.measurements.contains_key(&key(cell)))
-            .collect()
+    /// Returns whether this run has a result that counts for this commit of Tanist.
+    pub(super) fn has(&self, key: &str, commit: &str) -> bool {
+        self.measurements
+            .get(key)
+            .is_some_and(|stored| stored.conditions().counts_for(commit))
     }
 
     pub(super) fn all(&self) -> Vec<&F> {
@@ -153,10 +164,18 @@ impl<F: Measurement> Results<F> {
         writeln!(self.file, "{line}")
             .and_then(|()| self.file.sync_data())
             .map_err(LabError::file("write", "the results file"))?;
-        self.measurements
-            .insert(measurement.key().to_owned(), measurement);
+        insert(&mut self.measurements, measurement);
         Ok(())
     }
+}
+
+/// Adds a run, and drops the runs of its cell with another Tanist. No median thus mixes commits.
+fn insert<F: Measurement>(measurements: &mut BTreeMap<String, F>, new: F) {
+    let cell = new.key().split('#').next();
+    let commit = &new.conditions().origin.commit;
+    measurements
+        .retain(|key, old| key.split('#').next() != cell || old.conditions().counts_for(commit));
+    measurements.insert(new.key().to_owned(), new);
 }
 
 /// Parses the lines of a results file. An error contains the number of the line.
@@ -166,7 +185,7 @@ pub(super) fn parse<F: Measurement>(
     let mut measurements = BTreeMap::new();
     for (number, line) in text.lines().enumerate() {
         let measurement: F = serde_json::from_str(line).map_err(|error| (number + 1, error))?;
-        measurements.insert(measurement.key().to_owned(), measurement);
+        insert(&mut measurements, measurement);
     }
     Ok(measurements)
 }
@@ -178,6 +197,7 @@ mod tests {
     #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
     struct Run {
         key: String,
+        conditions: RunConditions,
     }
 
     impl Measurement for Run {
@@ -186,13 +206,14 @@ mod tests {
         }
 
         fn conditions(&self) -> &RunConditions {
-            unreachable!("not used in these tests")
+            &self.conditions
         }
     }
 
-    fn run(key: &str) -> Run {
+    fn run(key: &str, commit: &str, build: Option<&str>) -> Run {
         Run {
             key: key.to_owned(),
+            conditions: RunConditions::now(commit, "4.4.0", build.map(str::to_owned)),
         }
     }
 
@@ -200,30 +221,44 @@ mod tests {
     fn stopped_benchmark_continues_with_the_missing_runs() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("new/results.ndjson");
-        let cells = || vec!["a", "b", "c"];
-        let missing =
-            |results: &Results<Run>| results.unmeasured(cells(), |cell| (*cell).to_owned());
-        let mut first = Results::open(&file).unwrap();
-        assert_eq!(missing(&first), cells());
-        first.append(run("b")).unwrap();
-        assert_eq!(missing(&first), ["a", "c"]);
-        drop(first);
-        let mut second = Results::open(&file).unwrap();
-        assert_eq!((missing(&second), second.all().len()), (vec!["a", "c"], 1));
-        second.append(run("a")).unwrap();
-        second.append(run("c")).unwrap();
-        let third = Results::<Run>::open(&file).unwrap();
-        assert_eq!(
-            (missing(&third), third.all()),
-            (Vec::new(), vec![&run("a"), &run("b"), &run("c")])
-        );
+        for key in ["kill #1", "kill #2"] {
+            let mut results = Results::<Run>::open(&file).unwrap();
+            assert!(!results.has(key, "old"));
+            results.append(run(key, "old", Some("release"))).unwrap();
+            assert!(results.has(key, "old"));
+        }
+
+        assert_eq!(Results::<Run>::open(&file).unwrap().all().len(), 2);
+    }
+
+    #[test]
+    fn new_commit_replaces_only_its_own_cell() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("results.ndjson");
+        let mut results = Results::<Run>::open(&file).unwrap();
+        results.append(run("alone #1", "old", None)).unwrap();
+        for key in ["hang #1", "kill #1", "kill #2"] {
+            results.append(run(key, "old", Some("release"))).unwrap();
+        }
+        results
+            .append(run("kill #1", "new", Some("release")))
+            .unwrap();
+
+        let reopened = Results::<Run>::open(&file).unwrap();
+        assert_eq!(reopened.all(), results.all());
+        assert!(reopened.has("alone #1", "new"));
+        assert!(reopened.has("kill #1", "new"));
+        assert!(!reopened.has("kill #2", "old"));
+        assert!(reopened.has("hang #1", "old"));
+        assert!(!reopened.has("hang #1", "new"));
     }
 
     #[test]
     fn invalid_line_is_reported_with_its_number() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("results.ndjson");
-        fs::write(&file, "{\"key\":\"a\"}\nnonsense\n").unwrap();
+        let valid = serde_json::to_string(&run("a", "old", None)).unwrap();
+        fs::write(&file, format!("{valid}\nnonsense\n")).unwrap();
         let error = Results::<Run>::open(&file).unwrap_err().to_string();
         assert!(
             error.contains("results.ndjson:2:") && error.contains("--results"),

@@ -6,7 +6,7 @@ use clap::ValueEnum;
 
 use super::measurement::{Measurement, Pause, Summary, runs_of};
 use super::plan::{BrokerFault, Row};
-use crate::bench::{other_work, page};
+use crate::bench::{origin, other_work, page};
 
 /// Relative to both pages.
 pub(super) const CHART_FILE: &str = "docs/images/pauses.svg";
@@ -18,6 +18,8 @@ pub(super) struct Overview {
     pub(super) rows: Vec<(Row, Vec<Summary>)>,
     /// Says what the figures are, and from how many runs.
     pub(super) caption: String,
+    /// The commit and date of the runs with Tanist, short enough for the README.
+    origin: String,
 }
 
 impl Overview {
@@ -25,12 +27,16 @@ impl Overview {
     pub(super) fn of(all: &[&Measurement]) -> Option<Self> {
         let mut rows = Vec::new();
         let mut counts = BTreeSet::new();
+        let mut origins = Vec::new();
         for row in Row::IN_README {
             let mut cells = Vec::new();
             for fault in BrokerFault::IN_README {
                 let runs = runs_of(all, row, fault);
                 cells.push(Summary::of(runs.iter().map(|run| run.pauses.writes()))?);
                 counts.insert(runs.len());
+                if row.has_trio() {
+                    origins.extend(runs.into_iter().map(|run| &run.conditions.origin));
+                }
             }
             rows.push((row, cells));
         }
@@ -53,7 +59,16 @@ impl Overview {
             caption.push_str(" Not a release build.");
         }
 
-        Some(Self { rows, caption })
+        let origin = match origin::describe(origins.into_iter()).as_slice() {
+            [only] => only.clone(),
+            _ => "at [several commits](BENCHMARKS.md)".to_owned(),
+        };
+
+        Some(Self {
+            rows,
+            caption,
+            origin,
+        })
     }
 
     /// Returns a table with a line for each fault, and a column for each [`Row`].
@@ -79,9 +94,10 @@ impl Overview {
 
     pub(super) fn readme_section(&self) -> String {
         format!(
-            "{}\nTanist ran in mode `auto`. The [timeouts](docs/guides/lost-host.md) are those of \
-             clients and brokers.\nTuned Kafka has the short ones, and a session timeout of 3 s.",
-            self.table()
+            "{}\nTanist ran in mode `auto`, {}. The [timeouts](docs/guides/lost-host.md) are those \
+             of clients and brokers.\nTuned Kafka has the short ones, and a session timeout of 3 s.",
+            self.table(),
+            self.origin
         )
     }
 
@@ -190,6 +206,8 @@ pub(super) mod tests {
     pub(crate) fn measured(run: PlannedRun) -> Measurement {
         let line = serde_json::json!({
             "key": run.key(), "row": run.row, "fault": run.fault, "round": run.round,
+            "origin": { "commit": "08b20f88", "date": "2026-12-31" },
+            "tanist_build": run.row.has_trio().then_some("release"),
             "kafka": "4.4.0", "cores": 2, "tanist_sha256": "", "lab_build": "debug",
             "other_work_percent": run.round, "runs_before": 0, "victim": crate::BrokerId(1),
             "librdkafka": { "ms": 500, "has_ended": true },
@@ -222,6 +240,19 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn runs_of_two_commits_are_marked_on_both_pages() {
+        let runs = plan(&Row::IN_README, &BrokerFault::IN_README, 1);
+        let mut runs: Vec<Measurement> = runs.into_iter().map(measured).collect();
+        let newer = runs.iter_mut().find(|run| run.run.row.has_trio()).unwrap();
+        newer.conditions.origin = origin::Origin::today("12345678");
+
+        let all: Vec<&Measurement> = runs.iter().collect();
+        for text in [Overview::of(&all).unwrap().readme_section(), details(&all)] {
+            assert!(text.contains("several commits"), "{text}");
+        }
+    }
+
+    #[test]
     fn partial_results_say_how_many_runs_they_have() {
         let runs = plan(&Row::IN_README, &BrokerFault::IN_README, 3);
         let runs: Vec<Measurement> = runs.into_iter().map(measured).collect();
@@ -236,6 +267,7 @@ pub(super) mod tests {
             (72, "| is killed | 2.0 s (3.0 s) |"),
             (72, "over 64 s (over 64 s)"),
             (72, "at most 3 %"),
+            (72, "\nMeasured at commit 08b20f88 (2026-12-31).\n"),
         ] {
             let some = &all[..count];
             let text = Overview::of(some).unwrap().benchmarks_section(some);

@@ -111,7 +111,7 @@ mod tests {
             )
         };
         format!(
-            r#"{{"key":"{run}","kafka":"4.3.1","partitions":2000,"run":{run},"watched_ms":60000,"tanist_build":"release","cores":2,"load_before":"1.10","nodes":[{},{}]}}"#,
+            r#"{{"key":"{run}","origin":{{"commit":"08b20f88","date":"2026-12-31"}},"kafka":"4.3.1","partitions":2000,"run":{run},"watched_ms":60000,"tanist_build":"release","cores":2,"load_before":"1.10","nodes":[{},{}]}}"#,
             node(1, "leader", resident_kib),
             node(2, "follower", 20_480)
         )
