@@ -7,15 +7,15 @@
 
 mod clusters;
 mod kafka_rule;
+#[path = "../shared/page.rs"]
+mod page;
 mod readings;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{bail, ensure};
 use nix::time::{ClockId, clock_gettime};
 use tanist_balance::{
     Balance, BalanceInput, BalanceLimits, Goal, PlacedPartition, balance_leaders, balance_replicas,
@@ -27,9 +27,6 @@ use tanist_model::change::request::{BalanceGoal, ChangeRequest};
 
 use self::clusters::{ClusterSpec, Layout, Traffic, generate};
 use self::readings::readings;
-
-const BEGIN_MARKER: &str = "<!-- balance: written by make bench -->";
-const END_MARKER: &str = "<!-- end of balance -->";
 
 /// The default of `risks.replicas_min`.
 const REPLICAS_MIN: u32 = 3;
@@ -174,25 +171,7 @@ fn main() -> anyhow::Result<()> {
         )?;
     }
 
-    print!("{rows}");
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("BENCHMARKS.md");
-    let old =
-        fs::read_to_string(&page).with_context(|| format!("cannot read {}", page.display()))?;
-    let parts = old
-        .split_once(BEGIN_MARKER)
-        .and_then(|(before, rest)| Some((before, rest.split_once(END_MARKER)?.1)));
-    let (before, after) = parts.with_context(|| {
-        format!(
-            "{} has no place for the table: add a line {BEGIN_MARKER:?} and a line {END_MARKER:?}",
-            page.display()
-        )
-    })?;
-
-    fs::write(
-        &page,
-        format!("{before}{BEGIN_MARKER}\n\n{rows}{END_MARKER}{after}"),
-    )
-    .with_context(|| format!("cannot write {}", page.display()))
+    page::replace_table("balance", &rows)
 }
 
 fn measure<T>(run: impl Fn() -> T) -> anyhow::Result<(T, Duration)> {

@@ -8,6 +8,8 @@
 //! The benchmark measures the CPU time of its thread, so that a busy machine does not change the
 //! result.
 
+#[path = "../shared/page.rs"]
+mod page;
 mod recovery;
 mod table;
 mod trends;

@@ -18,7 +18,8 @@ use tanist_model::failover::observation::{
 use tanist_model::kafka::topology::{BrokerState, Topology};
 use tanist_observe::readings::Readings;
 
-use super::table::{RUNS, replace_table};
+use super::page::replace_table;
+use super::table::RUNS;
 use super::{NOW, ReplicaLayout, cpu_time, topology};
 
 const LEADERLESS: usize = 1_000;

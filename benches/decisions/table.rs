@@ -12,6 +12,7 @@ use anyhow::Context as _;
 use serde::Serialize;
 use tanist_failover::policy::{Mode, Policy};
 
+use super::page::{Origin, replace_table};
 use super::{LAYOUTS, PARTITION_COUNTS, ReplicaLayout, cpu_time, decide, topology, tracker};
 
 pub(super) const RUNS: usize = 21;
@@ -26,6 +27,7 @@ struct TableCell {
     median_us: u128,
     max_us: u128,
     median_ns_per_partition: u128,
+    origin: Origin,
 }
 
 /// Measures all cells, stores them in `benches/results/core.ndjson` and updates the table.
@@ -79,6 +81,7 @@ fn measure(
         median_us: median.as_micros(),
         max_us: at(RUNS - 1).as_micros(),
         median_ns_per_partition: median.as_nanos() / u128::from(partitions.unsigned_abs()),
+        origin: Origin::today()?,
     })
 }
 
@@ -113,26 +116,4 @@ fn row(layout_name: &str, cells: &[TableCell]) -> String {
         growth / 100,
         growth % 100
     )
-}
-
-/// Prints a table, and writes it between the markers with this name in BENCHMARKS.md.
-pub(super) fn replace_table(name: &str, rows: &str) -> anyhow::Result<()> {
-    print!("{rows}");
-    let begin = format!("<!-- {name}: written by make bench -->");
-    let end = format!("<!-- end of {name} -->");
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("BENCHMARKS.md");
-    let old =
-        fs::read_to_string(&page).with_context(|| format!("cannot read {}", page.display()))?;
-    let around = old
-        .split_once(&begin)
-        .and_then(|(before, rest)| Some((before, rest.split_once(&end)?.1)));
-
-    let (before, after) = around.with_context(|| {
-        format!(
-            "{} has no place for the table: add a line {begin:?} and a line {end:?}",
-            page.display()
-        )
-    })?;
-    fs::write(&page, format!("{before}{begin}\n\n{rows}{end}{after}"))
-        .with_context(|| format!("cannot write {}", page.display()))
 }

@@ -8,7 +8,7 @@ use tanist_model::answer::trend::{POINTS, STEP_MS};
 use tanist_model::basics::ids::TopicId;
 use tanist_monitor::trends::Trends;
 
-use super::table::replace_table;
+use super::page::replace_table;
 use super::what_if::memory_mb;
 
 const GROUPS: u32 = 10_000;

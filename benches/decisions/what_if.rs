@@ -22,7 +22,7 @@ use tanist_model::operator::dry_run::WhatIf;
 use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::tracker::BrokerTracker;
 
-use super::table::replace_table;
+use super::page::replace_table;
 use super::{NOW, ReplicaLayout, cpu_time, report, snapshot, topology, tracker};
 
 const BROKERS: i32 = 200;

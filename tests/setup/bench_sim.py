@@ -11,8 +11,8 @@ import subprocess
 import sys
 import time
 
-BEGIN = "<!-- sim: written by make bench-sim -->"
-END = "<!-- end of sim -->"
+from benchmarks_page import origin_of, replace_section
+
 RUNS = 5
 
 
@@ -40,6 +40,7 @@ def must_begin(arguments):
 
 def main():
     tanist = sys.argv[1]
+    origin = origin_of(tanist)
     must_begin([tanist, "simulate", "benches/worlds/large.scn", "--no-summary"])
     scenario = lambda name: [tanist, "simulate", f"benches/worlds/{name}.scn", "--no-summary", "-o", "json"]
     cells = {
@@ -54,7 +55,7 @@ def main():
     with open("benches/results/sim.ndjson", "a", encoding="utf-8") as raw:
         for name, figures in cells.items():
             for figure in figures:
-                raw.write(json.dumps({"cell": name, **figure}) + "\n")
+                raw.write(json.dumps({"cell": name, **figure, "origin": origin}) + "\n")
     speed = lambda cell, key: statistics.median(one[key] / one["cpu_s"] for one in cells[cell])
     memory = max(one["rss_mib"] for one in cells["large"])
     # Both simulations are the same until the fault. The fastest runs were disturbed least by other programs.
@@ -72,11 +73,7 @@ def main():
     table = ["| measurement | result | goal | verdict |", "| --- | ---: | ---: | --- |"]
     table += [f"| {what} | {value} | {goal} | {'-' if good is None else yes(good)} |" for what, value, goal, good in rows]
     head = f"{sum(map(len, cells.values()))} runs, one core each; cores: {os.cpu_count()}; load average: {os.getloadavg()[0]:.2f}."
-    with open("BENCHMARKS.md", encoding="utf-8") as page:
-        before, rest = page.read().split(BEGIN)
-    after = rest.split(END)[1]
-    with open("BENCHMARKS.md", "w", encoding="utf-8") as page:
-        page.write(f"{before}{BEGIN}\n\n{head}\n\n" + "\n".join(table) + f"\n\n{END}{after}")
+    replace_section("sim", "\n".join([head, "", *table, ""]), origin, "make bench-sim")
     print("\n".join(table))
 
 

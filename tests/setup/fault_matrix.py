@@ -24,7 +24,7 @@ import tempfile
 from pathlib import Path
 
 import matrix_picture
-from benchmarks_page import replace_section
+from benchmarks_page import origin_of, replace_section
 
 ROOT = Path(__file__).resolve().parents[2]
 EXCEPTIONS = ROOT / "simulations/matrix-exceptions.txt"
@@ -232,6 +232,7 @@ def main():
         print(cells[0].scenario(options.seeds[0]))
         return 0
 
+    origin = origin_of(options.tanist) if options.publish else None
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
         results = list(pool.map(lambda cell: play(options.tanist, cell, options.seeds), cells))
 
@@ -243,7 +244,7 @@ def main():
 
     print(table(results), *problems, sep="\n")
     if options.publish:
-        replace_section("matrix", table(results))
+        replace_section("matrix", table(results), origin)
         (ROOT / "docs/images/fault-matrix.svg").write_text(matrix_picture.draw(results, WORSE_BY_S))
     return 1 if problems else 0
 

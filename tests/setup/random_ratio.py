@@ -10,7 +10,7 @@ import random
 import subprocess
 import sys
 
-from benchmarks_page import replace_section
+from benchmarks_page import origin_of, replace_section
 from fault_matrix import refused_s, simulate
 
 RESAMPLES = 10_000
@@ -42,6 +42,7 @@ def ratio(runs):
     return sum(own for own, _ in runs) / sum(alone for _, alone in runs)
 
 
+origin = origin_of(tanist)
 first = random.randrange(10**6, 10**9)
 with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
     runs = list(pool.map(play, range(first, first + worlds)))
@@ -51,4 +52,4 @@ low, high = resampled[RESAMPLES // 40], resampled[-RESAMPLES // 40]
 text = (f"With Tanist, partitions refused writes for **{ratio(runs):.2f} times** as long as with Kafka alone (95 % bootstrap interval: {low:.2f} to {high:.2f}).\n"
         f"That is the sum of {worlds} worlds with {minutes} min of faults each, from seed {first} on.\n")
 print(text)
-replace_section("worlds", text)
+replace_section("worlds", text, origin)
