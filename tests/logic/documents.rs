@@ -1,5 +1,5 @@
-//! Checks that links to documents lead somewhere, that the index is complete, and that the README
-//! stays short.
+//! Checks that links to documents lead somewhere, that the index is complete, that the README stays
+//! short, and that benchmarks name their commit.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -149,6 +149,32 @@ fn index_lists_each_page() {
     let mut missing = pages();
     missing.retain(|page| page.starts_with(&docs) && !listed.contains(page));
     assert!(missing.is_empty(), "add to docs/README.md: {missing:#?}");
+}
+
+/// Returns whether a text contains words such as `commit 08b20f88 (2026-12-31)`.
+fn names_commit_and_date(text: &str) -> bool {
+    text.split("commit ").skip(1).any(|rest| {
+        rest.replace(|letter: char| letter.is_ascii_hexdigit(), "0")
+            .starts_with("00000000 (0000-00-00)")
+    })
+}
+
+#[test]
+fn benchmark_tables_name_their_commit_and_date() {
+    // A generated block ends a part, so that its commit does not count for a table next to it.
+    let page = prose(&root().join("BENCHMARKS.md"));
+    let undated: Vec<&str> = page
+        .split("\n#")
+        .filter(|section| !section.starts_with("# How to repeat"))
+        .flat_map(|section| section.split("<!--"))
+        .filter(|part| !names_commit_and_date(part))
+        .filter_map(|part| part.lines().find(|line| line.starts_with('|')))
+        .collect();
+
+    assert!(
+        undated.is_empty(),
+        "these tables name no commit and date; measure them again or remove them: {undated:#?}"
+    );
 }
 
 #[test]
