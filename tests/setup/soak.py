@@ -20,7 +20,9 @@ import time
 from pathlib import Path
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or "target")
-CARGO_TEST = ["cargo", "test", "--locked", "--workspace", "--features", "soak"]
+# As in run.sh, so that Cargo reuses the crates of `make test` that the feature `soak` does not change.
+WITH_CLIPPY = ["env", "RUSTC_WORKSPACE_WRAPPER=clippy-driver", "CLIPPY_ARGS=--deny=warnings"]
+CARGO_TEST = [*WITH_CLIPPY, "cargo", "test", "--locked", "--workspace", "--features", "soak"]
 MAKE = ["make", "--no-print-directory"]
 # These files count only for the parts that name them in `reads`. All other files count for every part.
 DOCUMENTS = r".*\.md$|benches/results/|docs/images/"
