@@ -1,9 +1,11 @@
 # Builds the image of Tanist from source. Run this in the root of the repository:
-#   docker build --file packaging/Dockerfile --tag tanist .
+#   docker build --file packaging/Dockerfile --build-arg TANIST_COMMIT="$(git rev-parse --short=8 HEAD)" --tag tanist .
 
 FROM rust:1.95-bookworm AS build
 # The compose file uses "release", which compiles in half the time.
 ARG PROFILE=lto
+# The commit that `tanist --version` shows. The build cannot ask git, because .git is not copied.
+ARG TANIST_COMMIT
 WORKDIR /source
 COPY . .
 RUN cargo build --locked --profile "$PROFILE" \

@@ -127,7 +127,8 @@ services:
     build:
       context: ..
       dockerfile: packaging/Dockerfile
-      args: { PROFILE: release }
+      # TANIST_COMMIT comes from your environment, if it is set there.
+      args: [PROFILE=release, TANIST_COMMIT]
     command: node certificates --for tanist-1,tanist-2,tanist-3 --folder /var/lib/tanist
     # A new volume gets the owner of this folder in the image, so the user tanist can write to it.
     volumes: ["certificates:/var/lib/tanist"]

@@ -60,7 +60,9 @@ rm -rf "$chart" "${dist:?}/$name"
 
 if docker info >/dev/null 2>&1; then
   say "container image"
-  docker build --file packaging/Dockerfile --tag "tanist:$version" --label "org.opencontainers.image.version=$version" .
+  commit="$("$program" --version | sed -n 's/.*(\([^ ]*\))$/\1/p')"
+  docker build --file packaging/Dockerfile ${commit:+--build-arg "TANIST_COMMIT=$commit"} \
+    --tag "tanist:$version" --label "org.opencontainers.image.version=$version" .
   docker save --output "$dist/$name-image.tar" "tanist:$version"
 else
   say "SKIPPED the container image, because 'docker info' fails: install or start Docker, and run this again"

@@ -138,6 +138,8 @@ def unpack_image(work: Path, program: Path) -> tuple[Path, dict]:
 
 def check_image(work: Path, program: Path) -> None:
     root, image = unpack_image(work, program)
+    version = run("chroot", root, "/usr/bin/tanist", "--version")
+    assert version == run(program, "--version"), f"the image has another version or commit than the archive: {version}"
     starts("container image", root, image["User"])
     description = work / "kafka/lab.json"
     with running(LAB, "up", "--brokers", 1, "--combined", "--dir", description.parent, stdout=subprocess.DEVNULL):

@@ -74,7 +74,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
-      # The checkout belongs to another user than root, and the package takes its date from git.
+      # The checkout belongs to another user than root, and the package takes its date and its commit from git.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make dist
       - uses: actions/upload-artifact@v4
@@ -96,7 +96,7 @@ jobs:
           version="${GITHUB_REF_NAME#v}"
           file="tanist-$version-$(uname -m)-linux-image.tar"
           docker build --file packaging/Dockerfile --tag "tanist:$version" --tag tanist:compose \
-            --label "org.opencontainers.image.version=$version" .
+            --build-arg "TANIST_COMMIT=$(git rev-parse --short=8 HEAD)" --label "org.opencontainers.image.version=$version" .
           docker save --output "$file" "tanist:$version"
           sha256sum "$file" >"$file.sha256"
       - name: Start the compose file, and wait for its page
