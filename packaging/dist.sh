@@ -10,6 +10,22 @@ name="tanist-$version-$(uname -m)-linux"
 
 say() { printf 'dist: %s\n' "$*"; }
 
+# Debian requires a name and an address. Build machines often have neither, so the last commit's author is the last resort.
+find_maintainer() {
+  local person="${DEBFULLNAME:-$(git config user.name)}" address="${DEBEMAIL:-$(git config user.email)}"
+  if [[ "$address" == *"<"* ]]; then
+    echo "$address" # Debian's tools also accept DEBEMAIL="NAME <ADDRESS>".
+  elif [[ -n "$person" && -n "$address" ]]; then
+    echo "$person <$address>"
+  else
+    git log -1 --format='%aN <%aE>'
+  fi
+}
+if ! maintainer="$(find_maintainer 2>/dev/null)"; then
+  say "the Debian package needs a maintainer: set DEBFULLNAME and DEBEMAIL to your name and address" >&2
+  exit 1
+fi
+
 tool() { # tool COMMAND CRATE
   command -v "$1" >/dev/null || { say "installing $2"; cargo install --quiet --locked "$2"; }
 }
@@ -37,7 +53,7 @@ mv crates/measure/tanist-sbom.json "$dist/$name-measure.cdx.json"
 # It also writes a list for each other crate of the workspace.
 rm -f {crates/*,simulations,tests/lab}/tanist-sbom.json
 
-say "Debian package"
+say "Debian package, with the maintainer $maintainer (to change that, set DEBFULLNAME and DEBEMAIL)"
 # cargo-deb reads the files from there.
 rm -rf target/package && mkdir -p target/package && cp -r "$dist/$name/." target/package/
 gzip -9n target/package/man/*.1
@@ -46,9 +62,9 @@ tanist ($version-1) stable; urgency=medium
 
   * What is new: /usr/share/doc/tanist/changelog.gz
 
- -- The Tanist authors <tanist@example.com>  $(git log -1 --format=%cD)
+ -- $maintainer  $(git log -1 --format=%cD 2>/dev/null || date --rfc-email)
 END
-cargo deb --quiet --locked --no-build --output "$dist/"
+cargo deb --quiet --locked --no-build --maintainer "$maintainer" --output "$dist/"
 
 say "Helm chart"
 chart="$(mktemp -d)"

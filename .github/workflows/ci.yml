@@ -77,6 +77,9 @@ jobs:
       # The checkout belongs to another user than root, and the package takes its date and its commit from git.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make dist
+        env:
+          DEBFULLNAME: ${{ vars.DEBFULLNAME }}
+          DEBEMAIL: ${{ vars.DEBEMAIL }}
       - uses: actions/upload-artifact@v4
         with:
           name: tanist-${{ github.ref_name }}
