@@ -42,9 +42,9 @@ x-broker: &broker
     interval: 2s
     retries: 150
 
-# The service "certificates" builds this image.
+# The service "certificates" builds this image. To upgrade to another one, see docs/guides/install.md#upgrade-the-image.
 x-tanist: &tanist
-  image: tanist:compose
+  image: ${TANIST_IMAGE:-tanist:compose}
   pull_policy: never
   configs:
     - { source: tanist, target: /etc/tanist/tanist.toml }

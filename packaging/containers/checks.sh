@@ -50,4 +50,25 @@ check_restored() {
   say "the restored trio has the old records and tokens"
 }
 
+# build_next_image OLD NEW: builds an image with the same program, but with another ID.
+build_next_image() { printf 'FROM %s\nLABEL tanist.test=upgrade\n' "$1" | docker build --quiet --tag "$2" -; }
+
+# Pauses the trio, and writes the number and the hash of its last record into the file `last-record`.
+prepare_upgrade() {
+  on 1 pause --reason "before the upgrade" </dev/null
+  on 1 audit export </dev/null >audit.ndjson
+  "$TANIST" audit verify audit.ndjson | grep --only-matching --extended-regexp '[0-9]+:[0-9a-f]{64}' >last-record
+}
+
+check_upgraded() {
+  local node
+  for node in 1 2 3; do
+    shows 'PAUSED.*before the upgrade' on "$node" status
+    on "$node" audit export </dev/null >audit.ndjson
+    "$TANIST" audit verify audit.ndjson --head "$(cat last-record)"
+  done
+  shows '^resumed$' resume_as_ada
+  say "all nodes run the new image, and have kept the records, the pause and the tokens"
+}
+
 resume_as_ada() { on 3 resume --token-file - <token && echo resumed; }

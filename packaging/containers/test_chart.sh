@@ -7,6 +7,12 @@ source checks.sh
 on() { kubectl exec -i "tanist-$1" -c tanist -- tanist "${@:2}"; }
 upgrade() { helm upgrade tanist ./chart --reuse-values "$@" >/dev/null; }
 wait_for_trio() { kubectl rollout status statefulset/tanist --timeout=5m >/dev/null; }
+# Prints each image ID of the trio's containers and init containers, after the number of containers that have it.
+count_images() {
+  kubectl get pod tanist-{1,2,3} \
+    --output 'jsonpath={.items[*].status.initContainerStatuses[*].imageID} {.items[*].status.containerStatuses[*].imageID}' |
+    xargs -n 1 | sort | uniq --count
+}
 wait_for_pod() {
   kubectl wait "pod/$1" --for=create --timeout=5m
   kubectl wait "pod/$1" --for="$2" --timeout=5m
@@ -58,6 +64,20 @@ wait_for_pod tanist-2 condition=Ready
 upgrade --set restoreFrom=
 wait_for_trio
 check_restored
+
+# A release has a new chart, which names the new image.
+version="$(sed -n 's/^appVersion: //p' chart/Chart.yaml)"
+sed -i -E 's/^(version|appVersion): .*/&-next/' chart/Chart.yaml
+build_next_image "tanist:$version" "tanist:$version-next"
+docker save "tanist:$version-next" | ctr --address /run/cri/containerd.sock --namespace k8s.io images import - >/dev/null
+old_images="$(count_images)"
+prepare_upgrade
+helm upgrade tanist ./chart --reset-then-reuse-values >/dev/null
+wait_for_trio
+shows '^ *6 ' count_images
+[[ "$(count_images)" != "$old_images" ]] || { say "FAILED: the pods still run the old image" && exit 1; }
+shows '"mode":"auto"' on 1 status -o json
+check_upgraded
 
 kubectl delete statefulset/kafka pod/controller --cascade=foreground
 upgrade --set settings='act.mode = "observe"'
