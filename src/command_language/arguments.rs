@@ -62,7 +62,7 @@ const REPORTED_INCIDENTS_MAX: u32 = 200;
 
 /// Move Kafka leadership away from failed brokers, and explain every decision
 #[derive(Debug, Parser)]
-#[command(name = "tanist", version, after_help = EXIT_HELP)]
+#[command(name = "tanist", version = env!("TANIST_VERSION"), after_help = EXIT_HELP)]
 pub struct Arguments {
     #[command(flatten)]
     common: CommonArguments,
@@ -381,7 +381,7 @@ enum CommandArguments {
     /// Check or print settings
     #[command(subcommand)]
     Config(ConfigArguments),
-    /// Set up a trio, or prepare, save and restore the data of a node
+    /// Set up a trio, list its nodes, or prepare, save and restore their data
     #[command(subcommand)]
     Node(NodeArguments),
     /// Print the completions for a shell
