@@ -247,7 +247,7 @@ fn verdict(
             let why = "It has no current metadata from Kafka.".to_owned();
             (
                 Urgency::Unknown,
-                "This node does not know how the cluster is.".to_owned(),
+                "This node does not know the state of the cluster.".to_owned(),
                 why,
             )
         }
