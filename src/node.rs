@@ -85,6 +85,7 @@ use tanist_controller::{Controller, ControllerOptions, LlmReview, Now};
 use tanist_failover::policy::Mode;
 use tanist_kafka::Client;
 use tanist_kafka::timing::PollIntervals;
+use tanist_model::audit::record::{NodeVersion, RECORD_VERSION};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{ClusterId, Listener, NodeId, Person, Term};
 use tanist_model::failover::maintenance::Maintenances;
@@ -192,8 +193,12 @@ pub(super) async fn run_node(
     let pause_path = data_dir.join(PAUSE_FILE);
     let pause_seen = pause_file::check(&pause_path).await;
     let options = controller_options(settings, model.as_deref(), pause_seen);
-    let controller =
-        Controller::new(options, State::default()).with_settings(node_settings(settings));
+    let controller = Controller::new(options, State::default())
+        .with_settings(node_settings(settings))
+        .with_version(NodeVersion {
+            program: env!("TANIST_VERSION").to_owned(),
+            record_version: RECORD_VERSION,
+        });
 
     let options = kafka_options(settings, &kafka, cluster.clone(), role.clone(), intervals);
     let probe = KafkaProbe::start(options);

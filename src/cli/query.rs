@@ -67,6 +67,13 @@ pub(super) async fn run_query(
             }
             other => other,
         },
+        Query::Nodes => match node.ask(&RequestBody::Status).await? {
+            OperatorResponse::Status(view) => {
+                out.write_all(style.nodes(&view).as_bytes())?;
+                return Ok(ExitStatus::Yes);
+            }
+            other => other,
+        },
         Query::List(listing) => list(&mut node, &listing, style).await?,
         Query::Ask(sentence) => return ask(&mut node, sentence, style, out).await,
         Query::Chat => {

@@ -28,7 +28,7 @@ use crate::server::socket::recorded_name;
 use tanist_consensus::wire::EntryKind;
 use tanist_consensus::{HardState, LogPosition, RecoveredState, SnapshotData, TrioId, raft_id};
 use tanist_controller::state::{State, UnappliedEntry};
-use tanist_model::audit::record::{Body, RECORD_VERSION, Record};
+use tanist_model::audit::record::{Body, OLDEST_RECORD_VERSION, Record};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{ClusterId, Person};
@@ -193,7 +193,8 @@ fn with_record(
 ) -> anyhow::Result<RecoveredState> {
     let state = replay(&log)?;
     let record = Record {
-        version: RECORD_VERSION,
+        // The other two nodes may not read a newer format yet.
+        version: state.record_version.max(OLDEST_RECORD_VERSION),
         at: state.last_record_at,
         wall_ms: clock::wall_ms(),
         written_by: settings.node.id,
@@ -204,7 +205,7 @@ fn with_record(
         body,
     };
 
-    let bytes = to_canonical_bytes(&record)?;
+    let bytes = to_canonical_bytes(&record.without_newer_fields()?)?;
     let first = if settings.is_single_node() {
         let mut alone = log.into_new_trio(settings.node.id, bytes.into());
         alone.snapshot.trio = TrioId::default();

@@ -77,6 +77,16 @@ impl OutputStyle {
         }
     }
 
+    pub(crate) fn nodes(self, view: &StatusView) -> String {
+        match self.format {
+            OutputFormat::Table => render::node_list(view, self.style),
+            OutputFormat::Json => render::answer::json::line(
+                "nodes",
+                json!({ "leader": view.leader, "nodes": view.nodes }),
+            ),
+        }
+    }
+
     pub(crate) fn render(self, answer: &OperatorResponse) -> Result<String, serde_json::Error> {
         match self.format {
             OutputFormat::Table => Ok(render::answer(answer, self.style)),

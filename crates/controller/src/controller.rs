@@ -20,7 +20,7 @@ use tanist_change_planner::tanist_settings::with_changed_settings;
 use tanist_failover::policy::{Mode, Policy};
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::audit::chunk::ChunkError;
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{Body, NodeVersion, Record};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{Digest, NodeId, RaftIndex, Term};
 use tanist_model::basics::time::Timestamp;
@@ -91,6 +91,12 @@ impl Controller {
     /// Adds the part of the settings file that the trio records and compares beside the policy.
     pub fn with_settings(mut self, settings: NodeSettings) -> Self {
         self.observations.node_records.settings = Some(settings);
+        self
+    }
+
+    /// Names the build of this node. The trio records it, and chooses the record format by it.
+    pub fn with_version(mut self, version: NodeVersion) -> Self {
+        self.observations.node_records.version = Some(version);
         self
     }
 

@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::planning::{FinishedJob, Planned, PlanningJob, RequestSender};
 use tanist_kafka::{Applied, ApplyError};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::gap::AuditGap;
-use tanist_model::audit::record::{ChangesDenied, Record};
+use tanist_model::audit::record::{ChangesDenied, NodeVersion, Record};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{BrokerId, Digest, IncidentId, NodeId, RaftIndex, Term};
 use tanist_model::basics::time::OptionalMillis;
@@ -137,7 +138,7 @@ pub(super) enum Changed {
 }
 
 /// What a node regularly sends to the other nodes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PeerReport {
     /// Its view of the brokers.
     pub report: Report,
@@ -165,14 +166,12 @@ pub struct PeerReport {
     pub leads: bool,
     #[serde(default)]
     pub audit: Box<AuditReport>,
-    /// The newest version of records that it can read.
-    #[serde(default)]
-    pub record_version: u16,
 }
 
 /// What a node repeats in its reports until the replicated state shows it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Unrecorded {
+    pub version: Option<NodeVersion>,
     pub settings: Option<NodeSettings>,
     pub refusals: Option<RefusalBatch>,
     /// Its fast failovers that Kafka has answered after their step had ended.
@@ -181,7 +180,7 @@ pub struct Unrecorded {
 }
 
 /// The condition of a node's audit log. No decision about Kafka depends on it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditReport {
     /// The last record that the node has stored. `None` until its audit log is open.
     pub stored: Option<ChainHead>,

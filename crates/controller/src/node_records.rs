@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::event::Unrecorded;
 use super::state::State;
-use tanist_model::audit::record::Body;
+use tanist_model::audit::record::{Body, NodeVersion};
 use tanist_model::basics::ids::NodeId;
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::operator::access::{RefusalBatch, Refusals};
@@ -15,6 +15,8 @@ use tanist_text::render::audit::access::settings_difference;
 /// What this node wants to see in the audit log.
 #[derive(Debug, Default)]
 pub(super) struct NodeRecords {
+    /// `None` in simulated nodes, which all run the same build.
+    pub(super) version: Option<NodeVersion>,
     /// `None` in simulated nodes, which have no settings file.
     pub(super) settings: Option<NodeSettings>,
     /// The refusals for the next batch. A reported batch never changes, because the leader may
@@ -26,6 +28,12 @@ pub(super) struct NodeRecords {
 impl NodeRecords {
     /// Drops what is recorded by now, and begins to report what has waited.
     pub(super) fn update(&mut self, me: NodeId, state: &State, wall_ms: u64) {
+        self.reported.version = self
+            .version
+            .as_ref()
+            .filter(|own| state.node_versions.get(&me) != Some(*own))
+            .cloned();
+
         let recorded = state.node_settings.get(&me);
         self.reported.settings = self
             .settings
@@ -95,6 +103,15 @@ impl NodeRecords {
 /// Returns the records that a node asks for, without those that are committed already.
 pub(super) fn missing_records(node: NodeId, reported: &Unrecorded, state: &State) -> Vec<Body> {
     let mut records = Vec::new();
+    if let Some(version) = &reported.version
+        && state.node_versions.get(&node) != Some(version)
+    {
+        records.push(Body::NodeVersionChanged {
+            node,
+            version: version.clone(),
+        });
+    }
+
     let recorded = state.node_settings.get(&node);
     if let Some(settings) = &reported.settings
         && recorded != Some(settings)

@@ -10,7 +10,7 @@ use super::state::State;
 use super::unreviewed::UnreviewedPlans;
 use tanist_failover::timing::ROUND_INTERVAL;
 use tanist_model::audit::gap::{AuditGap, AuditGapReason};
-use tanist_model::audit::record::{ChangesDenied, RECORD_VERSION};
+use tanist_model::audit::record::ChangesDenied;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{Digest, NodeId};
 use tanist_model::basics::time::Timestamp;
@@ -151,7 +151,6 @@ impl Observations {
             history_rebuilt: self.history_rebuilt,
             leads: self.leads,
             audit: self.audit.clone(),
-            record_version: RECORD_VERSION,
         }
     }
 
@@ -207,13 +206,6 @@ impl Observations {
                 || (gap.reason == AuditGapReason::Lost && old.after == gap.after)
         });
         (!is_outdated).then_some(gap)
-    }
-
-    /// Returns the newest version of records that a node can read, or 0 if the node is silent.
-    pub(super) fn readable_version(&self, node: NodeId) -> u16 {
-        self.reports
-            .get(&node)
-            .map_or(0, |(_, report)| report.record_version)
     }
 
     /// Learns from a step whether Kafka accepts this node's changes. The other nodes must know it

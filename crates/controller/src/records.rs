@@ -307,16 +307,19 @@ impl RecordWriter {
                 body: queued.body,
             };
 
-            match self.encode(&record) {
-                Ok(chunks) => {
+            let kind = record.body.kind();
+            match self.encode(record) {
+                Ok((record, chunks)) => {
                     entries.extend(chunks);
                     count = count.saturating_add(1);
                     self.note_last_record(queued.sender, RecordIndex(index), &record);
                 }
-                Err(error) => context.effects.push(Effect::Warn(format!(
-                    "a {} record cannot be written and is left out: {error}",
-                    record.body.kind()
-                ))),
+                Err(error) => {
+                    context.effects.push(Effect::Warn(format!(
+                        "a {kind} record cannot be written and is left out: {error}"
+                    )));
+                    self.answer_unknown(context, |sender| Some(sender) == queued.sender);
+                }
             }
         }
 
@@ -329,9 +332,13 @@ impl RecordWriter {
         }
     }
 
-    /// Encodes a record as Raft entries, and keeps its bytes if it is an intent.
-    fn encode(&mut self, record: &Record) -> Result<Vec<Vec<u8>>, String> {
-        let bytes = to_canonical_bytes(record).map_err(|error| error.to_string())?;
+    /// Returns the record as all members can read it, and its Raft entries. Keeps the bytes of an
+    /// intent.
+    fn encode(&mut self, record: Record) -> Result<(Record, Vec<Vec<u8>>), String> {
+        let record = record
+            .without_newer_fields()
+            .map_err(|error| error.to_string())?;
+        let bytes = to_canonical_bytes(&record).map_err(|error| error.to_string())?;
         if is_intent(&record.body) {
             self.intent = Some(PredecodedIntent {
                 bytes: bytes.clone(),
@@ -339,7 +346,8 @@ impl RecordWriter {
             });
         }
 
-        to_entries(bytes).map_err(|error| error.to_string())
+        let entries = to_entries(bytes).map_err(|error| error.to_string())?;
+        Ok((record, entries))
     }
 
     /// Notes which record must be committed before `sender` gets an answer.
@@ -478,12 +486,19 @@ fn version_to_write(
 }
 
 /// Returns the record version of the next batch.
+///
+/// It uses the version that each member has last recorded, so it never waits for a node. A member
+/// that has recorded none may run the oldest release.
 fn batch_version(context: &StepContext<'_>) -> u16 {
-    let readable = context
-        .options
-        .voters
-        .iter()
-        .map(|node| context.observations.readable_version(*node));
+    let is_simulated = context.observations.node_records.version.is_none();
+    if is_simulated {
+        return RECORD_VERSION;
+    }
+
+    let readable = context.options.voters.iter().map(|node| {
+        let recorded = context.state.node_versions.get(node);
+        recorded.map_or(OLDEST_RECORD_VERSION, |version| version.record_version)
+    });
     version_to_write(
         context.state.record_version,
         readable,

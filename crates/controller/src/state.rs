@@ -14,6 +14,7 @@ mod restart;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use tanist_model::audit::change::Change;
@@ -30,7 +31,8 @@ use tanist_model::settings::node::NodeSettings;
 use tanist_observe::partition_health::lost_replicas_by_broker;
 
 use tanist_model::audit::record::{
-    Body, OLDEST_RECORD_VERSION, PauseFile, RECORD_VERSION, Record, Resolution, Withdrawal,
+    Body, NodeVersion, OLDEST_RECORD_VERSION, PauseFile, RECORD_VERSION, Record, Resolution,
+    Withdrawal,
 };
 use tanist_model::audit::write_outage::WriteOutage;
 use tanist_model::basics::ids::{
@@ -68,7 +70,7 @@ const REQUESTS_MAX: usize = 1024;
 const WITHDRAWN_PLANS_MAX: usize = 16;
 
 /// The state after all committed records.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct State {
     /// The index and hash of the newest record.
     pub head: ChainHead,
@@ -101,6 +103,9 @@ pub struct State {
     pub restart: Option<Restart>,
     /// The nodes with a pause file, according to their last reports.
     pub pause_files: BTreeMap<NodeId, PauseFile>,
+    /// The build with which each node has last started.
+    #[serde(default)]
+    pub node_versions: BTreeMap<NodeId, NodeVersion>,
     /// The settings with which each node has last started.
     #[serde(default)]
     pub node_settings: BTreeMap<NodeId, NodeSettings>,
@@ -440,6 +445,9 @@ impl State {
             }
             Body::NodeSettingsChanged { node, settings, .. } => {
                 self.node_settings.insert(*node, settings.clone());
+            }
+            Body::NodeVersionChanged { node, version } => {
+                self.node_versions.insert(*node, version.clone());
             }
             Body::RequestsRefused { node, batch } => {
                 self.refusals_until_wall_ms

@@ -158,6 +158,7 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
         | Body::PolicyChanged { .. }
         | Body::RequestsRefused { .. }
         | Body::NodeSettingsChanged { .. }
+        | Body::NodeVersionChanged { .. }
         | Body::InactionRepeated { .. }
         | Body::IntentExtended { .. } => return None,
         // People get notifications.

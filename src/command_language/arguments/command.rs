@@ -160,6 +160,8 @@ pub enum Query {
     Failback(BrokerId),
     /// Print the open alerts.
     Alerts,
+    /// Print the members of the trio.
+    Nodes,
     /// Print a list once.
     List(Listing),
     /// Print a list again and again until Ctrl+C.

@@ -4,10 +4,12 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use super::command::{Command, SetupArguments, Target, UsageError, config_for};
+use super::command::{Command, Query, SetupArguments, Target, UsageError, config_for};
 
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 pub(super) enum NodeArguments {
+    /// Show the version, the role and the last stored record of each node
+    List,
     /// Write the settings and certificates of a new trio, and show how to start it
     Setup(SetupArguments),
     /// Prepare an empty data directory for a node that is new or has lost its data
@@ -81,6 +83,10 @@ impl NodeArguments {
                 from: None,
             },
             Self::Certificates { hosts, folder } => Command::CreateCertificates { hosts, folder },
+            Self::List => Command::Ask {
+                query: Query::Nodes,
+                target,
+            },
             Self::Pause => Command::PauseNode(config_for(target, "node pause")?),
             Self::Resume => Command::ResumeNode(config_for(target, "node resume")?),
         })

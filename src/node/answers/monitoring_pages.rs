@@ -220,6 +220,8 @@ mod tests {
             reaches_controller: Some(true),
             policy: None,
             last_record: Some(RecordIndex(9)),
+            stored_record: None,
+            version: None,
         }];
         status
     }

@@ -186,6 +186,7 @@ fn node_view(context: &StepContext<'_>, id: NodeId) -> NodeView {
         }
     });
 
+    let stored_heads = context.observations.stored_heads(context.now.at);
     NodeView {
         id,
         heard_ago,
@@ -193,6 +194,8 @@ fn node_view(context: &StepContext<'_>, id: NodeId) -> NodeView {
         reaches_controller: peer.map(|peer| peer.report.reaches_controller),
         policy: peer.map(|peer| peer.policy),
         last_record: peer.map(|peer| peer.head.index),
+        stored_record: stored_heads.get(&id).map(|head| head.index),
+        version: context.state.node_versions.get(&id).cloned(),
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::State;
@@ -24,7 +25,7 @@ use tanist_model::failover::review::Review;
 const SAME_ALERT_WITHIN: Duration = Duration::from_secs(10);
 
 /// What people are told about the newest failure of a broker. Its cause is in the broker's record.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Incident {
     pub broker: BrokerId,
     /// The incident whose alert tells people about this one too, because both began together.
@@ -50,7 +51,7 @@ pub struct Incident {
 }
 
 /// What the nodes saw when they last classified a failure.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Symptoms {
     pub partitions_led: u32,
     /// See [`Finding::acks_one_records`].

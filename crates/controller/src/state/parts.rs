@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use tanist_model::audit::chunk::ChunkError;
@@ -17,7 +18,7 @@ use tanist_model::failover::plan::{Plan, PlanDigest};
 use tanist_model::basics::time::LogTime;
 
 /// A pause that an operator requested.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OperatorPause {
     pub by: Person,
     pub reason: String,
@@ -28,7 +29,7 @@ pub struct OperatorPause {
 }
 
 /// A plan that waits for approval.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PendingApproval {
     pub incident: IncidentId,
     pub plan: Plan,
@@ -46,7 +47,7 @@ pub struct PendingApproval {
 }
 
 /// A plan that no longer waits for approval.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WithdrawnPlan {
     pub digest: PlanDigest,
     pub plan: Plan,
@@ -55,7 +56,7 @@ pub struct WithdrawnPlan {
 }
 
 /// A plan that runs, or whose outcome is not recorded yet.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Intent {
     pub incident: IncidentId,
     pub plan: Plan,
@@ -68,7 +69,7 @@ pub struct Intent {
 }
 
 /// A partition's replica order from before Tanist changed it.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct OriginalPartitionOrder {
     /// The brokers whose failovers have changed it. It is kept until the last of their outages
     /// ends.
@@ -109,8 +110,8 @@ pub enum UnappliedEntry {
     )]
     UnsupportedVersion(RaftIndex, u16),
     #[error(
-        "entry {0} has a record of version {1}, which this release no longer reads: export the \
-         audit log with the release that wrote it, and start all nodes with empty data folders"
+        "entry {0} has a record of version {1}, from a build before Tanist 0.1.0: export the \
+         audit log with that build, and start all nodes with empty data folders"
     )]
     OutdatedVersion(RaftIndex, u16),
 }

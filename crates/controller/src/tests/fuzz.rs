@@ -13,7 +13,7 @@ use crate::state::State;
 use tanist_failover::fixture::{PLAIN, parse};
 use tanist_failover::policy::Policy;
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::audit::record::{ChangesDenied, RECORD_VERSION};
+use tanist_model::audit::record::ChangesDenied;
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{IncidentId, NodeId, Person, RequestId, Term};
@@ -84,7 +84,6 @@ fn reports() -> Vec<Value> {
             history_rebuilt: true,
             leads: false,
             audit: Box::default(),
-            record_version: RECORD_VERSION,
         })
         .unwrap()
     };

@@ -7,9 +7,9 @@ use super::world::{VICTIM, World};
 use crate::event::{Effect, Event, PauseFile};
 use crate::state::State;
 use tanist_failover::policy::{Mode, Policy};
-use tanist_model::audit::record::{Body, RECORD_VERSION};
+use tanist_model::audit::record::{Body, NodeVersion, RECORD_VERSION};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
-use tanist_model::basics::ids::{RaftIndex, Term};
+use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 use tanist_model::failover::broker_record::{Phase, Transition};
 use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
 use tanist_model::operator::request::RequestBody;
@@ -78,6 +78,27 @@ fn node_stops_at_a_record_that_it_cannot_read() {
             "version {version}"
         );
     }
+}
+
+#[test]
+fn each_new_build_of_a_node_is_recorded_once() {
+    let build = |program: &str, record_version| NodeVersion {
+        program: program.to_owned(),
+        record_version,
+    };
+    let mut world = auto();
+    world.controller = world.controller.with_version(build("1.0", RECORD_VERSION));
+
+    let upgrade_and_back = [
+        build("2.0", RECORD_VERSION + 1),
+        build("1.0", RECORD_VERSION),
+    ];
+    for version in upgrade_and_back {
+        world.unrecorded.entry(NodeId(2)).or_default().version = Some(version.clone());
+        world.commit_for_seconds(3);
+        assert_eq!(world.controller.state().node_versions[&NodeId(2)], version);
+    }
+    assert_eq!(world.count("node version"), 3);
 }
 
 #[test]

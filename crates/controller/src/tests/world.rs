@@ -15,7 +15,7 @@ use crate::{Controller, ControllerOptions, LlmReview, Now};
 use tanist_failover::fixture::{PLAIN, parse};
 use tanist_failover::policy::Policy;
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::audit::record::{ChangesDenied, RECORD_VERSION, Record};
+use tanist_model::audit::record::{ChangesDenied, Record};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{
     BrokerId, ClusterId, IncidentId, Listener, NodeId, Offset, PartitionId, Person, RaftIndex,
@@ -522,7 +522,6 @@ impl World {
                 history_rebuilt: self.rebuilt.contains(&from),
                 leads,
                 audit: Box::new(self.audit.get(&from).cloned().unwrap_or_default()),
-                record_version: RECORD_VERSION,
             };
 
             self.event(Event::Reported { from, report });

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::change::ChangeSummary;
 use super::impact::{BrokerTrouble, Impact, PartitionsAtRisk};
 use super::risk::UnavailableProbe;
+use crate::audit::record::NodeVersion;
 use crate::basics::ids::{
     BrokerId, ClusterId, ControllerId, Digest, IncidentId, NodeId, Person, Rack, RecordIndex, Term,
     TopicId,
@@ -150,6 +151,10 @@ pub struct NodeView {
     pub policy: Option<Digest>,
     /// Its newest record, according to its last message.
     pub last_record: Option<RecordIndex>,
+    /// The last record in its audit log. `None` if it has not reported one lately.
+    pub stored_record: Option<RecordIndex>,
+    /// The build with which it has last started, once that is recorded.
+    pub version: Option<NodeVersion>,
 }
 
 impl NodeView {

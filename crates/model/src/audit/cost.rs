@@ -58,7 +58,7 @@ impl Cost {
 }
 
 /// Adds up the [`Cost`] of one failure from the records of its incident.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct CostMeter {
     /// The first precise diagnosis. A broker that starts again can look like another failure.
     kind: Option<FindingKind>,

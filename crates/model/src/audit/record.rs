@@ -1,5 +1,6 @@
 //! Records: the entries of the audit log. Tanist answers `why` questions from them alone.
 
+mod format;
 mod leader_fitness;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,14 +30,8 @@ use crate::operator::access::{Login, RefusalBatch};
 use crate::operator::notification::Notification;
 use crate::settings::node::{ComparedSetting, NodeSettings};
 
+pub use format::{NodeVersion, NotInFormat, OLDEST_RECORD_VERSION, RECORD_VERSION, frozen_schema};
 pub use leader_fitness::{ChangesDenied, LeaderFitness, UnfitToLead};
-
-/// The version of the record format. A node stops at a record that it cannot read.
-pub const RECORD_VERSION: u16 = 11;
-
-/// The oldest version that this build can still read and write. The leader needs it until all nodes
-/// can read the newest one.
-pub const OLDEST_RECORD_VERSION: u16 = RECORD_VERSION;
 
 /// One entry of the audit log, which is replicated and hash-chained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -188,6 +183,11 @@ pub enum Body {
         /// Empty in the first such record of a node.
         changed: Vec<ComparedSetting>,
     },
+    /// A node has started for the first time, or with another build of Tanist.
+    NodeVersionChanged {
+        node: NodeId,
+        version: NodeVersion,
+    },
     /// A node has refused requests since its last such record.
     RequestsRefused {
         node: NodeId,
@@ -309,6 +309,7 @@ impl Body {
             Self::MaintenanceEnded { .. } => "maintenance ended",
             Self::PauseFileChanged { .. } => "pause file",
             Self::NodeSettingsChanged { .. } => "node settings",
+            Self::NodeVersionChanged { .. } => "node version",
             Self::RequestsRefused { .. } => "refused",
             Self::Alert { .. } => "alert",
             Self::AlertEnded { .. } => "alert ended",

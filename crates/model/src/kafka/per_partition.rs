@@ -8,13 +8,16 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::basics::ids::{PartitionId, TopicId};
 
 /// Values sorted by partition.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PerPartition<T>(Vec<(PartitionId, T)>);
+#[derive(Debug, Clone, PartialEq, Eq, JsonSchema)]
+pub struct PerPartition<T>(
+    #[schemars(with = "BTreeMap<TopicId, Vec<(i32, Vec<T>)>>")] Vec<(PartitionId, T)>,
+);
 
 impl<T> Default for PerPartition<T> {
     fn default() -> Self {

@@ -17,9 +17,7 @@ pub type BrokerValues<T> = Arc<PerPartition<T>>;
 
 /// A map from partition and broker to a value. Clones share the lists of values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct PerReplica<T>(
-    #[schemars(with = "serde_json::Value")] BTreeMap<BrokerId, BrokerValues<T>>,
-);
+pub struct PerReplica<T>(BTreeMap<BrokerId, BrokerValues<T>>);
 
 impl<T> Default for PerReplica<T> {
     fn default() -> Self {

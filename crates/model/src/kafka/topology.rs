@@ -32,7 +32,7 @@ pub struct Topology {
     pub brokers: BTreeMap<BrokerId, Registration>,
     pub topics: BTreeMap<TopicId, Topic>,
     #[serde(with = "partition_groups")]
-    #[schemars(with = "Vec<serde_json::Value>")]
+    #[schemars(with = "Vec<partition_groups::PartitionGroup<'static>>")]
     pub partitions: BTreeMap<PartitionId, Partition>,
 }
 

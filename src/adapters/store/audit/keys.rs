@@ -81,6 +81,7 @@ impl MentionedIds {
             | Body::PauseFileChanged { .. }
             | Body::RequestsRefused { .. }
             | Body::NodeSettingsChanged { .. }
+            | Body::NodeVersionChanged { .. }
             | Body::IncidentClosed { .. }
             | Body::Restart { .. }
             | Body::Change(_) => {}

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Partition;
@@ -13,14 +14,14 @@ use crate::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
 use crate::kafka::per_partition::PerPartition;
 
 /// Partitions that differ only in their leader epochs.
-#[derive(Serialize, Deserialize)]
-struct PartitionGroup<'p> {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(super) struct PartitionGroup<'p> {
     shared: SharedState<'p>,
     leader_epochs: PerPartition<LeaderEpoch>,
 }
 
 /// All fields of [`Partition`] except the leader epoch.
-#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 struct SharedState<'p> {
     leader: Option<BrokerId>,
     replicas: Cow<'p, [BrokerId]>,

@@ -769,11 +769,42 @@ fn nodes(view: &StatusView, style: Style) -> String {
     table_text(&table)
 }
 
-/// Returns "leader" or "follower", or "unknown" if there is no leader or the node was never heard.
+/// Returns the table of `tanist node list`.
+pub fn node_list(view: &StatusView, style: Style) -> String {
+    let mut table = table(
+        style,
+        &[
+            "node",
+            "role",
+            "version",
+            "reads format",
+            "stored record",
+            "last report",
+        ],
+    );
+
+    let unknown = || "unknown".to_owned();
+    for node in &view.nodes {
+        let version = node.version.as_ref();
+        table.add_row([
+            node.id.to_string(),
+            node_role(node, view.leader).to_owned(),
+            version.map_or_else(unknown, |version| escape(&version.program)),
+            version.map_or_else(unknown, |version| version.record_version.to_string()),
+            node.stored_record
+                .map_or_else(unknown, |index| index.to_string()),
+            last_report(node, view.node),
+        ]);
+    }
+
+    table_text(&table)
+}
+
+/// Returns "leader" or "follower", or "unknown" if there is no leader or the node is silent.
 pub fn node_role(node: &NodeView, leader: Option<NodeId>) -> &'static str {
     match leader {
         Some(leader) if leader == node.id => "leader",
-        Some(_) if node.heard_ago.is_some() => "follower",
+        Some(_) if node.is_heard() => "follower",
         Some(_) | None => "unknown",
     }
 }

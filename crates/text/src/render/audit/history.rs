@@ -159,6 +159,9 @@ pub(crate) fn summary(record: &Record, names: &TopicNames) -> Text {
         Body::NodeSettingsChanged { node, changed, .. } => {
             access::settings_summary(*node, changed).into()
         }
+        Body::NodeVersionChanged { node, version } => {
+            text!("{node} runs Tanist {}", escape(&version.program))
+        }
         Body::RequestsRefused { node, batch } => {
             access::refusals_summary(*node, &batch.refusals).into()
         }

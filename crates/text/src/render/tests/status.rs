@@ -314,6 +314,8 @@ fn status() -> StatusView {
     let green = seen(Reachability::Reachable, MetadataLagState::CaughtUp);
     let node = |id, heard, local_health| NodeView {
         last_record: None,
+        stored_record: None,
+        version: None,
         id: NodeId(id),
         heard_ago: heard,
         local_health,
