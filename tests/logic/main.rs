@@ -9,6 +9,7 @@ mod balance;
 mod consensus;
 mod decisions;
 mod documents;
+mod formats;
 mod injected_bugs;
 mod layers;
 mod recorded;

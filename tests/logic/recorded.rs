@@ -15,7 +15,7 @@ use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::failover::decision::DecidedAction;
 use tanist_model::failover::finding_kind::FindingKind;
 
-fn recorded() -> Vec<PathBuf> {
+pub(crate) fn recorded() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/recorded");
     let mut files: Vec<PathBuf> = fs::read_dir(folder)
         .unwrap()
@@ -25,7 +25,7 @@ fn recorded() -> Vec<PathBuf> {
     files
 }
 
-fn records(file: &Path) -> Vec<Record> {
+pub(crate) fn records(file: &Path) -> Vec<Record> {
     let lines: Vec<Vec<u8>> = read_lines(fs::read(file).unwrap().as_slice())
         .collect::<Result<_, _>>()
         .unwrap();
