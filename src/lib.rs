@@ -37,3 +37,4 @@ mod node;
 mod places;
 pub mod ports;
 pub mod server;
+mod strict_json;

@@ -779,6 +779,7 @@ fn peer_address(peer: &Peer) -> String {
 fn link_options(settings: &Settings, cluster: &ClusterId, admission: Admission) -> LinkOptions {
     // All nodes must have the same cluster ID and member list, and other code checks both. The
     // fingerprint covers no settings, because operators change them on one node after the other.
+    // Keep this text: released nodes refuse any other fingerprint.
     let config_fingerprint = Sha256::digest(b"tanist-trio-1").into();
     LinkOptions {
         identity: PeerIdentity {

@@ -20,6 +20,7 @@ use super::access::Visitor;
 use super::page::site::Answer;
 use super::rest::{problem, refuse_unless_json};
 use super::routes::Sender;
+use crate::strict_json;
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::basics::ids::RequestId;
 use tanist_model::operator::request::{OPERATOR_VERSION, OperatorRequest, RequestBody};
@@ -96,7 +97,8 @@ fn read_request(
             newest_supported: OPERATOR_VERSION,
         }));
     }
-    let Envelope::<RequestBody> { id, body, .. } = serde_json::from_slice(json)?;
+    let Envelope { id, body, .. } = serde_json::from_slice(json)?;
+    let body: RequestBody = strict_json::from_value(body)?;
     Ok(visitor.request(id, body))
 }
 

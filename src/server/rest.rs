@@ -27,6 +27,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::page::site::Site;
 use super::routes::Sender;
+use crate::strict_json;
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::answer::verification::MissingRecords;
 use tanist_model::basics::ids::{RecordIndex, RequestId};
@@ -135,7 +136,7 @@ async fn send(
         Value::Object(none) if none.is_empty() => serde_json::from_value(name.as_str().into())
             .or_else(|_| serde_json::from_value(json!({ &name: {} }))),
         Value::Null | Value::Array(_) => Err(serde::de::Error::custom("expected an object")),
-        _ => serde_json::from_value(json!({ &name: parameters })),
+        _ => strict_json::from_value(json!({ &name: parameters })),
     });
     let request: RequestBody = match request {
         Ok(request) => request,

@@ -10,6 +10,8 @@ const MODEL: &str = "crates/model/src";
 
 /// The modules of the program, with their layers. A module uses strictly lower layers and itself.
 const LAYERS: &[(&str, u8)] = &[
+    ("src/build", 1),
+    ("src/strict_json", 1),
     ("src/ports", 1),
     ("src/places", 1),
     ("src/driver", 2),

@@ -12,9 +12,12 @@ use super::{FAULT_NOTE, LedgerCommand, LedgerStatus};
 use crate::adapters::peers::handshake::{Reason, RefusedBy};
 use crate::adapters::peers::{LinkEvent, PeerFrame, PeerLinks, SendOutcome};
 use crate::ports::{LedgerEvent, PeerMessage};
+use crate::strict_json;
 use tanist_consensus::{Input, Output, Peer, PeerFault, RaftProposal, Rejected};
+use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::basics::ids::NodeId;
 use tanist_model::basics::node_role::NodeRole;
+use tanist_model::operator::request::{OPERATOR_VERSION, OperatorRequest};
 
 const MEMBERS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -269,15 +272,29 @@ impl LedgerTask {
                 // If the queue is full, the other node asks again.
                 let _ = self.history.try_send((from, frame));
             }
-            PeerFrame::Message(bytes) => match serde_json::from_slice::<PeerMessage>(&bytes) {
-                Ok(message) => self.emit(LedgerEvent::MessageReceived { from, message }),
-                Err(error) => {
-                    tracing::warn!(
-                        %error,
-                        "cannot decode a message from {from}: compare the versions of both nodes"
-                    )
-                }
-            },
+            PeerFrame::Message(bytes) => self.on_message(from, &bytes),
+        }
+    }
+
+    fn on_message(&mut self, from: NodeId, bytes: &[u8]) {
+        if let Some(ticket) = ticket_of_newer_request(bytes) {
+            let refusal = RequestRefusal::UnsupportedVersion {
+                newest_supported: OPERATOR_VERSION,
+            };
+            let answer = Box::new(OperatorResponse::Refused(refusal));
+            self.command(LedgerCommand::SendMessage(
+                from,
+                PeerMessage::Answer { ticket, answer },
+            ));
+            return;
+        }
+
+        match serde_json::from_slice(bytes) {
+            Ok(message) => self.emit(LedgerEvent::MessageReceived { from, message }),
+            Err(error) => tracing::warn!(
+                %error,
+                "cannot decode a message from {from}: compare the versions with `tanist node list`"
+            ),
         }
     }
 
@@ -340,5 +357,53 @@ impl LedgerTask {
                 }
             }
         }
+    }
+}
+
+/// Returns the ticket if the message passes on a request that this node does not fully understand.
+/// In an upgrade, the followers are newer than their leader.
+fn ticket_of_newer_request(message: &[u8]) -> Option<u64> {
+    #[derive(serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    enum Forwarded {
+        Request {
+            ticket: u64,
+            request: serde_json::Value,
+        },
+    }
+
+    let Forwarded::Request { ticket, request } = serde_json::from_slice(message).ok()?;
+    strict_json::from_value::<OperatorRequest>(request)
+        .is_err()
+        .then_some(ticket)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use tanist_model::basics::ids::{IncidentId, Person, RequestId};
+    use tanist_model::operator::request::RequestBody;
+
+    use super::*;
+
+    #[test]
+    fn request_with_an_unknown_part_is_recognised() {
+        let request = Box::new(OperatorRequest {
+            id: RequestId(1),
+            by: Person("ada".to_owned()),
+            login: None,
+            body: RequestBody::Undo {
+                incident: IncidentId(4),
+            },
+        });
+        let mut message = json!(PeerMessage::Request { ticket: 7, request });
+        let ticket =
+            |message: &serde_json::Value| ticket_of_newer_request(message.to_string().as_bytes());
+        assert_eq!(ticket(&message), None);
+
+        message["request"]["request"]["body"]["undo"]["only_topic"] = json!("orders");
+        assert_eq!(ticket(&message), Some(7));
+        message["request"]["request"]["body"] = json!("from_the_future");
+        assert_eq!(ticket(&message), Some(7));
     }
 }

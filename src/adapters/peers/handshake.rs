@@ -9,7 +9,8 @@ use tanist_consensus::wire;
 pub use tanist_consensus::wire::refusal::Reason;
 use tanist_model::basics::ids::{ClusterId, NodeId};
 
-/// Increase this when a change of the frames would confuse older versions.
+/// Released nodes refuse any other number, so a change would rule out a rolling upgrade. Add
+/// optional fields to the frames instead.
 const PROTOCOL_VERSION: u32 = 2;
 
 /// Limits how much of another node's text is shown.

@@ -396,8 +396,8 @@ fn refusal_text(why: &RequestRefusal) -> Text {
         RequestRefusal::Busy => "the node is busy: try again in a few seconds".into(),
         RequestRefusal::UnsupportedVersion { newest_supported } => {
             text!(
-                "this node is older than your tanist program (it supports API version \
-                 {newest_supported}): update it"
+                "this node or its leader is too old for this request (API version \
+                 {newest_supported}): upgrade all nodes"
             )
         }
         RequestRefusal::NoMetadata => {
