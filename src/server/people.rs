@@ -55,17 +55,19 @@ impl People {
         let changed = self.changed.borrow();
         let changed = changed
             .get(&PersonSetting::Role(person.clone()).name())
-            .and_then(|setting| {
+            .map(|setting| {
                 let ChangedSetting {
                     value, by, wall_ms, ..
                 } = setting;
-                Some((
-                    value.parse().ok()?,
+                // A role of a newer release must not bring back the rights from the settings file.
+                let role = value.parse().unwrap_or(UserRole::Excluded);
+                (
+                    role,
                     RoleSource::ChangedBy {
                         admin: by.clone(),
                         wall_ms: *wall_ms,
                     },
-                ))
+                )
             });
 
         changed.or_else(|| Some((self.role_in_file(person)?, RoleSource::SettingsFile)))
@@ -165,6 +167,15 @@ pub(super) mod tests {
         let token = changed(&PersonSetting::Token(person.clone()), &digest(token));
         let (change, seen) = watch::channel(ChangedSettings::from([token]));
         (change, People::new(BTreeMap::from([(person, role)]), seen))
+    }
+
+    #[test]
+    fn role_of_a_newer_release_gives_no_rights() {
+        let (change, people) = one_person("olga", UserRole::Admin, "token");
+        let olga = Person("olga".to_owned());
+        change.send_replace([changed(&PersonSetting::Role(olga.clone()), "auditor")].into());
+
+        assert_eq!(people.role_and_source(&olga).unwrap().0, UserRole::Excluded);
     }
 
     #[test]
