@@ -291,6 +291,12 @@ impl RecordWriter {
                 opened = Some(IncidentId(index));
             }
 
+            if queued.incident == IncidentRef::New && opened.is_none() {
+                // The record that opens its incident could not be written.
+                self.answer_unknown(context, |sender| Some(sender) == queued.sender);
+                continue;
+            }
+
             let record = Record {
                 version,
                 at: context.log_time,
@@ -315,6 +321,7 @@ impl RecordWriter {
                     self.note_last_record(queued.sender, RecordIndex(index), &record);
                 }
                 Err(error) => {
+                    opened.take_if(|id| id.0 == index);
                     context.effects.push(Effect::Warn(format!(
                         "a {kind} record cannot be written and is left out: {error}"
                     )));
