@@ -34,6 +34,16 @@ pub fn with_changed_settings(file: &Policy, changed: &ChangedSettings) -> Policy
     policy
 }
 
+/// Returns the changed settings that this build cannot apply, because a newer one has accepted them.
+pub fn unknown_settings<'c>(policy: &Policy, changed: &'c ChangedSettings) -> Vec<&'c str> {
+    changed
+        .iter()
+        .filter(|(name, _)| PersonSetting::from_name(name).is_none())
+        .filter(|(name, setting)| set(&mut policy.clone(), name, &setting.value).is_err())
+        .map(|(name, _)| name.as_str())
+        .collect()
+}
+
 /// Plans a request that changes Tanist itself. Returns `None` for all other requests.
 ///
 /// `file` is the policy from the settings file of this node.

@@ -9,6 +9,7 @@ use crate::context::StepContext;
 use crate::event::{NodeRole, PauseFile};
 use crate::node_records::settings_differences;
 use crate::state::{Incident, PendingApproval};
+use tanist_change_planner::tanist_settings::unknown_settings;
 use tanist_failover::detect::{BrokerHealth, current_kind};
 use tanist_failover::plan::{healthy_for, is_all_restored};
 use tanist_model::answer::impact::PartitionsAtRisk;
@@ -29,6 +30,7 @@ use tanist_model::failover::plan::Plan;
 use tanist_model::failover::snapshot::{MissingData, ReceivedReport, Snapshot};
 use tanist_model::kafka::topology::PartitionSet;
 use tanist_observe::readiness::failover_obstacle;
+use tanist_text::render::audit::access::unknown_setting;
 
 pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusView {
     let state = context.state;
@@ -93,8 +95,15 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         },
         missing: missing(context, snapshot.missing, role),
         unavailable_probes: unavailable_probes(context, snapshot.reports.get(&context.options.me)),
-        problems: settings_differences(&context.options.voters, state),
+        problems: settings_problems(context),
     }
+}
+
+fn settings_problems(context: &StepContext<'_>) -> Vec<String> {
+    let mut problems = settings_differences(&context.options.voters, context.state);
+    let unknown = unknown_settings(&context.options.policy, &context.state.settings);
+    problems.extend(unknown.into_iter().map(unknown_setting));
+    problems
 }
 
 /// Returns the brokers in maintenance.

@@ -2,6 +2,7 @@
 //! the details.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use comfy_table::{Cell, Color};
@@ -653,10 +654,21 @@ fn other_policies(view: &StatusView) -> impl Iterator<Item = String> {
         .nodes
         .iter()
         .filter_map(|node| Some((node.id, node.policy.filter(|own| *own != view.policy)?)));
-    other.map(|(node, own)| {
+
+    // A new release can have further settings, or other defaults.
+    let programs: BTreeSet<_> = view
+        .nodes
+        .iter()
+        .filter_map(|node| Some(&node.version.as_ref()?.program))
+        .collect();
+    let advice = if programs.len() > 1 {
+        "the nodes run different versions, so finish the upgrade first"
+    } else {
+        "give all three nodes the same settings, and compare them with `tanist config print`"
+    };
+    other.map(move |(node, own)| {
         format!(
-            "{node} has different settings (policy {}, but {} is in force): give all three nodes \
-             the same settings, and compare them with `tanist config print`",
+            "{node} has different settings (policy {}, but {} is in force): {advice}",
             own.short(),
             view.policy.short()
         )

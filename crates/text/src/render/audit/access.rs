@@ -127,6 +127,15 @@ pub fn settings_difference(node: NodeId, other: NodeId, settings: &[ComparedSett
     )
 }
 
+/// Says that a setting which people have changed does not apply on this node.
+pub fn unknown_setting(name: &str) -> String {
+    format!(
+        "This node does not understand the changed value of {}, and ignores it while it leads: \
+         upgrade it.",
+        escape(name)
+    )
+}
+
 /// Returns the alert for the sentences of [`settings_difference`].
 pub fn settings_differ(differences: Vec<String>) -> AlertText {
     AlertText::new(
