@@ -9,20 +9,27 @@ use std::path::Path;
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use schemars::{JsonSchema, Schema};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tanist_controller::event::PeerReport;
 use tanist_controller::state::State;
+use tanist_model::audit::chunk::to_entries;
 use tanist_model::audit::record::{
     Body, OLDEST_RECORD_VERSION, RECORD_VERSION, Record, frozen_schema,
 };
+use tanist_model::basics::chain::sha256;
+use tanist_model::basics::input::{Reason, TopicName};
+use tanist_model::failover::review::HouseRule;
 use tanist_model::fixture;
+use tanist_model::operator::request::OperatorRequest;
+use tanist_model::operator::sent_alert::SentAlerts;
 
 use crate::recorded::{recorded, records};
 
 const ADVICE: &str = "see \"Change a format\" in CONTRIBUTING.md";
 
-/// What nodes of different releases exchange apart from records. They ignore its unknown fields.
-type StateAndReport = (State, PeerReport);
+/// What nodes of different releases exchange apart from records.
+type StateAndMessages = (State, PeerReport, SentAlerts, OperatorRequest);
 
 fn schema<T: JsonSchema>(settings: SchemaSettings) -> Value {
     let without_comments = RecursiveTransform(|schema: &mut Schema| {
@@ -168,18 +175,41 @@ fn fields_that_can_be_left_out_have_a_default() {
     }
 
     compare(
-        &accepted::<(Record, StateAndReport)>(),
-        &written::<(Record, StateAndReport)>(),
+        &accepted::<(Record, StateAndMessages)>(),
+        &written::<(Record, StateAndMessages)>(),
     );
 }
 
 #[test]
-fn states_and_reports_of_all_versions_stay_readable() {
-    let today = accepted::<StateAndReport>();
+fn states_and_messages_of_all_versions_stay_readable() {
+    let today = accepted::<StateAndMessages>();
+    let added = lost(&today, &frozen("state", RECORD_VERSION, &today));
+    assert!(added.is_empty(), "{ADVICE}: {added:#?}");
+
     for version in OLDEST_RECORD_VERSION..=RECORD_VERSION {
         let removed = lost(&frozen("state", version, &today), &today);
         assert!(removed.is_empty(), "{ADVICE}: {removed:#?}");
     }
+}
+
+/// The schemas do not show these limits. With a lower one, old records would be unreadable. With a
+/// higher one, a long text would stop all older nodes.
+#[test]
+fn texts_keep_their_longest_length() {
+    fn longest<T: DeserializeOwned>() -> Option<usize> {
+        (1..2000).rfind(|length| serde_json::from_value::<T>(json!("a".repeat(*length))).is_ok())
+    }
+
+    assert_eq!(longest::<Reason>(), Some(500));
+    assert_eq!(longest::<TopicName>(), Some(249));
+    assert_eq!(longest::<HouseRule>(), Some(300));
+}
+
+#[test]
+fn chunks_of_a_large_record_keep_their_bytes() {
+    let record = format!("{{{}}}", " ".repeat(48 * 1024 - 1)).into_bytes();
+    let last = [&[1][..], &sha256(&record).0, &[0, 2, 0, 2], b"}"].concat();
+    assert_eq!(to_entries(record).unwrap()[1], last);
 }
 
 fn samples() -> Vec<Record> {

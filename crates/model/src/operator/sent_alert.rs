@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::notification::Notification;
@@ -13,7 +14,7 @@ use crate::settings::alert_level::AlertLevel;
 pub type SentAlerts = BTreeMap<String, SentAlert>;
 
 /// An alert, and what each receiver knows about it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SentAlert {
     /// The current notification, or the last one if the alert has ended.
     pub notification: Notification,
@@ -28,7 +29,7 @@ pub struct SentAlert {
 }
 
 /// What one receiver knows about an alert.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Delivery {
     /// Rises with each change. If two nodes have different copies, the higher one is newer.
     pub revision: u64,
