@@ -74,6 +74,8 @@ pub(crate) async fn demotion_waits_for_a_throttle_below_the_traffic(testbed: &Au
 
     set_throttle(testbed, &[MOVED, STAYS], None).await;
     testbed.serves(&loaded, Acks::All, clock::now()).await;
+    // Only traffic proves to Tanist that the leaders work again, so the load goes on until then.
+    testbed.await_calm().await;
     testbed.nothing_is_lost(STAYS, stays.load).await;
     testbed.end(loaded).await;
 }
