@@ -8,6 +8,7 @@ mod missing;
 
 mod audit;
 mod first_hour;
+mod frozen_data;
 mod language_model;
 mod monitoring;
 mod notifier;
