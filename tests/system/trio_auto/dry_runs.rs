@@ -32,6 +32,8 @@ pub(crate) struct Forecast {
     topic: TopicId,
     leaders: BTreeMap<i32, Option<i32>>,
     stopped: usize,
+    /// The fewest brokers that could lead any one of the moved partitions.
+    pub(crate) candidates_min: Option<usize>,
 }
 
 impl Forecast {
@@ -75,6 +77,7 @@ impl Forecast {
         Self {
             topic: *id,
             leaders,
+            candidates_min: view.leaders.iter().map(|group| group.scores.len()).min(),
             stopped: count(&view.with_tanist.offline) + count(&view.with_tanist.under_min_isr),
         }
     }

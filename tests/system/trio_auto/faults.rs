@@ -26,7 +26,12 @@ const CUT_FOR: Duration = Duration::from_secs(60);
 
 pub(crate) async fn killed_leader_is_replaced_until_it_returns(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("kill").await;
-    let mut forecast = Forecast::make(testbed, &loaded.topic, "b1").await;
+    // A forecast leaves out a survivor that is unfit at that moment, and is outdated once it is fit.
+    let mut forecast = until("a forecast in which both survivors may lead", async || {
+        let forecast = Forecast::make(testbed, &loaded.topic, "b1").await;
+        (forecast.candidates_min == Some(2)).then_some(forecast)
+    })
+    .await;
     let fault = Fault::kill(VICTIM);
     let at = testbed.cluster.inject(&fault).unwrap();
     let took = testbed.serves(&loaded, Acks::All, at).await;
