@@ -1,9 +1,10 @@
 //! Runs some cells on a real cluster and compares them with the recording, which must still
 //! describe Kafka's behaviour.
 
+use tanist_lab::differential::compare::Difference;
 use tanist_lab::differential::real_kafka::run_on_one_cluster;
 use tanist_lab::differential::{
-    Action, ActionGroup, CellBatch, ClusterKind, InitialState, Recording, compare,
+    Action, ActionGroup, CellBatch, ClusterKind, InitialState, ReadingStage, Recording, compare,
 };
 
 use crate::alone::alone;
@@ -26,26 +27,38 @@ const LIVE: [(InitialState, ActionGroup); 6] = [
 async fn real_kafka_matches_recording() {
     let _turn = alone();
     let live = |batch: &CellBatch| LIVE.contains(&(batch.state, batch.group));
-    let batches: Vec<CellBatch> = CellBatch::all().into_iter().filter(live).collect();
+    let mut batches: Vec<CellBatch> = CellBatch::all().into_iter().filter(live).collect();
     let cells: Vec<Action> = batches
         .iter()
         .flat_map(|batch| batch.cells.clone())
         .collect();
     assert!(cells.len() >= 8, "{cells:?}");
-    let recording = Recording::read(RECORDING).unwrap();
-    let mut found = Vec::new();
+    let mut found = differences(&batches).await;
 
-    for played in run_on_one_cluster(KAFKA, ClusterKind::Tuned, &batches)
-        .await
-        .unwrap()
-    {
-        let recorded = &recording.cells[&(played.state, played.action)];
-        found.extend(
-            compare::differences(recorded, &played)
-                .into_iter()
-                .map(|difference| difference.to_string()),
-        );
+    // Kafka usually drops both followers at once. If its check falls between their last fetches,
+    // only the second one enters the ELR. The cell then began in another state, so it runs again.
+    let began_otherwise = found.iter().any(|difference| {
+        difference.state == InitialState::Shrunk && difference.stage == ReadingStage::Before
+    });
+    if began_otherwise {
+        found.retain(|difference| difference.state != InitialState::Shrunk);
+        batches.retain(|batch| batch.state == InitialState::Shrunk);
+        found.extend(differences(&batches).await);
     }
 
+    let found: Vec<String> = found.iter().map(ToString::to_string).collect();
     assert!(found.is_empty(), "{found:#?}");
+}
+
+async fn differences(batches: &[CellBatch]) -> Vec<Difference> {
+    let recording = Recording::read(RECORDING).unwrap();
+    let cells = run_on_one_cluster(KAFKA, ClusterKind::Tuned, batches)
+        .await
+        .unwrap();
+    cells
+        .iter()
+        .flat_map(|played| {
+            compare::differences(&recording.cells[&(played.state, played.action)], played)
+        })
+        .collect()
 }
