@@ -64,6 +64,11 @@ const FETCH_IN_FLIGHT: &str =
 const REBALANCE_TIME_VARIES: &str =
     "the time of the controller's first check for imbalanced partitions is random";
 
+const HANDOVER_TIME_VARIES: &str =
+    "a real controller that shuts down was replaced after less than 3 s, and after more than 6 s";
+const REST_OF_SESSION_VARIES: &str =
+    "Kafka fences after 7 to 10 s, of which the reading before has taken about 4 s";
+
 const ONE_BATCH: &str =
     "the metadata log shows both changes of one batch, and the model only their result";
 
@@ -246,6 +251,26 @@ pub const ALLOWED_DIFFERENCES: &[AllowedDifference] = &[
             RecordField::LogEnds,
             &["behind", "level", "silent", "UnknownTopicOrPartition"],
             DISK_BLOCKS_THREADS,
+        )
+    },
+    AllowedDifference {
+        states: &[InitialState::CombinedTerminated],
+        actions: &[Action::None, Action::Fence],
+        stages: &[ReadingStage::Before],
+        ..anywhere(
+            RecordField::Waits,
+            &["[Under3s, Under1s]", "[Under12s, Under1s]"],
+            HANDOVER_TIME_VARIES,
+        )
+    },
+    AllowedDifference {
+        states: &[InitialState::Stopped],
+        actions: &[Action::RemoveFromIsr],
+        stages: &[ReadingStage::Later],
+        ..anywhere(
+            RecordField::Waits,
+            &["[Under3s]", "[Under12s]"],
+            REST_OF_SESSION_VARIES,
         )
     },
     AllowedDifference {
