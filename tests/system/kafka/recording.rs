@@ -37,11 +37,15 @@ async fn real_kafka_matches_recording() {
 
     // Kafka usually drops both followers at once. If its check falls between their last fetches,
     // only the second one enters the ELR. The cell then began in another state, so it runs again.
-    let began_otherwise = found.iter().any(|difference| {
-        difference.state == InitialState::Shrunk && difference.stage == ReadingStage::Before
-    });
-    if began_otherwise {
-        found.retain(|difference| difference.state != InitialState::Shrunk);
+    let repeated: Vec<_> = found
+        .iter()
+        .filter(|difference| {
+            difference.state == InitialState::Shrunk && difference.stage == ReadingStage::Before
+        })
+        .map(|difference| (difference.state, difference.action))
+        .collect();
+    if !repeated.is_empty() {
+        found.retain(|difference| !repeated.contains(&(difference.state, difference.action)));
         batches.retain(|batch| batch.state == InitialState::Shrunk);
         found.extend(differences(&batches).await);
     }
