@@ -634,6 +634,7 @@ impl Readings {
             }
         }
 
+        waiting_writes::add_unproven_followers(&mut waiting, self);
         waiting_writes::blame_common_follower(&mut waiting);
         waiting.into_iter()
     }

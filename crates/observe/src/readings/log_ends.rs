@@ -57,6 +57,8 @@ pub(crate) struct Growth {
     /// Whether it last grew between two readings of its present leader epoch. Other growth may be
     /// the work of an earlier leader.
     is_of_present_epoch: bool,
+    /// Whether it had its present end in an earlier leader epoch already.
+    has_outlasted_epoch: bool,
     /// Like `grew_after`, for several records a second. The very last growth can be slower, if
     /// writes stop just after a reading.
     pub(crate) grew_fast_after: Option<Timestamp>,
@@ -90,6 +92,8 @@ impl ReplicaLogEnd {
         if fresh.end.offset <= self.end.offset {
             return Growth {
                 is_of_present_epoch: self.growth.is_of_present_epoch && is_same_epoch,
+                has_outlasted_epoch: fresh.end.offset == self.end.offset
+                    && (self.growth.has_outlasted_epoch || !is_same_epoch),
                 ..self.growth
             };
         }
@@ -104,6 +108,7 @@ impl ReplicaLogEnd {
             grew_after: Some(self.requested_at),
             still_since: fresh.requested_at,
             is_of_present_epoch: is_same_epoch,
+            has_outlasted_epoch: false,
             // Slower logs have a rate of 1, too.
             grew_fast_after: if growth_rate(self, fresh) > 1 {
                 Some(self.requested_at)
@@ -128,6 +133,7 @@ impl BrokerLogEnds {
                 grew_after: None,
                 still_since: requested_at,
                 is_of_present_epoch: false,
+                has_outlasted_epoch: false,
                 grew_fast_after: None,
             },
         });
@@ -246,6 +252,13 @@ impl BrokerLogEnds {
         let index = self.index_of(partition)?;
         let still_since = self.growth.get(index)?.still_since;
         Some(self.requested_at.get(index)?.since(still_since))
+    }
+
+    /// Returns whether a replica has neither grown nor been truncated since an earlier leader epoch.
+    pub(super) fn has_outlasted_epoch(&self, partition: &PartitionId) -> bool {
+        self.index_of(partition)
+            .and_then(|index| self.growth.get(index))
+            .is_some_and(|growth| growth.has_outlasted_epoch)
     }
 
     fn index_of(&self, partition: &PartitionId) -> Option<usize> {

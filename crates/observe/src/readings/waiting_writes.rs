@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{BrokerLogEnds, is_led_by};
+use super::{BrokerLogEnds, Readings, is_led_by};
 use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN, STOPPED_AFTER};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
@@ -64,6 +64,43 @@ pub(super) fn blame_common_follower(waiting: &mut [WaitingPartition<'_>]) {
     if common.len() == 1 && has_evidence && !blames_other {
         for partition in waiting {
             partition.followers.clone_from(&common);
+        }
+    }
+}
+
+/// Adds the followers whose logs look complete, but may end with records of an earlier leader.
+///
+/// A leader that is replaced while writes wait keeps those records until its first fetch. If the
+/// new leader is cut off, that log seems to prove that the leader works, and Tanist would take a
+/// healthy follower out of the ISR. So it counts as proof only against a follower that copies from
+/// no other leader either.
+pub(super) fn add_unproven_followers(waiting: &mut [WaitingPartition<'_>], readings: &Readings) {
+    let mut copies_elsewhere = BTreeMap::new();
+    for one in waiting.iter_mut().filter(|one| one.are_behind) {
+        let (Some(leader), &[blamed]) = (one.partition.leader, one.followers.as_slice()) else {
+            continue;
+        };
+
+        let mut unproven = one.partition.isr.clone();
+        unproven.retain(|broker| {
+            let logs = readings.log_ends.get(broker);
+            ![leader, blamed].contains(broker)
+                && logs.is_some_and(|logs| logs.has_outlasted_epoch(&one.id))
+        });
+        if unproven.is_empty() {
+            continue;
+        }
+
+        let is_cleared = *copies_elsewhere
+            .entry((blamed, leader, one.since))
+            .or_insert_with(|| {
+                readings
+                    .copied_by(blamed, one.since.plus(COPIED_WITHIN))
+                    .any(|(_, source)| source != leader)
+            });
+        if is_cleared {
+            one.followers.extend(unproven);
+            one.followers.sort_unstable();
         }
     }
 }
