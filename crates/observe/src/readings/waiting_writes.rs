@@ -123,6 +123,9 @@ struct WaitingWrite {
     /// The leader epoch and the size of the ISR, and the first reading with both.
     metadata: Option<(LeaderEpoch, usize)>,
     unchanged_since: Timestamp,
+    /// Whether too few replicas were in sync. The high watermark then stands still although all of
+    /// them copy (KIP-966). An unknown minimum counts as met.
+    is_below_min_isr: bool,
     /// Whether a regular reading has shown it first.
     is_regular: bool,
     /// The ISR when the high watermark was read. A change of the ISR can move it. Empty while it
@@ -161,6 +164,11 @@ impl WaitingWrites {
                 _ => continue,
             };
 
+            let partition = topology.partitions.get(id);
+            let is_below_min_isr = partition.is_some_and(|partition| {
+                let min_isr = partition.min_isr(topology.topics.get(&id.topic));
+                min_isr.is_some_and(|min_isr| partition.isr.len() < min_isr)
+            });
             let mut write = WaitingWrite {
                 high_watermark,
                 first_log_end: log_end,
@@ -168,16 +176,16 @@ impl WaitingWrites {
                 grew_at: reading.sent_at,
                 since: reading.sent_at,
                 confirmed_at: reading.sent_at,
-                metadata: topology
-                    .partitions
-                    .get(id)
-                    .map(|partition| (partition.leader_epoch, partition.isr.len())),
+                metadata: partition.map(|partition| (partition.leader_epoch, partition.isr.len())),
                 unchanged_since: reading.sent_at,
+                is_below_min_isr,
                 is_regular,
                 isr: BTreeSet::new(),
             };
+            // The time without enough replicas is no evidence against a follower that has just joined.
             if let Some(known) = self.0.get(id)
                 && known.high_watermark == high_watermark
+                && (is_below_min_isr || !known.is_below_min_isr)
             {
                 write.first_log_end = known.first_log_end;
                 write.since = known.since;
@@ -191,13 +199,11 @@ impl WaitingWrites {
             }
 
             let has_stopped = reading.sent_at.since(write.since) >= STOPPED_AFTER;
-            if has_stopped && let Some(partition) = topology.partitions.get(id) {
-                // With too few replicas in sync, the high watermark stands still although all of
-                // them copy (KIP-966). An unknown minimum counts as met.
-                let min_isr = partition.min_isr(topology.topics.get(&id.topic));
-                if min_isr.is_none_or(|min_isr| partition.isr.len() >= min_isr) {
-                    write.isr.clone_from(&partition.isr);
-                }
+            if has_stopped
+                && !is_below_min_isr
+                && let Some(partition) = partition
+            {
+                write.isr.clone_from(&partition.isr);
             }
 
             waiting.push((*id, write));
