@@ -13,7 +13,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::copying::ExhaustedThrottle;
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
-use tanist_model::kafka::topology::PartitionSet;
+use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
 
 /// A throttle of more than this many times the traffic holds no follower back. That leaves room
 /// for bursts, and for a leader that sends each record to several followers.
@@ -56,7 +56,9 @@ impl Readings {
     }
 
     /// Returns whether a throttle can be the reason why an in-sync follower does not copy a partition.
-    /// The copies of a reassignment use up any throttle.
+    ///
+    /// The copies of a reassignment use up any throttle. Kafka averages the rate over 11 s, so the
+    /// effect outlasts even a reassignment that was too short to be listed.
     pub(crate) fn may_be_throttled(&self, follower: BrokerId, id: &PartitionId) -> bool {
         let is_named = self
             .throttled_fetches
@@ -66,7 +68,34 @@ impl Readings {
             .reassigning
             .as_ref()
             .is_some_and(|(_, ongoing)| !ongoing.is_empty());
-        is_named && (has_copies || self.may_reach_a_throttle())
+
+        is_named
+            && (has_copies
+                || self.throttled_replicas_moved_at.is_some()
+                || self.may_reach_a_throttle())
+    }
+
+    /// Notes whether partitions of throttled topics have other replicas in the newest metadata.
+    pub(super) fn note_moved_replicas(&mut self, before: &Topology, now: Timestamp) {
+        let has_moved = self.topology().is_some_and(|topology| {
+            !std::ptr::eq(before, topology)
+                && self
+                    .throttled_topics()
+                    .flat_map(|topic| topology.partitions_of(*topic))
+                    .any(|(id, partition)| {
+                        let old = before.partitions.get(&id);
+                        old.is_some_and(|old| !has_same_brokers(&old.replicas, &partition.replicas))
+                    })
+        });
+        if has_moved {
+            self.throttled_replicas_moved_at = Some(now);
+            self.throttled_fetches = self.sum_throttled_fetches();
+        }
+
+        // By then, Kafka drops a follower that is still held back.
+        let counts_for = self.replica_lag_time_max();
+        self.throttled_replicas_moved_at
+            .take_if(|at| now.since(*at) > counts_for);
     }
 
     /// Returns whether a throttle names an in-sync follower of a partition that has a replica on one
@@ -135,7 +164,7 @@ impl Readings {
         settings.effective.get(setting)?.parse().ok()
     }
 
-    /// This reads all throttled partitions, so it runs once for each reading of the settings, and
+    /// This reads all throttled partitions, so it runs only for new settings or replicas, and
     /// not for each decision.
     pub(super) fn sum_throttled_fetches(&self) -> BTreeMap<BrokerId, ThrottledFetches> {
         let mut sums: BTreeMap<BrokerId, ThrottledFetches> = BTreeMap::new();

@@ -154,8 +154,9 @@ pub(super) fn replication_failures(
 
     let mut waiting = Vec::new();
     for candidate in readings.partitions_that_wait() {
-        let has_other_reason =
-            candidate.partition.reassigning || isr_may_grow(candidate.partition, topology);
+        let has_other_reason = candidate.partition.reassigning
+            || isr_may_grow(candidate.partition, topology)
+            || candidate.may_be_throttled(readings);
         if !has_other_reason
             && let Some(at) = settled_at(&candidate)
             && candidate.confirmed_at.since(at) >= STOPPED_AFTER
