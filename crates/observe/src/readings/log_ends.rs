@@ -74,11 +74,16 @@ impl ReplicaLogEnd {
     /// Returns whether the replica has got records from the present leader of its partition after
     /// this time.
     pub(crate) fn has_copied_after(&self, time: Timestamp, partition: &Partition) -> bool {
+        self.has_grown_under_leader(partition) && self.has_grown_after(time)
+    }
+
+    /// Returns whether the log has last grown under the present leader of its partition.
+    pub(crate) fn has_grown_under_leader(&self, partition: &Partition) -> bool {
         let follows_present_leader = self
             .end
             .leader_epoch
             .is_none_or(|epoch| epoch == partition.leader_epoch);
-        follows_present_leader && self.growth.is_of_present_epoch && self.has_grown_after(time)
+        follows_present_leader && self.growth.is_of_present_epoch
     }
 
     /// Returns for how long the readings have shown the same end.

@@ -233,7 +233,12 @@ impl GrayFailures {
         let mut evidence = BTreeMap::new();
 
         for (broker, stopped) in &self.without_writes {
-            let settled_at = self.writes_settled_at(*broker, signs, readings);
+            // New partitions and disturbed followers cannot explain a stop that was found before.
+            let settled_at = if self.votes_for(FindingKind::ClientWritesStopped, *broker) {
+                self.broker_settled_at(*broker, signs)
+            } else {
+                self.writes_settled_at(*broker, signs, readings)
+            };
             if settled_at.is_some_and(|at| now.since(at) >= WRITES_STOPPED_AFTER) {
                 evidence.insert(*broker, *stopped);
             }
@@ -259,7 +264,7 @@ impl GrayFailures {
             let lags_now = signs
                 .get(&broker)
                 .is_some_and(|own| own.metadata_lag.is_lagging());
-            if (self.has_stalled_disk(broker) || lags_now)
+            if (self.votes_for(FindingKind::DiskStalled, broker) || lags_now)
                 && let Some(stalled) = rules::stalled_disk(broker, lag, now, readings)
             {
                 evidence.insert(
@@ -299,10 +304,10 @@ impl GrayFailures {
         })
     }
 
-    fn has_stalled_disk(&self, broker: BrokerId) -> bool {
+    fn votes_for(&self, kind: FindingKind, broker: BrokerId) -> bool {
         self.current
             .get(&broker)
-            .is_some_and(|evidence| evidence.kind == FindingKind::DiskStalled)
+            .is_some_and(|evidence| evidence.kind == kind)
     }
 
     /// Returns from when on writes to a leader have no harmless reason to stop. `None` if the
@@ -389,7 +394,7 @@ impl GrayFailures {
             }
 
             let busy = samples::of_lagging_broker(*broker, *lag, now, readings);
-            if !self.has_stalled_disk(*broker) && !busy.is_empty() {
+            if !self.votes_for(FindingKind::DiskStalled, *broker) && !busy.is_empty() {
                 sample.entry(*broker).or_default().extend(busy);
                 probes.push(ProbeRequest::Forwarding(*broker));
             }

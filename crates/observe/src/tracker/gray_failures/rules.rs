@@ -339,15 +339,43 @@ pub(super) fn stopped_writes(
     now: Timestamp,
     readings: &Readings,
 ) -> Option<GrayEvidence> {
-    if written_as_leader(broker, readings).any(|replica| replica.still_for() < WRITES_STOPPED_AFTER)
+    let topology = readings.topology()?;
+    let mut led: Vec<ReplicaLogEnd> = written_as_leader(broker, readings).collect();
+    let of_all = stop_of_logs(broker, &led, is_known, now, readings);
+    if of_all.is_none() && !is_known {
+        return None;
+    }
+
+    // Partitions that the broker has gained meanwhile were written to under their old leader. That
+    // neither ends the failure, nor makes it younger.
+    led.retain(|replica| {
+        let partition = topology.partitions.get(&replica.id);
+        partition.is_some_and(|partition| replica.has_grown_under_leader(partition))
+    });
+    stop_of_logs(broker, &led, is_known, now, readings).or(of_all)
+}
+
+/// Applies the rule of [`stopped_writes`] to these logs of the broker.
+fn stop_of_logs(
+    broker: BrokerId,
+    logs: &[ReplicaLogEnd],
+    is_known: bool,
+    now: Timestamp,
+    readings: &Readings,
+) -> Option<GrayEvidence> {
+    if logs
+        .iter()
+        .any(|replica| replica.still_for() < WRITES_STOPPED_AFTER)
     {
         return None;
     }
 
-    let since = written_as_leader(broker, readings)
+    let since = logs
+        .iter()
         .map(|replica| replica.growth.still_since)
         .max()?;
-    let stopped: Vec<PartitionId> = written_as_leader(broker, readings)
+    let stopped: Vec<PartitionId> = logs
+        .iter()
         .filter(|replica| was_steady(replica) && was_busy(replica, since))
         .map(|replica| replica.id)
         .collect();
@@ -362,11 +390,10 @@ pub(super) fn stopped_writes(
         let partition = topology.partitions.get(id);
         partition.is_some_and(Partition::is_fully_in_sync) && !throttled.contains(&id.topic)
     });
-    if !(is_known || are_undisturbed)
-        || readings
-            .uncopied_records()
-            .any(|uncopied| uncopied.leader == broker)
-    {
+    let has_waiting_writes = readings
+        .uncopied_records()
+        .any(|uncopied| uncopied.leader == broker);
+    if !is_known && (!are_undisturbed || has_waiting_writes) {
         return None;
     }
 
