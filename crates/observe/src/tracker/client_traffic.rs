@@ -40,6 +40,8 @@ const BUSY_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(2);
 pub(super) struct ClientTrafficCheck {
     unreachable_at: Timestamp,
     led_partitions: BTreeSet<PartitionId>,
+    /// Their replicas outside of the ISR.
+    out_of_sync: BTreeSet<(PartitionId, BrokerId)>,
     replicas: BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>,
     probed_at: Timestamp,
     probes: u32,
@@ -80,6 +82,9 @@ impl ClientTrafficCheck {
             .unwrap_or_default();
         Self {
             unreachable_at,
+            out_of_sync: topology
+                .map(|topology| out_of_sync(&led_partitions, topology))
+                .unwrap_or_default(),
             led_partitions,
             replicas: BTreeMap::new(),
             probed_at: unreachable_at,
@@ -151,6 +156,14 @@ impl ClientTrafficCheck {
             self.renew_probes();
         }
         self.was_busy &= led_now == self.led_partitions;
+
+        // A replica that has joined the ISR has grown by catching up, so its comparison begins anew.
+        let out_of_sync_now = out_of_sync(&led_now, topology);
+        for joined in self.out_of_sync.difference(&out_of_sync_now) {
+            self.replicas.remove(joined);
+        }
+        self.out_of_sync = out_of_sync_now;
+
         self.led_partitions = led_now;
 
         let led = &self.led_partitions;
@@ -251,6 +264,23 @@ impl ReplicaGrowth {
             still_since,
         };
     }
+}
+
+fn out_of_sync(
+    partitions: &BTreeSet<PartitionId>,
+    topology: &Topology,
+) -> BTreeSet<(PartitionId, BrokerId)> {
+    let mut replicas = BTreeSet::new();
+    for id in partitions {
+        if let Some(partition) = topology.partitions.get(id) {
+            let missing = partition
+                .replicas
+                .iter()
+                .filter(|broker| !partition.isr.contains(broker));
+            replicas.extend(missing.map(|broker| (*id, *broker)));
+        }
+    }
+    replicas
 }
 
 fn led_user_partitions(leader: BrokerId, topology: &Topology) -> BTreeSet<PartitionId> {
