@@ -1,11 +1,13 @@
 //! Each broker as the nodes see it, for `status` and for the alerts.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use tanist_failover::timing::FENCED_WITHIN;
 use tanist_model::answer::impact::BrokerTrouble;
 use tanist_model::answer::status::{BrokerView, ObservationView};
 use tanist_model::basics::ids::BrokerId;
+use tanist_model::failover::broker_record::Phase;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::topology::BrokerState;
@@ -67,20 +69,27 @@ fn observed_broker(id: BrokerId, snapshot: &Snapshot) -> BrokerView {
 
 fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
     let outage = snapshot.outage(broker.id);
-    let lasts = outage
-        .map(|outage| snapshot.taken_at.since(outage.failed_at))
-        .unwrap_or_default();
+
+    // An outage stays open until the failback, so a lag can be much younger, and have another cause.
+    let has_recovered = outage.is_some_and(|outage| {
+        matches!(
+            outage.phase,
+            Phase::Recovering | Phase::OnTrial(_) | Phase::TrialFailed(_)
+        )
+    });
+    let lags = broker.state == BrokerState::Active && broker.is_lagging();
 
     // It answers and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut
     // off from the controllers, Kafka would have fenced it by now.
-    let hangs = lasts > FENCED_WITHIN && broker.state == BrokerState::Active && broker.is_lagging();
+    let lasts = outage
+        .map(|outage| snapshot.taken_at.since(outage.failed_at))
+        .unwrap_or_default();
+    let hangs = lags && lasts.min(stalled_for(broker.id, snapshot)) > FENCED_WITHIN;
     match outage.map(|outage| outage.cause) {
-        Some(FindingKind::MetadataLagging) if hangs => Some(BrokerTrouble::DiskHangs),
-        Some(FindingKind::DiskStalled)
-            if broker.state == BrokerState::Active && broker.is_lagging() =>
-        {
+        Some(FindingKind::MetadataLagging | FindingKind::DiskStalled) if hangs => {
             Some(BrokerTrouble::DiskHangs)
         }
+        Some(FindingKind::DiskStalled) if lags && !has_recovered => Some(BrokerTrouble::DiskHangs),
         _ if !broker.is_unreachable() => None,
         Some(FindingKind::ClientListenerUnreachable) => Some(BrokerTrouble::CutOff),
         Some(FindingKind::BrokerUnresponsive) if broker.state == BrokerState::Active => {
@@ -88,4 +97,16 @@ fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
         }
         _ => Some(BrokerTrouble::Down),
     }
+}
+
+/// Returns for how long a broker has fetched no metadata record, according to the node that has seen
+/// most.
+pub(super) fn stalled_for(broker: BrokerId, snapshot: &Snapshot) -> Duration {
+    snapshot
+        .reports
+        .values()
+        .filter_map(|received| received.report.brokers.get(&broker))
+        .map(|seen| seen.metadata_lag.stalled_for)
+        .max()
+        .unwrap_or_default()
 }

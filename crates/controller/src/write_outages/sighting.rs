@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::broker_views::observed_brokers;
+use crate::broker_views::{observed_brokers, stalled_for};
 use crate::context::StepContext;
 use tanist_failover::detect::ClusterHealth;
 use tanist_failover::timing::FENCED_WITHIN;
 use tanist_model::answer::impact::{Availability, BrokerTrouble};
 use tanist_model::answer::status::BrokerView;
+use tanist_model::audit::cost::CostMeter;
 use tanist_model::audit::write_outage::{Unseen, WriteOutage, WriteStop};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::Timestamp;
@@ -94,27 +95,28 @@ impl Sighting {
             }
 
             // If its partitions still gain records, only Tanist cannot reach it.
-            let seen = snapshot
+            let mut seen = snapshot
                 .reports
                 .values()
                 .filter_map(|received| received.report.brokers.get(&broker.id));
             let has_clients = trouble == Some(BrokerTrouble::CutOff)
-                && seen
-                    .clone()
-                    .any(|own| matches!(own.client_traffic, ClientTraffic::Active(_)));
+                && seen.any(|own| matches!(own.client_traffic, ClientTraffic::Active(_)));
             broker.trouble = if has_clients { None } else { trouble };
 
             let has_begun = previous
                 .is_none_or(|previous| !previous.failures.troubles.contains_key(&broker.id));
             if broker.trouble.is_some() && has_begun {
-                let silence = silent_for(broker.id, snapshot);
-                let lasts = match incident.cost.writes() {
-                    _ if !is_new => seen
-                        .map(|own| own.metadata_lag.stalled_for)
-                        .max()
-                        .unwrap_or_default(),
-                    WriteStop::Unknown => incident.cost.time_until(context.log_time).max(silence),
-                    _ => broker.unreachable_for().max(silence),
+                // What an earlier leader has judged may have blocked nothing until a moment ago.
+                let was_judged = incident
+                    .cost
+                    .cost(readings.session_timeout())
+                    .is_none_or(|cost| cost.writes != WriteStop::Unknown);
+                let lasts = if previous.is_none() && was_judged {
+                    Duration::ZERO
+                } else if is_new {
+                    age_of_trouble(&broker, &incident.cost, context, snapshot)
+                } else {
+                    stalled_for(broker.id, snapshot)
                 };
                 failed_at.insert(broker.id, now.minus(lasts));
             }
@@ -285,6 +287,39 @@ impl Sighting {
             || running < partition.min_isr(topic).unwrap_or(1);
         Some((brokers, is_beyond_help))
     }
+}
+
+/// Returns the time since the last sign of life of a broker that has just got a trouble.
+///
+/// Its incident has the most exact date, but that can still be the date of an earlier failure. So a
+/// trouble is never older than the signs that a majority of the nodes sees now.
+fn age_of_trouble(
+    broker: &BrokerView,
+    cost: &CostMeter,
+    context: &StepContext<'_>,
+    snapshot: &Snapshot,
+) -> Duration {
+    let mut signs_of_nodes = Vec::new();
+    for received in snapshot.reports.values() {
+        if let Some(seen) = received.report.brokers.get(&broker.id) {
+            let silent_for = seen.silent_for.unwrap_or(seen.unchanged_for);
+            let gray_for = seen.gray_failure.map_or(Duration::ZERO, |gray| gray.lasts);
+            let oldest = silent_for.max(gray_for).max(seen.metadata_lag.stalled_for);
+            signs_of_nodes.push(oldest.saturating_add(received.age));
+        }
+    }
+    signs_of_nodes.sort_unstable_by(|one, other| other.cmp(one));
+    signs_of_nodes.truncate(snapshot.voters.len() / 2 + 1);
+    let oldest_sign = signs_of_nodes.pop().unwrap_or_default();
+
+    let age = if cost.writes() == WriteStop::Unknown {
+        cost.time_until(context.log_time).min(oldest_sign)
+    } else if broker.is_unreachable() {
+        broker.unreachable_for()
+    } else {
+        oldest_sign
+    };
+    age.max(silent_for(broker.id, snapshot))
 }
 
 fn has_answered_most_nodes(broker: BrokerId, snapshot: &Snapshot) -> bool {
