@@ -70,7 +70,8 @@ pub struct CostMeter {
     silence: Option<Duration>,
     left_clients_waiting: bool,
     has_led: bool,
-    /// Whether Kafka had replaced the broker before Tanist looked, or Tanist had no recent metadata.
+    /// Whether writes can have waited for it as a follower, Kafka had replaced it before Tanist
+    /// looked, or Tanist had no recent metadata.
     may_have_hurt_unseen: bool,
     /// Whether one of its partitions needs more than its leader for a write.
     needs_followers: bool,
@@ -265,8 +266,14 @@ impl CostMeter {
         if self.silence.is_none() {
             self.silence = Some(silence_before(decision));
             let load = decision.snapshot.loads.get(&finding.broker);
+            let still_copies = matches!(
+                finding.kind,
+                FindingKind::ClientListenerUnreachable | FindingKind::ClientWritesStopped
+            );
             self.may_have_hurt_unseen = decision.snapshot.may_lead_unseen(finding.broker)
-                || load.is_some_and(|load| load.replicas > 0 && load.shared_isrs == 0);
+                || load.is_some_and(|load| {
+                    load.replicas > 0 && (load.shared_isrs == 0 || !still_copies)
+                });
 
             let mut partitions = decision.snapshot.topology.partitions_with_topics();
             self.needs_followers = partitions.any(|(_, partition, topic)| {
