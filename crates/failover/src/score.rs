@@ -165,12 +165,20 @@ impl<'a> LeaderScorer<'a> {
     ) -> ScoredPartition {
         let reassigning = partition.reassigning || self.snapshot.reassigning.contains(id);
 
+        // A replica with a higher epoch has taken part in an election that is missing in this
+        // metadata. That rules out all replicas, or the one that learns of it last would be chosen.
+        let is_outdated = ends
+            .iter()
+            .filter_map(|replica| replica.best_known()?.leader_epoch)
+            .any(|epoch| epoch > partition.leader_epoch);
+
         let mut results = Vec::with_capacity(ends.len());
         for (position, replica) in ends.iter().enumerate() {
             let broker = replica.broker;
             let ineligible =
                 self.ineligible(broker, id, partition, replica.best_known(), reassigning);
             let result = match (ineligible, self.brokers.get(&broker)) {
+                (None, Some(_)) if is_outdated => Err(Ineligible::StaleMetadata),
                 (None, Some(candidate)) => Ok(self.score(candidate, load, position)),
                 (why, _) => Err(why.unwrap_or(Ineligible::NotActive)),
             };
@@ -314,19 +322,14 @@ impl<'a> LeaderScorer<'a> {
             return Some(ineligible);
         }
 
-        let Some(end) = end else {
+        if end.is_none() {
             return Some(Ineligible::LogEndUnknown);
-        };
+        }
         if reassigning {
             return Some(Ineligible::Reassigning);
         }
 
-        // A replica with a higher epoch has taken part in an election that is missing in this
-        // metadata.
-        let is_outdated = end
-            .leader_epoch
-            .is_some_and(|epoch| epoch > partition.leader_epoch);
-        (is_outdated || self.is_topology_stale).then_some(Ineligible::StaleMetadata)
+        self.is_topology_stale.then_some(Ineligible::StaleMetadata)
     }
 
     /// Returns whether the best of the eligible in-sync brokers is a suspected one.
