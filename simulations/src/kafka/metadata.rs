@@ -213,6 +213,18 @@ impl Kafka {
         };
         if broker.unapplied_metadata.is_empty() {
             self.drop_stale_view(id);
+        } else if !broker.metadata_delay.is_zero()
+            && let Some(view) = &mut broker.stale_view
+        {
+            // Later batches can be seconds away, and must not hide this one.
+            let view = Arc::make_mut(view);
+            for (index, state) in &batch.changes {
+                if let Some(partition) = self.partitions.get(index.0)
+                    && let Some(shown) = view.partitions.get_mut(&partition.id)
+                {
+                    *shown = partition_topology(state);
+                }
+            }
         }
 
         let mut touched = Vec::new();
