@@ -77,6 +77,11 @@ fn is_false_alarm(scene: Scene<'_>, finding: &Finding) -> bool {
         // This kind makes no claim about the broker.
         FindingKind::Unknown => false,
         FindingKind::BrokerRecovering if is_starting => false,
+        // These two say what writes wait for. That can be true of a broker without a fault.
+        FindingKind::WritesStuck if leads_blocked_partition(scene, finding.broker) => false,
+        FindingKind::SlowFollower if scene.kafka.truth().is_throttled_in_isr(finding.broker) => {
+            false
+        }
         _ => is_broker_healthy(scene, finding.broker),
     }
 }
@@ -544,4 +549,11 @@ fn needs_unclean_election(scene: Scene<'_>, broker: BrokerId) -> bool {
                     .any(|member| partition.replicas.contains(member));
             partition.leader.is_none() && is_stuck && partition.replicas.contains(&broker)
         })
+}
+
+fn leads_blocked_partition(scene: Scene<'_>, broker: BrokerId) -> bool {
+    let truth = scene.kafka.truth();
+    truth
+        .write_outages(scene.now)
+        .any(|outage| truth.leader(outage.partition) == Some(broker))
 }

@@ -285,6 +285,16 @@ impl Truth<'_> {
         is_held || (is_below_minimum && self.has_throttled_follower(id))
     }
 
+    /// Returns whether a throttle holds a broker back in a partition whose ISR it is in.
+    pub(crate) fn is_throttled_in_isr(&self, broker: BrokerId) -> bool {
+        self.kafka
+            .partitions
+            .iter()
+            .filter(|partition| partition.state.isr.contains(&broker))
+            .filter_map(|partition| partition.replica(broker))
+            .any(|replica| matches!(replica.fetch_state, FetchState::Throttled(_)))
+    }
+
     pub(crate) fn has_throttled_follower(&self, id: PartitionId) -> bool {
         self.find(id).is_some_and(|partition| {
             partition
