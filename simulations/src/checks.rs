@@ -475,6 +475,8 @@ struct TrioHealth {
     healthy_since: Option<Timestamp>,
     /// `None` while a node leads.
     leaderless_since: Option<Timestamp>,
+    /// The last moment without a leader.
+    led_since: Timestamp,
     /// `None` unless more than one node acts as leader.
     led_twice_since: Option<Timestamp>,
 }

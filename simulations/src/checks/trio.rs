@@ -225,6 +225,9 @@ impl Checks {
         let health = &mut self.trio_health;
         health.healthy_since = healthy.then_some(health.healthy_since.unwrap_or(now));
         health.leaderless_since = (leaders == 0).then_some(health.leaderless_since.unwrap_or(now));
+        if leaders == 0 {
+            health.led_since = now;
+        }
         health.led_twice_since =
             (healthy && leaders > 1).then_some(health.led_twice_since.unwrap_or(now));
         if health
@@ -258,7 +261,7 @@ impl Checks {
     pub(super) fn quorum_healthy_for(&self, scene: Scene<'_>, span: Duration) -> bool {
         self.trio_health
             .healthy_since
-            .is_some_and(|since| span <= scene.now.since(since))
+            .is_some_and(|since| span <= scene.now.since(since.max(self.trio_health.led_since)))
             && self.trio_health.leaderless_since.is_none()
     }
 }
