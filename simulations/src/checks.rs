@@ -46,6 +46,7 @@ use super::process_io::CheckEvent;
 pub use detection::DetectionStats;
 use detection::DetectionTracker;
 pub(crate) use expected_findings::{FindingDeadline, finding_deadlines, gray_deadlines};
+pub(crate) use incidents::needs_unclean_election;
 
 /// An invariant that a simulation has broken, with the time and the details.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -557,7 +557,20 @@ impl World {
             // A failback leaves a demoted broker at the end.
             let has_demoted =
                 demotions.is_some_and(|all| replicas.iter().any(|broker| all.contains_key(broker)));
-            (!has_demoted && !self.checks.has_wanted_replicas(*id, order, replicas))
+            if has_demoted || self.checks.has_wanted_replicas(*id, order, replicas) {
+                return None;
+            }
+
+            // A failover has moved its broker to the end. If that cannot get in sync, it stays there.
+            let is_excused = replicas.split_last().is_some_and(|(&last, others)| {
+                crate::checks::needs_unclean_election(scene, last)
+                    && (0..others.len()).any(|place| {
+                        let mut restored = others.to_vec();
+                        restored.insert(place, last);
+                        self.checks.has_wanted_replicas(*id, order, &restored)
+                    })
+            });
+            (!is_excused)
                 .then(|| format!("{id} has the replica order {replicas:?} instead of {order:?}"))
         });
 

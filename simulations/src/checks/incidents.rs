@@ -536,7 +536,7 @@ fn was_dropped_by_kafka_first(scene: Scene<'_>, follower: BrokerId) -> bool {
 /// Returns whether a partition of this broker has no leader, and only former replicas in its ELR.
 /// Kafka then never elects one by itself (`docs/internals/kafka-behaviour.md`), so the broker
 /// cannot get in sync.
-fn needs_unclean_election(scene: Scene<'_>, broker: BrokerId) -> bool {
+pub(crate) fn needs_unclean_election(scene: Scene<'_>, broker: BrokerId) -> bool {
     let truth = scene.kafka.truth();
     truth
         .partitions()
