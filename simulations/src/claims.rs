@@ -259,8 +259,10 @@ fn is_misled(real: Reality<'_>, from: Timestamp, until: Timestamp) -> bool {
 impl Claim {
     /// Returns the broker's newest fault at the time when Tanist found the failure.
     fn fault<'a>(&self, real: Reality<'a>) -> Option<&'a BrokerFault> {
+        // A fault that begins with the record of the finding has not caused it.
         real.faults
             .recent(self.broker, self.opened_at, AFTEREFFECTS_MAX)
+            .filter(|fault| fault.began_at < self.opened_at)
             .last()
     }
 
@@ -300,7 +302,7 @@ impl Claim {
         let start = fault.began_at.max(self.not_before);
         let faults = real.faults.of_brokers.iter();
         let mut own = faults.filter(|next| next.broker == self.broker);
-        let next = own.find(|next| next.began_at > self.opened_at);
+        let next = own.find(|next| next.began_at >= self.opened_at);
         let end = next.map_or(real.now, |next| next.began_at);
 
         let mut total = Duration::ZERO;
