@@ -77,26 +77,38 @@ pub(super) fn blame_common_follower(waiting: &mut [WaitingPartition<'_>]) {
     }
 }
 
-/// Adds the followers whose logs look complete, but may end with records of an earlier leader.
+/// Adds the followers that have all records, if that does not show that they still copy.
 ///
-/// A leader that is replaced while writes wait keeps those records until its first fetch. If the
-/// new leader is cut off, that log seems to prove that the leader works, and Tanist would take a
-/// healthy follower out of the ISR. So it counts as proof only against a follower that copies from
-/// no other leader either.
+/// Such a log seems to prove that the leader works, so Tanist would take the other follower out of
+/// the ISR. If that one does copy from other leaders, two cases make the leader the likelier cause:
+///
+/// - The log is older than the leader epoch. A leader that is replaced while writes wait keeps those
+///   records until its first fetch.
+/// - Another partition of the leader has lost all its followers. The log was completed before that.
 pub(super) fn add_unproven_followers(waiting: &mut [WaitingPartition<'_>], readings: &Readings) {
+    let deserted_leaders: BTreeSet<BrokerId> = waiting
+        .iter()
+        .filter(|one| one.are_behind && one.followers.len() > 1)
+        .filter(|one| one.followers.len() + 1 == one.partition.isr.len())
+        .filter_map(|one| one.partition.leader)
+        .collect();
+
     let mut copies_elsewhere = BTreeMap::new();
-    for one in waiting.iter_mut().filter(|one| one.are_behind) {
+    for one in waiting {
         let (Some(leader), &[blamed]) = (one.partition.leader, one.followers.as_slice()) else {
             continue;
         };
 
-        let mut unproven = one.partition.isr.clone();
-        unproven.retain(|broker| {
-            let logs = readings.log_ends.get(broker);
-            ![leader, blamed].contains(broker)
-                && logs.is_some_and(|logs| logs.has_outlasted_epoch(&one.id))
-        });
-        if unproven.is_empty() {
+        let mut unproven = Vec::new();
+        for &other in &one.partition.isr {
+            let logs = readings.log_ends.get(&other);
+            let is_old = logs.is_some_and(|logs| logs.has_outlasted_epoch(&one.id));
+            if other != leader && other != blamed && (is_old || deserted_leaders.contains(&leader))
+            {
+                unproven.push(other);
+            }
+        }
+        if unproven.is_empty() || !one.partition.isr.contains(&blamed) {
             continue;
         }
 
