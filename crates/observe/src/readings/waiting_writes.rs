@@ -290,7 +290,16 @@ impl WaitingWrites {
                         .get(&broker)
                         .is_some_and(|own| write.has_stopped_copying(id, own))
                 };
-                let followers = write.delayed_by(leader, partition, log_end, has_stopped);
+                let mut followers = write.delayed_by(leader, partition, log_end, has_stopped);
+
+                // The answers of one round arrive one by one, and the leader's can be the last.
+                followers.retain(|broker| {
+                    let has_moved_on = log_ends
+                        .get(broker)
+                        .is_some_and(|own| write.is_overtaken(id, own));
+                    !has_moved_on || !partition.isr.contains(broker)
+                });
+
                 let are_behind = followers
                     .iter()
                     .any(|broker| write.is_lacked_at(log_end(*broker)));
@@ -314,6 +323,14 @@ impl WaitingWrites {
 impl WaitingWrite {
     fn is_lacked_at(&self, log_end: Option<(LogEnd, Timestamp)>) -> bool {
         log_end.is_none_or(|(end, _)| end.offset <= self.high_watermark)
+    }
+
+    /// Returns whether a follower has just copied records that the leader's last reading did not show.
+    fn is_overtaken(&self, id: &PartitionId, follower: &BrokerLogEnds) -> bool {
+        let is_ahead = follower
+            .get(id)
+            .is_some_and(|(end, _)| end.offset > self.log_end);
+        is_ahead && follower.still_for(id).is_some_and(|time| time.is_zero())
     }
 
     /// Returns whether a follower's log stands still, although it has had time to copy more.
