@@ -654,7 +654,11 @@ impl<N: Network> StepSender<N> {
             .collect();
 
         let mut answers = Vec::new();
-        while answers.len() < count {
+        // Brokers whose disks hang answer from old metadata, and can be the fastest.
+        let lags = |(broker, _): &(BrokerId, _)| {
+            self.client.known.lags(*broker, self.client.network.now())
+        };
+        while answers.len() < count || answers.iter().all(lags) {
             let next = if answers.is_empty() {
                 requests.next().await
             } else {
@@ -668,6 +672,8 @@ impl<N: Network> StepSender<N> {
             answers.extend(answer);
         }
 
+        answers.sort_by_key(lags);
+        answers.truncate(count);
         answers
     }
 

@@ -51,10 +51,21 @@ impl<N: Network> Client<N> {
     }
 
     /// Reads the topology once, from the first of these brokers.
-    pub(super) async fn probe_topology(self: Arc<Self>, brokers: Vec<BrokerId>) {
+    pub(super) async fn probe_topology(self: Arc<Self>, mut brokers: Vec<BrokerId>) {
         self.watch_new_brokers();
 
         let sent_at = self.network.now();
+
+        // Two brokers that lag would agree on old ISRs, and on being active themselves.
+        let first_current = brokers
+            .iter()
+            .position(|broker| self.known.answers(*broker) && !self.known.lags(*broker, sent_at));
+        if let Some(position) = first_current
+            && position >= BROKERS_PER_QUERY
+        {
+            brokers.swap(0, position);
+        }
+
         let second_reply_within = self.second_reply_within(&brokers);
         let mut replies: FuturesUnordered<_> = brokers
             .into_iter()
