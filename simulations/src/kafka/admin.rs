@@ -608,6 +608,16 @@ impl Kafka {
             topic.min_isr = min_isr;
         }
 
+        // The model applies settings at once, so a slow broker must not name the old value.
+        for broker in self.brokers.values_mut() {
+            if !broker.metadata_delay.is_zero()
+                && let Some(view) = &mut broker.stale_view
+                && let Some(topic) = std::sync::Arc::make_mut(view).topics.get_mut(&id)
+            {
+                topic.min_isr = min_isr.or(Some(self.settings.min_isr));
+            }
+        }
+
         // A changed minimum clears the ELR, because its members were eligible under the old one.
         let cleared = |index: &PartitionIndex| {
             let state = &self
