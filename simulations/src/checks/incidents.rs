@@ -79,9 +79,7 @@ fn is_false_alarm(scene: Scene<'_>, finding: &Finding) -> bool {
         FindingKind::BrokerRecovering if is_starting => false,
         // These two say what writes wait for. That can be true of a broker without a fault.
         FindingKind::WritesStuck if leads_blocked_partition(scene, finding.broker) => false,
-        FindingKind::SlowFollower if scene.kafka.truth().is_throttled_in_isr(finding.broker) => {
-            false
-        }
+        FindingKind::SlowFollower if is_throttled_in_isr(scene, finding.broker) => false,
         _ => is_broker_healthy(scene, finding.broker),
     }
 }
@@ -556,4 +554,11 @@ fn leads_blocked_partition(scene: Scene<'_>, broker: BrokerId) -> bool {
     truth
         .write_outages(scene.now)
         .any(|outage| truth.leader(outage.partition) == Some(broker))
+}
+
+fn is_throttled_in_isr(scene: Scene<'_>, broker: BrokerId) -> bool {
+    let truth = scene.kafka.truth();
+    truth
+        .partitions()
+        .any(|id| truth.throttled_in_isr(id).contains(&broker))
 }

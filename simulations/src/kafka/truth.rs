@@ -285,14 +285,18 @@ impl Truth<'_> {
         is_held || (is_below_minimum && self.has_throttled_follower(id))
     }
 
-    /// Returns whether a throttle holds a broker back in a partition whose ISR it is in.
-    pub(crate) fn is_throttled_in_isr(&self, broker: BrokerId) -> bool {
-        self.kafka
-            .partitions
+    /// Returns the members of the ISR whose fetches a throttle holds back.
+    pub(crate) fn throttled_in_isr(&self, id: PartitionId) -> Vec<BrokerId> {
+        let Some(partition) = self.find(id) else {
+            return Vec::new();
+        };
+        partition
+            .replicas
             .iter()
-            .filter(|partition| partition.state.isr.contains(&broker))
-            .filter_map(|partition| partition.replica(broker))
-            .any(|replica| matches!(replica.fetch_state, FetchState::Throttled(_)))
+            .filter(|replica| matches!(replica.fetch_state, FetchState::Throttled(_)))
+            .map(|replica| replica.broker)
+            .filter(|broker| partition.state.isr.contains(broker))
+            .collect()
     }
 
     pub(crate) fn has_throttled_follower(&self, id: PartitionId) -> bool {
