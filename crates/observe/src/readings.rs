@@ -568,6 +568,13 @@ impl Readings {
             })
     }
 
+    /// Returns the leaders from which a follower has copied records after this time.
+    pub(crate) fn sources_of(&self, follower: BrokerId, after: Timestamp) -> BTreeSet<BrokerId> {
+        self.copied_by(follower, after)
+            .map(|(_, leader)| leader)
+            .collect()
+    }
+
     fn note_stuck_followers(&mut self) {
         let Some(CurrentTopology { topology, .. }) = &self.topology else {
             return;

@@ -80,49 +80,56 @@ pub(super) fn blame_common_follower(waiting: &mut [WaitingPartition<'_>]) {
 /// Adds the followers that have all records, if that does not show that they still copy.
 ///
 /// Such a log seems to prove that the leader works, so Tanist would take the other follower out of
-/// the ISR. If that one does copy from other leaders, two cases make the leader the likelier cause:
+/// the ISR. Unless its broker is seen to copy from that leader, two of these signs make the leader
+/// the likelier cause:
 ///
 /// - The log is older than the leader epoch. A leader that is replaced while writes wait keeps those
 ///   records until its first fetch.
-/// - Another partition of the leader has lost all its followers. The log was completed before that.
+/// - Another partition of the leader waits for all its followers.
+/// - The blamed follower copies from another leader.
 pub(super) fn add_unproven_followers(waiting: &mut [WaitingPartition<'_>], readings: &Readings) {
-    let deserted_leaders: BTreeSet<BrokerId> = waiting
+    let leaders_without_followers: BTreeSet<BrokerId> = waiting
         .iter()
         .filter(|one| one.are_behind && one.followers.len() > 1)
         .filter(|one| one.followers.len() + 1 == one.partition.isr.len())
         .filter_map(|one| one.partition.leader)
         .collect();
 
-    let mut copies_elsewhere = BTreeMap::new();
+    // Each new entry costs a pass over the replicas of a broker.
+    let mut known_sources = BTreeMap::new();
+    let mut sources_of = |follower: BrokerId, since: Timestamp| {
+        known_sources
+            .entry((follower, since))
+            .or_insert_with(|| readings.sources_of(follower, since.plus(COPIED_WITHIN)))
+            .clone()
+    };
+
     for one in waiting {
+        let isr = &one.partition.isr;
         let (Some(leader), &[blamed]) = (one.partition.leader, one.followers.as_slice()) else {
             continue;
         };
-
-        let mut unproven = Vec::new();
-        for &other in &one.partition.isr {
-            let logs = readings.log_ends.get(&other);
-            let is_old = logs.is_some_and(|logs| logs.has_outlasted_epoch(&one.id));
-            if other != leader && other != blamed && (is_old || deserted_leaders.contains(&leader))
-            {
-                unproven.push(other);
-            }
-        }
-        if unproven.is_empty() || !one.partition.isr.contains(&blamed) {
+        if !isr.contains(&blamed) {
             continue;
         }
 
-        let is_cleared = *copies_elsewhere
-            .entry((blamed, leader, one.since))
-            .or_insert_with(|| {
-                readings
-                    .copied_by(blamed, one.since.plus(COPIED_WITHIN))
-                    .any(|(_, source)| source != leader)
-            });
-        if is_cleared {
-            one.followers.extend(unproven);
-            one.followers.sort_unstable();
+        for &other in isr.iter().filter(|other| ![leader, blamed].contains(other)) {
+            let is_old = readings
+                .log_ends
+                .get(&other)
+                .is_some_and(|logs| logs.has_outlasted_epoch(&one.id));
+            let has_two_signs = match (is_old, leaders_without_followers.contains(&leader)) {
+                (true, true) => true,
+                (false, false) => false,
+                _ => sources_of(blamed, one.since)
+                    .iter()
+                    .any(|source| *source != leader),
+            };
+            if has_two_signs && !sources_of(other, one.since).contains(&leader) {
+                one.followers.push(other);
+            }
         }
+        one.followers.sort_unstable();
     }
 }
 

@@ -273,11 +273,11 @@ fn followers_cut_off(
     let is_copied = readings
         .log_ends
         .keys()
-        .any(|follower| sources_of(*follower, stopped_at, readings).contains(&broker));
+        .any(|follower| readings.sources_of(*follower, stopped_at).contains(&broker));
 
     let is_certain = followers
         .iter()
-        .all(|follower| !sources_of(*follower, stopped_at, readings).is_empty());
+        .all(|follower| !readings.sources_of(*follower, stopped_at).is_empty());
 
     // A follower that fails with other leaders too is the more likely cause, unless it does copy,
     // and these are cut off themselves.
@@ -314,14 +314,6 @@ pub(super) fn records_in_growing_logs<'a>(
     led.filter(|waiting| waiting.confirmed_at.since(waiting.grew_at) < within)
         .map(|waiting| waiting.added_records)
         .fold(0, u64::saturating_add)
-}
-
-/// Returns the leaders from which a follower has copied records after this time.
-fn sources_of(follower: BrokerId, after: Timestamp, readings: &Readings) -> BTreeSet<BrokerId> {
-    readings
-        .copied_by(follower, after)
-        .map(|(_, leader)| leader)
-        .collect()
 }
 
 /// Judges whether clients have stopped writing to a broker, after a regular reading of its log
