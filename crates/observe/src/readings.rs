@@ -93,8 +93,8 @@ pub struct Readings {
     peak_traffic: Option<(u64, Timestamp)>,
     /// When a topic last lost a tight throttle. Older offsets can still show its effect.
     throttle_eased_at: Timestamp,
-    /// When a partition of a throttled topic got other replicas. `None` if that was long ago.
-    throttled_replicas_moved_at: Option<Timestamp>,
+    /// The brokers that have recently finished a new replica of a throttled topic, and when.
+    throttled_copy_at: BTreeMap<BrokerId, Timestamp>,
     /// The release that each broker ran when it last answered.
     pub releases: BTreeMap<BrokerId, KafkaRelease>,
     /// When this node last saw each broker become active. Brokers that were active from the start
@@ -343,7 +343,7 @@ impl Readings {
             loads,
         });
         if let Some(before) = before {
-            self.note_moved_replicas(&before.topology, confirmed_at);
+            self.note_throttled_copies(&before.topology, confirmed_at);
         }
     }
 

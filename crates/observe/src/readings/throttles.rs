@@ -13,7 +13,7 @@ use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::copying::ExhaustedThrottle;
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
-use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
+use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 /// A throttle of more than this many times the traffic holds no follower back. That leaves room
 /// for bursts, and for a leader that sends each record to several followers.
@@ -56,46 +56,65 @@ impl Readings {
     }
 
     /// Returns whether a throttle can be the reason why an in-sync follower does not copy a partition.
-    ///
-    /// The copies of a reassignment use up any throttle. Kafka averages the rate over 11 s, so the
-    /// effect outlasts even a reassignment that was too short to be listed.
+    /// The copies of a reassignment use up any throttle.
     pub(crate) fn may_be_throttled(&self, follower: BrokerId, id: &PartitionId) -> bool {
-        let is_named = self
-            .throttled_fetches
-            .get(&follower)
-            .is_some_and(|fetches| fetches.partitions.contains(id));
         let has_copies = self
             .reassigning
             .as_ref()
             .is_some_and(|(_, ongoing)| !ongoing.is_empty());
+        let may_be_used_up = has_copies || self.may_reach_a_throttle();
 
-        is_named
-            && (has_copies
-                || self.throttled_replicas_moved_at.is_some()
-                || self.may_reach_a_throttle())
+        (may_be_used_up && self.is_named_by_throttle(follower, id))
+            || self.is_throttled_after_copy(follower, id)
     }
 
-    /// Notes whether partitions of throttled topics have other replicas in the newest metadata.
-    pub(super) fn note_moved_replicas(&mut self, before: &Topology, now: Timestamp) {
-        let has_moved = self.topology().is_some_and(|topology| {
-            !std::ptr::eq(before, topology)
-                && self
-                    .throttled_topics()
-                    .flat_map(|topic| topology.partitions_of(*topic))
-                    .any(|(id, partition)| {
-                        let old = before.partitions.get(&id);
-                        old.is_some_and(|old| !has_same_brokers(&old.replicas, &partition.replicas))
-                    })
-        });
-        if has_moved {
-            self.throttled_replicas_moved_at = Some(now);
-            self.throttled_fetches = self.sum_throttled_fetches();
-        }
+    /// Returns whether a follower has just spent the throttle of this partition on a new replica.
+    ///
+    /// Kafka averages the rate over 11 s, so the effect outlasts even a reassignment that was too short
+    /// to be listed.
+    pub(crate) fn is_throttled_after_copy(&self, follower: BrokerId, id: &PartitionId) -> bool {
+        self.throttled_copy_at.contains_key(&follower)
+            && self.follower_throttle(follower).is_some()
+            && self.is_named_by_throttle(follower, id)
+    }
 
+    fn is_named_by_throttle(&self, follower: BrokerId, id: &PartitionId) -> bool {
+        self.throttled_fetches
+            .get(&follower)
+            .is_some_and(|fetches| fetches.partitions.contains(id))
+    }
+
+    /// Notes which brokers have copied a new replica of a throttled topic since the metadata `before`.
+    pub(super) fn note_throttled_copies(&mut self, before: &Topology, now: Timestamp) {
         // By then, Kafka drops a follower that is still held back.
         let counts_for = self.replica_lag_time_max();
-        self.throttled_replicas_moved_at
-            .take_if(|at| now.since(*at) > counts_for);
+        self.throttled_copy_at
+            .retain(|_, at| now.since(*at) <= counts_for);
+
+        let Some(topology) = self
+            .topology()
+            .filter(|topology| !std::ptr::eq(before, *topology))
+        else {
+            return;
+        };
+        let mut copiers = BTreeSet::new();
+        for (id, partition) in self
+            .throttled_topics()
+            .flat_map(|topic| topology.partitions_of(*topic))
+        {
+            if let Some(old) = before.partitions.get(&id) {
+                let joined = partition.isr.difference(&old.isr).copied();
+                copiers.extend(
+                    joined.filter(|broker| old.reassigning || !old.replicas.contains(broker)),
+                );
+            }
+        }
+
+        if !copiers.is_empty() {
+            self.throttled_copy_at
+                .extend(copiers.into_iter().map(|broker| (broker, now)));
+            self.throttled_fetches = self.sum_throttled_fetches();
+        }
     }
 
     /// Returns whether a throttle names an in-sync follower of a partition that has a replica on one

@@ -39,15 +39,6 @@ pub struct WaitingPartition<'a> {
     pub grew_at: Timestamp,
 }
 
-impl WaitingPartition<'_> {
-    /// Returns whether a throttle can be the reason for the wait.
-    pub(crate) fn may_be_throttled(&self, readings: &Readings) -> bool {
-        self.followers
-            .iter()
-            .any(|follower| readings.may_be_throttled(*follower, &self.id))
-    }
-}
-
 /// Names a single follower for the partitions whose log ends blame none, if its failure explains
 /// all that wait.
 ///

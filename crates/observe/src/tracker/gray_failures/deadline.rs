@@ -76,9 +76,12 @@ fn vote_on(
     readings: &Readings,
 ) -> GrayEvidence {
     // A throttle would hold the followers of the next leader back too, so a person decides.
-    let is_throttled = partitions
-        .iter()
-        .any(|waiting| waiting.may_be_throttled(readings));
+    let is_throttled = partitions.iter().any(|waiting| {
+        waiting
+            .followers
+            .iter()
+            .any(|follower| readings.may_be_throttled(*follower, &waiting.id))
+    });
 
     GrayEvidence {
         kind,

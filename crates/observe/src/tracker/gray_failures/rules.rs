@@ -156,7 +156,10 @@ pub(super) fn replication_failures(
     for candidate in readings.partitions_that_wait() {
         let has_other_reason = candidate.partition.reassigning
             || isr_may_grow(candidate.partition, topology)
-            || candidate.may_be_throttled(readings);
+            || candidate
+                .followers
+                .iter()
+                .any(|follower| readings.is_throttled_after_copy(*follower, &candidate.id));
         if !has_other_reason
             && let Some(at) = settled_at(&candidate)
             && candidate.confirmed_at.since(at) >= STOPPED_AFTER
