@@ -292,7 +292,13 @@ fn followers_cut_off(
     }
 
     let is_due = is_certain || now.since(since) >= PROOF_AWAITED_FOR;
-    let added_records = records_in_growing_logs(led.iter().copied(), COPIED_WITHIN);
+
+    // A failover also moves the partitions that are no evidence.
+    let all_led: Vec<_> = readings
+        .partitions_that_wait()
+        .filter(|waiting| waiting.partition.leader == Some(broker))
+        .collect();
+    let added_records = records_in_growing_logs(all_led.iter(), COPIED_WITHIN);
     let evidence = GrayEvidence {
         kind: FindingKind::FollowersCutOff,
         since,
