@@ -195,8 +195,7 @@ impl OutageMeter {
                 leader: truth.leader(id),
                 has_no_leader,
                 is_throttled: !has_no_leader
-                    && (truth.waits_for_throttled_replica(id)
-                        || !truth.throttled_in_isr(id).is_empty()),
+                    && (truth.waits_for_throttled_replica(id) || truth.waits_only_for_throttle(id)),
                 replicas: truth.replicas(id).unwrap_or_default().to_vec(),
             };
             let all = self.refusals.entry(id).or_default();

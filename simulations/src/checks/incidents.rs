@@ -79,7 +79,7 @@ fn is_false_alarm(scene: Scene<'_>, finding: &Finding) -> bool {
         FindingKind::BrokerRecovering if is_starting => false,
         // These two say what writes wait for. That can be true of a broker without a fault.
         FindingKind::WritesStuck if leads_blocked_partition(scene, finding.broker) => false,
-        FindingKind::SlowFollower if is_throttled_in_isr(scene, finding.broker) => false,
+        FindingKind::SlowFollower if holds_writes_back(scene, finding.broker) => false,
         _ => is_broker_healthy(scene, finding.broker),
     }
 }
@@ -549,16 +549,26 @@ pub(crate) fn needs_unclean_election(scene: Scene<'_>, broker: BrokerId) -> bool
         })
 }
 
+/// Returns whether writes to a broker wait, although enough replicas are in the ISR.
 fn leads_blocked_partition(scene: Scene<'_>, broker: BrokerId) -> bool {
     let truth = scene.kafka.truth();
-    truth
-        .write_outages(scene.now)
-        .any(|outage| truth.leader(outage.partition) == Some(broker))
+    truth.write_outages(scene.now).any(|outage| {
+        let id = outage.partition;
+        let has_enough = truth.isr(id).unwrap_or_default().len() >= truth.min_isr(id).unwrap_or(1);
+        truth.leader(id) == Some(broker) && truth.records_per_s(id) > 0 && has_enough
+    })
 }
 
-fn is_throttled_in_isr(scene: Scene<'_>, broker: BrokerId) -> bool {
+/// Returns whether writes wait for records that a broker lacks, and that another follower has.
+fn holds_writes_back(scene: Scene<'_>, broker: BrokerId) -> bool {
     let truth = scene.kafka.truth();
-    truth
-        .partitions()
-        .any(|id| truth.throttled_in_isr(id).contains(&broker))
+    truth.write_outages(scene.now).any(|outage| {
+        let id = outage.partition;
+        let isr = truth.isr(id).unwrap_or_default();
+        let mut followers = isr
+            .iter()
+            .filter(|member| truth.leader(id) != Some(**member));
+        isr.contains(&broker)
+            && followers.any(|other| truth.records_lacking(id, broker, *other) > 0)
+    })
 }

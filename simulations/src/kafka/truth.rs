@@ -285,18 +285,22 @@ impl Truth<'_> {
         is_held || (is_below_minimum && self.has_throttled_follower(id))
     }
 
-    /// Returns the members of the ISR whose fetches a throttle holds back.
-    pub(crate) fn throttled_in_isr(&self, id: PartitionId) -> Vec<BrokerId> {
+    /// Returns whether a throttle holds back a member of the ISR, and all other members keep up.
+    pub(crate) fn waits_only_for_throttle(&self, id: PartitionId) -> bool {
         let Some(partition) = self.find(id) else {
-            return Vec::new();
+            return false;
         };
-        partition
+        let mut late = partition
             .replicas
             .iter()
-            .filter(|replica| matches!(replica.fetch_state, FetchState::Throttled(_)))
-            .map(|replica| replica.broker)
-            .filter(|broker| partition.state.isr.contains(broker))
-            .collect()
+            .filter(|replica| {
+                replica.leader_state.is_none() && partition.state.isr.contains(&replica.broker)
+            })
+            .filter(|replica| replica.fetch_state != FetchState::CaughtUp)
+            .peekable();
+
+        late.peek().is_some()
+            && late.all(|replica| matches!(replica.fetch_state, FetchState::Throttled(_)))
     }
 
     pub(crate) fn has_throttled_follower(&self, id: PartitionId) -> bool {
