@@ -349,7 +349,6 @@ fn every_reason_against_a_replica_is_reported() {
         ("NotActive", "broker b2 rack b fenced\n"),
         ("ExcludedBySetting", "policy never b2\n"),
         ("Maintenance", "maintenance b2\n"),
-        ("StaleMetadata", "ends p0..p5 1=1000 2=1000@8 3=1000\n"),
     ] {
         let choices = show_choices(&plan(&refused(extra)));
         assert!(
@@ -367,6 +366,17 @@ fn every_reason_against_a_replica_is_reported() {
     assert!(
         moving.contains("p0: none, Kafka b2\n  b1 FailedBroker\n  b2 Reassigning\n"),
         "{moving}"
+    );
+}
+
+#[test]
+fn newer_epoch_of_one_replica_rules_out_all() {
+    let choices = show_choices(&plan(&refused("ends p0 1=1000 2=1000@8 3=1000\n")));
+    assert!(
+        choices.contains(
+            "p0: none, Kafka b2\n  b1 FailedBroker\n  b2 StaleMetadata\n  b3 StaleMetadata\n"
+        ),
+        "{choices}"
     );
 }
 
