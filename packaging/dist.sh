@@ -51,7 +51,7 @@ cargo cyclonedx --quiet --all-features --format json --override-filename tanist-
 mv tanist-sbom.json "$dist/$name.cdx.json"
 mv crates/measure/tanist-sbom.json "$dist/$name-measure.cdx.json"
 # It also writes a list for each other crate of the workspace.
-rm -f {crates/*,simulations,tests/lab}/tanist-sbom.json
+rm -f {crates/*,simulations,tests/*}/tanist-sbom.json
 
 say "Debian package, with the maintainer $maintainer (to change that, set DEBFULLNAME and DEBEMAIL)"
 # cargo-deb reads the files from there.
