@@ -13,7 +13,7 @@ import socket
 import subprocess
 import sys
 import tempfile
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from testing import PACKAGING, TOOLS, dockerfile_settings, fetch, run, say, wait_for
@@ -21,6 +21,8 @@ from testing import PACKAGING, TOOLS, dockerfile_settings, fetch, run, say, wait
 DIST, LAB = (Path(argument).resolve() for argument in sys.argv[1:])
 HELM = "helm.sh/helm/v4/cmd/helm@v4.3.2"
 DEBIAN_PACKAGES = ("lintian", "debootstrap", "skopeo", "umoci")
+# Linux hands out the ports from 32768 on by itself. `node init` could get one of those before its node listens there.
+UNTRIED_PORTS = iter(range(20000, 32768))
 
 
 def only(pattern: str) -> Path:
@@ -30,9 +32,10 @@ def only(pattern: str) -> Path:
 
 
 def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    for port in UNTRIED_PORTS:
+        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+    sys.exit("no port is free on 127.0.0.1")
 
 
 @contextmanager
