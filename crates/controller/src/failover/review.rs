@@ -7,6 +7,7 @@ use super::memory::{FailoverChoice, IncidentMemories, ReviewRequest};
 use super::story::write_stop;
 use crate::context::{LlmReview, StepContext};
 use crate::event::Effect;
+use crate::timing::TICK_INTERVAL;
 use crate::unreviewed::UnreviewedPlan;
 use tanist_failover::timing::ROUND_INTERVAL;
 use tanist_model::audit::change::Change;
@@ -434,7 +435,9 @@ fn must_stop_waiting(context: &StepContext<'_>, outage: &BrokerOutage) -> bool {
         Some(since) if since > context.state.leader_elected_at => since,
         _ => return true,
     };
-    let next_round = context.log_time.plus(ROUND_INTERVAL);
+
+    // A round that is due begins with the following tick.
+    let next_round = context.log_time.plus(ROUND_INTERVAL + TICK_INTERVAL);
     let waited = next_round.since(since);
 
     // The failure began before Tanist recorded it.

@@ -7,6 +7,7 @@ use expect_test::expect;
 use super::fixtures::{GONE, failing_over, policy, quick_failback, says, topic_setting};
 use super::world::World;
 use crate::LlmReview;
+use crate::timing::TICK_INTERVAL;
 use tanist_failover::fixture::PLAIN;
 use tanist_failover::policy::{Mode, Policy};
 use tanist_model::audit::change::{Change, ChangeStatus};
@@ -224,6 +225,29 @@ fn failover_that_waits_follows_the_answer() {
         world.review(answer);
         world.commit();
         assert_eq!((newest(&world).0, world.briefs.len()), (expected, 1));
+    }
+}
+
+#[test]
+fn wait_for_a_dead_model_ends_in_time_if_ticks_just_miss_the_rounds() {
+    let between_ticks = TICK_INTERVAL.saturating_sub(Duration::from_millis(1));
+
+    for limit in (500..800).step_by(40).map(Duration::from_millis) {
+        let mut policy = policy(Mode::Auto);
+        policy.llm.failover_waits = limit;
+        let mut world = World::leading_of(PLAIN, policy, ON);
+        world.kill();
+        world.commit();
+
+        let began = world.now().at;
+        while newest(&world).0 != "act" {
+            world.observe();
+            world.tick_after(between_ticks);
+            world.commit();
+
+            let waited = world.now().at.since(began);
+            assert!(waited <= limit, "{waited:?} of {limit:?}");
+        }
     }
 }
 

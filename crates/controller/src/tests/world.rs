@@ -387,7 +387,7 @@ impl World {
         self.ms += u64::try_from(span.as_millis()).unwrap();
     }
 
-    fn observe(&mut self) {
+    pub(super) fn observe(&mut self) {
         for broker in self.alive() {
             let outcome = PingOutcome::Answered {
                 rtt: Duration::from_millis(1),
