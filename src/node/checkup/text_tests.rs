@@ -111,6 +111,7 @@ fn doctor_says_first_whether_tanist_is_ready() {
           price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                     enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait more than
                     2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
+          risk    A transactional producer of librdkafka can get a fatal error when the host returns.
 
         If the host had the active controller, brokers with default timeouts forward Tanist's requests to it for 30 s.
           Tanist is then no faster than Kafka alone.
@@ -136,15 +137,16 @@ fn doctor_says_first_whether_tanist_is_ready() {
     "#]].assert_eq(&doctor_text(Mode::Auto, &missing));
 }
 
+fn first_part(exceptions: &[(Ability, Access)]) -> String {
+    let text = doctor_text(Mode::Auto, exceptions);
+    text.split("\nWhat Tanist can do")
+        .next()
+        .unwrap_or_default()
+        .to_owned()
+}
+
 #[test]
 fn doctor_says_what_happens_if_a_failover_is_refused() {
-    let first_part = |exceptions: &[(Ability, Access)]| {
-        let text = doctor_text(Mode::Auto, exceptions);
-        text.split("\nWhat Tanist can do")
-            .next()
-            .unwrap_or_default()
-            .to_owned()
-    };
     let refused = Access::Refused("Duplicate partition.".to_owned());
     expect![[r#"
         Tanist is ready to move leadership (act.mode is "auto" on the running node).
@@ -187,12 +189,16 @@ fn doctor_says_what_happens_if_a_failover_is_refused() {
           price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                     enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait more than
                     2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
+          risk    A transactional producer of librdkafka can get a fatal error when the host returns.
 
         If the host had the active controller, brokers with default timeouts forward Tanist's requests to it for 30 s.
           Tanist is then no faster than Kafka alone.
     "#]]
     .assert_eq(&first_part(&[(Ability::RemoveFromIsr, refused)]));
+}
 
+#[test]
+fn doctor_says_what_happens_without_the_right_to_fail_over() {
     let missing = [Ability::MoveLeadership, Ability::RemoveFromIsr]
         .map(|ability| (ability, Access::MissingRight));
     expect![[r#"
@@ -247,6 +253,7 @@ fn doctor_says_what_happens_if_a_failover_is_refused() {
           price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                     enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait more than
                     2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
+          risk    A transactional producer of librdkafka can get a fatal error when the host returns.
 
         If the host had the active controller, brokers with default timeouts forward Tanist's requests to it for 30 s.
           Tanist is then no faster than Kafka alone.

@@ -499,6 +499,7 @@ mod tests {
               price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                         enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait
                         more than 2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
+              risk    A transactional producer of librdkafka can get a fatal error when the host returns.
 
             If the host had the active controller, brokers with default timeouts forward Tanist's requests to it
               for 30 s. Tanist is then no faster than Kafka alone.
@@ -540,6 +541,7 @@ mod tests {
               price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                         enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait
                         more than 2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
+              risk    A transactional producer of librdkafka can get a fatal error when the host returns.
 
             If the host had the active controller, brokers with default timeouts forward Tanist's requests to it
               for 30 s. Tanist is then no faster than Kafka alone.
@@ -567,6 +569,7 @@ mod tests {
               price   Clients repeat more requests on a slow cluster. Producers then write duplicates unless
                         enable.idempotence=true, which is not the default in librdkafka. Consumers must not wait
                         more than 2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).
+              risk    A transactional producer of librdkafka can get a fatal error when the host returns.
 
             If the host had the active controller, brokers with default timeouts forward Tanist's requests to it
               for 30 s. Tanist is then no faster than Kafka alone.

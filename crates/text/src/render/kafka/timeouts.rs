@@ -19,6 +19,9 @@ const CLIENTS_PRICE: &str = "Clients repeat more requests on a slow cluster. Pro
     duplicates unless enable.idempotence=true, which is not the default in librdkafka. Consumers \
     must not wait more than 2 s for records (fetch.max.wait.ms, in librdkafka fetch.wait.max.ms).";
 
+const CLIENTS_RISK: &str =
+    "A transactional producer of librdkafka can get a fatal error when the host returns.";
+
 const LOST_CONTROLLER: &str = "If the host had the active controller, brokers with default \
     timeouts forward Tanist's requests to it for 30 s. Tanist is then no faster than Kafka alone.";
 
@@ -48,6 +51,7 @@ pub fn timeout_advice(brokers: &[BrokerTimeout], style: Style) -> Text {
     let rows = vec![
         ("gain", CLIENTS_GAIN.into()),
         ("price", CLIENTS_PRICE.into()),
+        ("risk", CLIENTS_RISK.into()),
     ];
     text!(
         "{}\n{}\n{}",
