@@ -4,6 +4,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicPartition;
 use tanist_lab::client::RawProducer;
 use tanist_lab::trio::TrioOptions;
@@ -193,7 +194,7 @@ pub(crate) async fn next_failover_spares_the_cut_off_broker(testbed: &AutoTestbe
     let (cut, at) = cut_off_followers(testbed, &loaded).await;
     is_handled(testbed, &loaded, at).await;
     await_failed_trial(testbed).await;
-    testbed.serves(&loaded, Acks::All, at).await;
+    testbed.serves(&loaded, Acks::All, clock::now()).await;
 
     let (kill, at) = inject(testbed, "kill b3");
     let took = testbed.serves(&loaded, Acks::All, at).await;

@@ -68,7 +68,6 @@ const THREE_BROKERS: Group = Group {
         case!(gray::without_other_traffic_a_person_decides),
         case!(gray::leader_without_clients_needs_a_person),
         case!(gray::ticket_about_a_slow_broker_demotes_it),
-        case!(gray::next_failover_spares_the_cut_off_broker),
         case!(gray::failed_trial_ends_early_and_reports_its_loss),
         case!(faults::killed_leader_is_replaced_until_it_returns).in_make("test"),
         case!(faults::killed_leader_is_replaced_by_slow_brokers),
@@ -196,6 +195,15 @@ const STUCK: Group = Group {
         case!(stuck::leader_is_cut_off_after_its_restart),
         case!(stuck::needed_follower_that_cannot_fetch_is_elected),
     ],
+    ..THREE_BROKERS
+};
+
+/// The case kills a broker between two trials. The second one begins twice `act.failback_after`
+/// after the first began, so the lab's usual 1 s would leave no pause between them.
+const BETWEEN_TRIALS: Group = Group {
+    name: "between-trials",
+    trio: |_| mode_auto().with_setting("act.failback_after", "\"15s\""),
+    cases: &[case!(gray::next_failover_spares_the_cut_off_broker)],
     ..THREE_BROKERS
 };
 
@@ -360,6 +368,7 @@ fn main() -> ExitCode {
         SMALL_DISKS,
         THROTTLE,
         STUCK,
+        BETWEEN_TRIALS,
         STALLED_DISK,
         LONG_HANG,
         HARMLESS,
