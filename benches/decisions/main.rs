@@ -178,6 +178,7 @@ fn report(count: i32, dead: Option<i32>) -> Report {
     let observation = |broker: i32| BrokerObservation {
         was_closed: false,
         gray_failure: None,
+        acks_one_records: 0,
         healthy_for: None,
         is_catching_up: false,
         listener: Listener("CLIENTS".into()),

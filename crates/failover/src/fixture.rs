@@ -329,6 +329,9 @@ impl SnapshotBuilder {
             [node, "pauses", broker, count] => self.observation(node, broker, |observation| {
                 observation.long_pauses = count.parse().unwrap()
             }),
+            [node, "acks-one", broker, records] => self.observation(node, broker, |observation| {
+                observation.acks_one_records = records.parse().unwrap()
+            }),
             [node, "slow-answers", broker, delay] => {
                 self.observation(node, broker, |observation| {
                     observation.slow_answers = Some(span(delay))
@@ -711,6 +714,7 @@ fn healthy_observation() -> BrokerObservation {
     BrokerObservation {
         was_closed: false,
         gray_failure: None,
+        acks_one_records: 0,
         healthy_for: Some(span("60s")),
         listener: Listener("CLIENTS".into()),
         reachability: Reachability::Reachable,

@@ -184,9 +184,32 @@ fn approvals_needed(plan: &Plan, risk: Risk, context: &GuardContext<'_>) -> u8 {
     }
 
     let needs_person = !matches!(risk, Risk::None | Risk::Reversible)
+        || deleted_acks_one_records(plan, context.snapshot, policy) > 0
         || is_doubtful(plan, context)
         || (second_person && matches!(plan.origin, Origin::Undo { .. }));
     u8::from(needs_person)
+}
+
+/// Returns how many records a failover or failback would delete that producers with acks=1 may
+/// have written, according to the node that has counted most. Unless that is 0, a person decides.
+///
+/// These producers do not wait for followers, so a new leader does not help them, and Kafka alone
+/// keeps their records if the followers copy again. That also holds if the leader has become
+/// unreachable since: it may only be pausing. If it is dead, Kafka fences it and elects a leader
+/// itself, so clients wait as long as they would without Tanist.
+pub fn deleted_acks_one_records(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> u64 {
+    if !matches!(
+        plan.origin,
+        Origin::Finding { .. } | Origin::Failback { .. }
+    ) {
+        return 0;
+    }
+
+    let context = GuardContext { snapshot, policy };
+    moves::replaced_leaders(plan)
+        .into_iter()
+        .map(|leader| context.acks_one_records(leader))
+        .fold(0, u64::saturating_add)
 }
 
 /// Returns whether the end of a broker's process can do no further harm, so that no person has to
@@ -271,9 +294,6 @@ fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
 /// healthy brokers then have to catch up, and look slow. A follower that falls behind again and
 /// again would pause writes with each removal. These doubts end when writes have stood still for
 /// half of `replica.lag.time.max.ms`.
-///
-/// One doubt never ends: producers with acks=1 do not wait for followers, so a new leader would
-/// delete their records without helping them.
 fn is_gray_failover_doubtful(
     kind: FindingKind,
     broker: BrokerId,
@@ -282,7 +302,6 @@ fn is_gray_failover_doubtful(
     let snapshot = context.snapshot;
     let is_certain = context.gray_votes(broker, |seen| seen.kind == kind && seen.is_certain)
         >= context.votes_needed();
-    let deletes_records = context.gray_votes(broker, |seen| seen.acks_one_records > 0) > 0;
 
     let cool_down = snapshot
         .constraints
@@ -301,7 +320,7 @@ fn is_gray_failover_doubtful(
         >= context.votes_needed();
     let doubts_cause = !is_certain || is_slow_again || has_other_failure(kind, broker, context);
 
-    deletes_records || (doubts_cause && !is_overdue)
+    doubts_cause && !is_overdue
 }
 
 /// Returns whether partitions wait for another failed broker. Brokers that have been replaced do

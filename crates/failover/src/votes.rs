@@ -170,6 +170,7 @@ fn vote_of(
             reachability: Some(observation.reachability),
             unchanged_for: observation.unchanged_for,
             gray_failure: observation.gray_failure,
+            acks_one_records: observation.acks_one_records,
         },
         Err(ballot) => without_observation(ballot, received.age),
     }
@@ -182,6 +183,7 @@ fn without_observation(ballot: Ballot, age: Duration) -> Vote {
         reachability: None,
         unchanged_for: Duration::ZERO,
         gray_failure: None,
+        acks_one_records: 0,
     }
 }
 

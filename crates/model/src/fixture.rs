@@ -191,6 +191,7 @@ fn finding(kind: FindingKind, broker: BrokerId) -> Finding {
         reachability,
         unchanged_for: Duration::from_millis(ms),
         gray_failure: None,
+        acks_one_records: 0,
     };
     Finding {
         kind,

@@ -522,10 +522,12 @@ impl Readings {
 
     fn note_high_watermarks(&mut self, reading: &OffsetsReading, is_regular: bool) {
         if let Some(current) = &self.topology
+            && let Some(logs) = self.log_ends.get(&reading.broker)
             && !(reading.high_watermarks.is_empty() && reading.withheld.is_empty())
         {
             self.waiting_writes.entry(reading.broker).or_default().note(
                 reading,
+                logs,
                 &current.topology,
                 is_regular,
             );
@@ -540,6 +542,21 @@ impl Readings {
         self.waiting_writes
             .iter()
             .flat_map(|(leader, writes)| writes.uncopied(*leader))
+    }
+
+    /// Returns the leaders that must not be replaced without a person, each with the records that
+    /// this would delete. See [`WaitingWrites::acks_one_records`].
+    pub(crate) fn acks_one_records(&self) -> BTreeMap<BrokerId, u64> {
+        let Some(topology) = self.topology() else {
+            return BTreeMap::new();
+        };
+
+        self.waiting_writes
+            .iter()
+            .filter_map(|(leader, writes)| {
+                Some((*leader, writes.acks_one_records(topology, &self.log_ends)?))
+            })
+            .collect()
     }
 
     /// Returns the newest reading of each replica of a broker.

@@ -420,6 +420,7 @@ impl BrokerTracker {
 
         BrokerObservation {
             gray_failure,
+            acks_one_records: self.gray_failures.acks_one_records(broker),
             healthy_for,
             ..seen
         }

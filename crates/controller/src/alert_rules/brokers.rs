@@ -12,6 +12,7 @@ use super::problem::{
 use crate::broker_views::fenced_but_running;
 use crate::state::{Incident, State};
 use tanist_failover::detect::{ClusterHealth, Contact, current_kind, led_alone};
+use tanist_failover::guard::deleted_acks_one_records;
 use tanist_failover::plan::is_all_restored;
 use tanist_failover::policy::{Mode, Policy};
 use tanist_failover::timing::{DOWN_MAX, FENCED_WITHIN, PERSISTENT_AFTER, SHUT_DOWN_MAX};
@@ -490,15 +491,8 @@ fn response<'a>(
     let has_open_requests = record.is_some_and(|record| !record.open_requests.is_empty());
 
     if let Some((plan, pending)) = state.pending_plan_for(id) {
-        let is_failover = matches!(
-            pending.plan.origin,
-            Origin::Finding { kind, .. } if kind.lacks_followers()
-        );
-        let acks_one_records = if is_failover {
-            incident.symptoms.acks_one_records
-        } else {
-            0
-        };
+        let deleted = deleted_acks_one_records(&pending.plan, snapshot, policy);
+        let acks_one_records = steady_count(incident.symptoms.acks_one_records, deleted);
 
         if let Some(outage) = state.outage(broker)
             && let Some(doubt) = outage.reviews.failover_doubt()
@@ -560,6 +554,15 @@ fn response<'a>(
         writes: incident.cost.writes(),
         approval: incident.cost.approval(),
     }
+}
+
+/// Returns a lower bound of a count that grows. It follows `current` only at each power of ten,
+/// because each new text of an alert is a record and a notification.
+fn steady_count(recorded: u64, current: u64) -> u64 {
+    let Some(digits) = current.checked_ilog10() else {
+        return 0;
+    };
+    recorded.clamp(10_u64.pow(digits), current)
 }
 
 /// A follower that does not copy for another cause has an alert of its own.

@@ -451,7 +451,6 @@ fn observe(
         partitions: led,
         is_certain,
         is_overdue: false,
-        acks_one_records: 0,
     });
 
     let lags = fault.stops_copying();

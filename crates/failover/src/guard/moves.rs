@@ -123,6 +123,13 @@ fn check_only_stuck_partitions_move(
     }
 }
 
+pub(super) fn replaced_leaders(plan: &Plan) -> BTreeSet<BrokerId> {
+    all_moves(plan)
+        .filter(|moved| moved.leader != Some(moved.new_leader))
+        .filter_map(|moved| moved.leader)
+        .collect()
+}
+
 fn all_moves(plan: &Plan) -> impl Iterator<Item = &Move> {
     plan.steps.iter().flat_map(|step| step.action.moves())
 }

@@ -948,3 +948,20 @@ fn throttle_delays_an_undo_but_not_the_end_of_a_trial() {
         GuardRuling::Allowed
     );
 }
+
+#[test]
+fn acks_one_records_leave_any_failover_to_a_person() {
+    let silent = crashed("").replace("refused", "timed-out");
+    for failure in [crashed(""), silent, cut_off_from_clients()] {
+        let failure = format!("{failure}n2 progress b1 0\n");
+        allowed_plan(&format!("{failure}n3 acks-one b2 5000\n"));
+
+        let (plan, finding, snapshot, policy) =
+            first_plan(&format!("{failure}n3 acks-one b1 5000\n"));
+        let ruling = guard(&plan, Some(&finding), &snapshot, &policy);
+        assert!(
+            matches!(ruling, GuardRuling::NeedsApproval { .. }),
+            "{failure}: {ruling:?}"
+        );
+    }
+}

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::finding_kind::{FindingKind, GrayFailure};
 use super::observation::{ClientTraffic, MetadataLagState, ProbeError, Reachability};
 use crate::basics::ids::{BrokerId, Listener, NodeId};
+use crate::basics::json::is_default;
 use crate::basics::time::Millis;
 
 /// The kind of one broker's failure, with its evidence and each node's vote.
@@ -42,6 +43,9 @@ pub struct Vote {
     pub unchanged_for: Duration,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gray_failure: Option<GrayFailure>,
+    /// See [`BrokerObservation::acks_one_records`](super::observation::BrokerObservation).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub acks_one_records: u64,
 }
 
 /// How one node's report counts in the vote on whether a broker is unreachable.
@@ -79,12 +83,11 @@ pub struct CatchUpResult {
 }
 
 impl Finding {
-    /// See [`GrayFailure::acks_one_records`]. The node that has seen most counts.
+    /// See [`Vote::acks_one_records`]. The node that has seen most counts.
     pub fn acks_one_records(&self) -> u64 {
         self.votes
             .values()
-            .filter_map(|vote| vote.gray_failure)
-            .map(|seen| seen.acks_one_records)
+            .map(|vote| vote.acks_one_records)
             .max()
             .unwrap_or(0)
     }

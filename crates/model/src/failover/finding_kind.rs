@@ -81,10 +81,6 @@ pub struct GrayFailure {
     /// then no longer delay a failover, because Kafka is about to shrink the ISRs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_overdue: bool,
-    /// The records that producers with acks=1 keep adding, and that no follower has. Another leader
-    /// would delete them.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub acks_one_records: u64,
 }
 
 impl FindingKind {

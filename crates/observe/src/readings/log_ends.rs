@@ -48,6 +48,8 @@ pub(crate) struct ReplicaLogEnd {
 /// When a log has last grown. All times are those of readings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Growth {
+    /// Its rate before the newest reading. 0 if it was idle, or if that is not known.
+    earlier_records_per_s: u64,
     /// From here on, it has grown without a gap.
     pub(crate) steady_since: Timestamp,
     /// It has grown after this time. `None` if it never has.
@@ -96,6 +98,7 @@ impl ReplicaLogEnd {
         let is_same_epoch = fresh.end.leader_epoch == self.end.leader_epoch;
         if fresh.end.offset <= self.end.offset {
             return Growth {
+                earlier_records_per_s: self.records_per_s,
                 is_of_present_epoch: self.growth.is_of_present_epoch && is_same_epoch,
                 has_outlasted_epoch: fresh.end.offset == self.end.offset
                     && (self.growth.has_outlasted_epoch || !is_same_epoch),
@@ -105,6 +108,7 @@ impl ReplicaLogEnd {
 
         let is_steady = self.growth.grew_after.is_some() && self.still_for() < READING_GAP_MIN;
         Growth {
+            earlier_records_per_s: self.records_per_s,
             steady_since: if is_steady {
                 self.growth.steady_since
             } else {
@@ -134,6 +138,7 @@ impl BrokerLogEnds {
             requested_at,
             records_per_s: 0,
             growth: Growth {
+                earlier_records_per_s: 0,
                 steady_since: requested_at,
                 grew_after: None,
                 still_since: requested_at,
@@ -264,6 +269,13 @@ impl BrokerLogEnds {
         self.index_of(partition)
             .and_then(|index| self.growth.get(index))
             .is_some_and(|growth| growth.has_outlasted_epoch)
+    }
+
+    /// Returns how fast a replica grew before its newest reading.
+    pub(super) fn earlier_records_per_s(&self, partition: &PartitionId) -> u64 {
+        self.index_of(partition)
+            .and_then(|index| self.growth.get(index))
+            .map_or(0, |growth| growth.earlier_records_per_s)
     }
 
     fn index_of(&self, partition: &PartitionId) -> Option<usize> {

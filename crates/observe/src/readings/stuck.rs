@@ -102,7 +102,7 @@ impl Readings {
             })
     }
 
-    /// A leader's log that still grows has producers with acks=1, whose records no vote has counted.
+    /// A leader's log that still grows has producers with acks=1, which do not wait for anything.
     fn has_stood_still_briefly(&self, leader: BrokerId, id: &PartitionId) -> bool {
         let still_for = self.log_ends.get(&leader).and_then(|own| own.still_for(id));
         still_for.is_some_and(|still_for| still_for >= STOPPED_AFTER)

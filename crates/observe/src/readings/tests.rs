@@ -374,3 +374,49 @@ fn slow_or_briefly_waiting_partition_is_not_stuck() {
 fn withheld_high_watermark_counts_as_standing_still() {
     assert_eq!(cures_after(2, [110, 100, 100], &[None; 4]).len(), 2);
 }
+
+/// Returns what counts against b1 after one reading every 5 s. Each has the log ends of b1, b2 and
+/// b3, and the high watermark is the lowest of them.
+fn acks_one_records(min_isr: u8, logs: &[[u64; 3]]) -> Option<u64> {
+    let cluster = PLAIN.replace("min 2", &format!("min {min_isr}"));
+    let mut readings = Readings::default();
+    readings.note_topology(&topology_reading(&cluster, at(0)));
+    for (turn, ends) in (0..).zip(logs) {
+        read_p0(&mut readings, 5 * turn, *ends, ends.iter().copied().min());
+    }
+
+    readings.acks_one_records().get(&BrokerId(1)).copied()
+}
+
+#[test]
+fn burst_counts_until_it_is_copied() {
+    let mut logs = vec![[0; 3], [9000, 0, 0], [9000, 0, 0], [9000, 0, 0]];
+    assert_eq!(acks_one_records(2, &logs), Some(9000));
+
+    logs.extend([[9000, 2000, 3000]; 2]);
+    assert_eq!(acks_one_records(2, &logs), Some(6000));
+
+    logs.push([9000; 3]);
+    assert_eq!(acks_one_records(2, &logs), None);
+}
+
+#[test]
+fn thousand_records_or_a_second_of_traffic_may_go() {
+    for (records_per_s, may_go) in [(0, 1000), (200, 1000), (8000, 8000)] {
+        let count = |added: u64| {
+            let copied = 5 * records_per_s + 1;
+            let stopped = [copied + added, copied, copied];
+            acks_one_records(2, &[[0; 3], [5 * records_per_s; 3], stopped, stopped])
+        };
+
+        assert_eq!(count(may_go), None);
+        assert_eq!(count(may_go + 1), Some(may_go + 1));
+    }
+}
+
+#[test]
+fn records_that_one_follower_copies_count_if_both_are_needed() {
+    let logs = [[0; 3], [5000, 4900, 0], [10_000, 9900, 0]];
+    assert_eq!(acks_one_records(2, &logs), None);
+    assert_eq!(acks_one_records(3, &logs), Some(10_000));
+}

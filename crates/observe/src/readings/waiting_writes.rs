@@ -17,6 +17,10 @@ use tanist_model::kafka::topology::{Partition, Topology};
 /// Log ends are read every 5 s. A broker whose disk hangs does not answer.
 const LOG_ENDS_READ_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(2);
 
+/// A failover may always delete this many records that followers have not copied. Producers with
+/// acks=all that write rarely add them too, one request each.
+const WAITING_RECORDS_MAX: u64 = 1000;
+
 /// A partition whose writes with acks=all wait.
 #[derive(Debug)]
 pub struct WaitingPartition<'a> {
@@ -33,10 +37,6 @@ pub struct WaitingPartition<'a> {
     pub high_watermark: Offset,
     /// When the high watermark was read last.
     pub confirmed_at: Timestamp,
-    /// The records that the leader has added since the high watermark stopped.
-    pub added_records: u64,
-    /// When a reading last showed more of them.
-    pub grew_at: Timestamp,
 }
 
 /// Names a single follower for the partitions whose log ends blame none, if its failure explains
@@ -134,6 +134,8 @@ struct WaitingWrite {
     /// The leader's log end in the first and in the last reading with this high watermark.
     first_log_end: Offset,
     log_end: Offset,
+    /// How fast the log grew before the interval in which the high watermark stopped.
+    earlier_records_per_s: u64,
     /// When a reading last showed a longer log.
     grew_at: Timestamp,
     /// When the request was sent whose answer was the first with this high watermark.
@@ -165,8 +167,15 @@ pub(crate) struct UncopiedRecords {
 }
 
 impl WaitingWrites {
-    /// Stores a reading of all partitions of the leader (`is_regular`), or of some.
-    pub(super) fn note(&mut self, reading: &OffsetsReading, topology: &Topology, is_regular: bool) {
+    /// Stores a reading of all partitions of the leader (`is_regular`), or of some. `logs` are the
+    /// leader's own, and contain this reading already.
+    pub(super) fn note(
+        &mut self,
+        reading: &OffsetsReading,
+        logs: &BrokerLogEnds,
+        topology: &Topology,
+        is_regular: bool,
+    ) {
         let told = reading
             .high_watermarks
             .iter()
@@ -192,6 +201,7 @@ impl WaitingWrites {
                 high_watermark,
                 first_log_end: log_end,
                 log_end,
+                earlier_records_per_s: logs.earlier_records_per_s(id),
                 grew_at: reading.sent_at,
                 since: reading.sent_at,
                 confirmed_at: reading.sent_at,
@@ -207,6 +217,7 @@ impl WaitingWrites {
                 && (is_below_min_isr || !known.is_below_min_isr)
             {
                 write.first_log_end = known.first_log_end;
+                write.earlier_records_per_s = known.earlier_records_per_s;
                 write.since = known.since;
                 write.is_regular = known.is_regular;
                 if write.metadata == known.metadata {
@@ -265,6 +276,31 @@ impl WaitingWrites {
         })
     }
 
+    /// Returns how many records a new leader would delete, if producers with acks=1 may have been
+    /// told that they are stored. `None` if they are few enough for a failover without a person.
+    ///
+    /// Kafka does not tell which `acks` producers use. But a broker reads no further request of a
+    /// producer with acks=all while one waits, so all of them together add about what they write in
+    /// a second, or less. More than that counts until followers have copied it: also if the log has
+    /// stopped growing because a producer pauses, and also while the leader does not answer.
+    pub(super) fn acks_one_records(
+        &self,
+        topology: &Topology,
+        log_ends: &BTreeMap<BrokerId, BrokerLogEnds>,
+    ) -> Option<u64> {
+        let mut records: u64 = 0;
+        let mut earlier_records_per_s: u64 = 0;
+        for (id, write) in &self.0 {
+            if let Some(lacked) = write.lacked_by_next_leader(id, topology, log_ends) {
+                records = records.saturating_add(lacked);
+                earlier_records_per_s =
+                    earlier_records_per_s.saturating_add(write.earlier_records_per_s);
+            }
+        }
+
+        (records > earlier_records_per_s.max(WAITING_RECORDS_MAX)).then_some(records)
+    }
+
     /// Returns the partitions whose high watermark has not moved for seconds, although their log
     /// has more records.
     pub(super) fn partitions<'a>(
@@ -311,14 +347,55 @@ impl WaitingWrites {
                     unchanged_since: write.unchanged_since,
                     high_watermark: write.high_watermark,
                     confirmed_at: write.confirmed_at,
-                    added_records: write.log_end.0.saturating_sub(write.first_log_end.0),
-                    grew_at: write.grew_at,
                 })
             })
     }
 }
 
 impl WaitingWrite {
+    /// Returns how many records the best of the followers that have stopped copying lacks. `None` if
+    /// a failover would elect none of them, because enough others copy.
+    fn lacked_by_next_leader(
+        &self,
+        id: &PartitionId,
+        topology: &Topology,
+        log_ends: &BTreeMap<BrokerId, BrokerLogEnds>,
+    ) -> Option<u64> {
+        let partition = topology.partitions.get(id)?;
+
+        let mut copying = 0;
+        let mut longest_stopped = None;
+        for follower in &partition.isr {
+            if Some(*follower) == partition.leader {
+                continue;
+            }
+            let Some(logs) = log_ends.get(follower) else {
+                continue;
+            };
+            let Some((end, read_at)) = logs.get(id) else {
+                continue;
+            };
+            // A follower without a later reading may have failed, and is then no candidate.
+            if read_at < self.since.plus(COPIED_WITHIN) {
+                continue;
+            }
+
+            if end.offset <= self.high_watermark || self.has_stopped_copying(id, logs) {
+                longest_stopped = longest_stopped.max(Some(end.offset));
+            } else {
+                copying += 1;
+            }
+        }
+
+        // A stuck partition gets a follower that does not copy as its leader, if it is needed.
+        let min_isr = partition.min_isr(topology.topics.get(&id.topic));
+        if copying > 0 && min_isr.is_none_or(|min_isr| copying + 1 >= min_isr) {
+            return None;
+        }
+
+        Some(self.log_end.0.saturating_sub(longest_stopped?.0))
+    }
+
     fn is_lacked_at(&self, log_end: Option<(LogEnd, Timestamp)>) -> bool {
         log_end.is_none_or(|(end, _)| end.offset <= self.high_watermark)
     }

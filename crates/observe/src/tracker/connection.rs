@@ -158,6 +158,7 @@ impl BrokerConnection {
             is_catching_up: self.is_catching_up,
             was_closed: self.was_closed,
             gray_failure: None,
+            acks_one_records: 0,
             healthy_for: self
                 .steady_since(now)
                 .map(|since| ago(since.max(self.recovered_at))),

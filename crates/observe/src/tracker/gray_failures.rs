@@ -56,6 +56,8 @@ pub(super) struct GrayFailures {
     without_writes: BTreeMap<BrokerId, GrayEvidence>,
     current: BTreeMap<BrokerId, GrayEvidence>,
     last_seen_at: BTreeMap<BrokerId, Timestamp>,
+    /// By leader. They are counted together with `current`, so that no vote is sent without them.
+    acks_one_records: BTreeMap<BrokerId, u64>,
 }
 
 impl GrayFailures {
@@ -172,6 +174,7 @@ impl GrayFailures {
             self.last_seen_at.insert(*broker, now);
         }
         self.current = evidence;
+        self.acks_one_records = readings.acks_one_records();
 
         TrackerUpdate {
             changed,
@@ -416,7 +419,6 @@ impl GrayFailures {
             partitions,
             is_certain,
             is_overdue,
-            acks_one_records,
         } = *self.current.get(&broker)?;
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
 
@@ -426,8 +428,12 @@ impl GrayFailures {
             partitions,
             is_certain,
             is_overdue,
-            acks_one_records,
         })
+    }
+
+    /// See [`Readings::acks_one_records`].
+    pub(super) fn acks_one_records(&self, leader: BrokerId) -> u64 {
+        self.acks_one_records.get(&leader).copied().unwrap_or(0)
     }
 
     /// Returns how long ago the broker last had a gray failure.

@@ -95,7 +95,7 @@ fn about_gray_failure(finding: &Finding, snapshot: &Snapshot) -> Vec<String> {
         }
         0 => {}
         records => statements.push(format!(
-            "Producers with acks=1 keep writing to {broker}. No follower has the last {}, and \
+            "Producers seem to write to {broker} with acks=1. No follower has the last {}, and \
              another leader deletes them.",
             count_text(records, "record")
         )),

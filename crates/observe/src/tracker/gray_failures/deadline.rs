@@ -5,14 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use super::rules::{GrayEvidence, records_in_growing_logs};
+use super::rules::GrayEvidence;
 use crate::readings::{Readings, WaitingPartition};
-use tanist_failover::timing::{COPIED_WITHIN, STOPPED_AFTER};
+use tanist_failover::timing::STOPPED_AFTER;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::copying::Cure;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::observation::LOG_END_INTERVAL;
 
 /// Marks the diagnoses that stuck partitions support as overdue, and adds a vote where there is no
 /// diagnosis. `works_since` gives the end of a broker's last pause or lag.
@@ -35,7 +34,6 @@ pub(super) fn add_votes(
             (FindingKind::FollowersCutOff, FindingKind::WritesStuck)
             | (FindingKind::SlowFollower, FindingKind::SlowFollower) => {
                 known.is_overdue = vote.is_overdue;
-                known.acks_one_records = known.acks_one_records.max(vote.acks_one_records);
             }
             // An election comes first, because Kafka drops a slow follower by itself.
             (FindingKind::SlowFollower | FindingKind::ClientWritesStopped, _) => *known = vote,
@@ -93,15 +91,5 @@ fn vote_on(
         partitions: partitions.len(),
         is_certain: false,
         is_overdue: !is_throttled && readings.stuck_deadline().is_some(),
-        // Only an election deletes records. By now, producers with acks=all have long sent their
-        // one request, so any growth counts.
-        acks_one_records: if kind == FindingKind::WritesStuck {
-            records_in_growing_logs(
-                partitions.iter(),
-                LOG_END_INTERVAL.saturating_sub(COPIED_WITHIN),
-            )
-        } else {
-            0
-        },
     }
 }

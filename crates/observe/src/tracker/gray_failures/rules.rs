@@ -35,11 +35,6 @@ pub(super) const WRITES_STOPPED_AFTER: Duration = LOG_END_INTERVAL
     .saturating_mul(2)
     .saturating_sub(COPIED_WITHIN);
 
-/// A broker reads no further request of a producer with acks=all while one waits, so its logs soon
-/// stop growing. Producers that write rarely can still add this many records. More of them, in logs
-/// that keep growing, come from producers with acks=1.
-const WAITING_RECORDS_MAX: u64 = 1000;
-
 /// What this node holds against a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct GrayEvidence {
@@ -48,7 +43,6 @@ pub(super) struct GrayEvidence {
     pub(super) partitions: usize,
     pub(super) is_certain: bool,
     pub(super) is_overdue: bool,
-    pub(super) acks_one_records: u64,
 }
 
 /// A time in which a broker has not caught up with the metadata log.
@@ -127,7 +121,6 @@ pub(super) fn stalled_disk(
         partitions,
         is_certain: true,
         is_overdue: false,
-        acks_one_records: 0,
     })
 }
 
@@ -243,7 +236,6 @@ fn slow_follower(
         partitions: held_back.len(),
         is_certain: true,
         is_overdue: false,
-        acks_one_records: 0,
     };
 
     (leaders.len() >= 2).then_some(evidence)
@@ -293,36 +285,14 @@ fn followers_cut_off(
 
     let is_due = is_certain || now.since(since) >= PROOF_AWAITED_FOR;
 
-    // A failover also moves the partitions that are no evidence.
-    let all_led: Vec<_> = readings
-        .partitions_that_wait()
-        .filter(|waiting| waiting.partition.leader == Some(broker))
-        .collect();
-    let added_records = records_in_growing_logs(all_led.iter(), COPIED_WITHIN);
     let evidence = GrayEvidence {
         kind: FindingKind::FollowersCutOff,
         since,
         partitions: led.len(),
         is_certain,
         is_overdue: false,
-        acks_one_records: if added_records > WAITING_RECORDS_MAX {
-            added_records
-        } else {
-            0
-        },
     };
     (followers.len() >= 2 && !is_copied && is_due).then_some(evidence)
-}
-
-/// Returns how many uncopied records one leader has added to those of its logs that have grown
-/// within this time.
-pub(super) fn records_in_growing_logs<'a>(
-    led: impl Iterator<Item = &'a WaitingPartition<'a>>,
-    within: Duration,
-) -> u64 {
-    led.filter(|waiting| waiting.confirmed_at.since(waiting.grew_at) < within)
-        .map(|waiting| waiting.added_records)
-        .fold(0, u64::saturating_add)
 }
 
 /// Judges whether clients have stopped writing to a broker, after a regular reading of its log
@@ -417,7 +387,6 @@ fn stop_of_logs(
         partitions,
         is_certain: false,
         is_overdue: false,
-        acks_one_records: 0,
     })
 }
 

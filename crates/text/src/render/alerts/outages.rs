@@ -489,10 +489,9 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
             }
         }
         Response::AwaitsApproval(plan, records @ 1..) => text!(
-            "Producers with acks=1 still write to {}. Another leader would delete at least {}, \
-             and more every second. A plan waits for your approval: {}",
-            failed.broker,
-            count_text(*records, "acknowledged record"),
+            "Another leader would delete at least {} that followers have not copied. Producers \
+             with acks=1 do not send them again. A plan waits for your approval: {}",
+            count_text(*records, "record"),
             actions::show_plan(plan)
         ),
         Response::Doubted { plan, doubt } => text!(
