@@ -334,7 +334,7 @@ fn check_move(
 }
 
 /// Returns `true` if the settings allow a fast failover, and it can cost the partition only its
-/// replica on `failed`.
+/// replica on `failed`. A broker that may only be pausing must not have its only other copy.
 fn may_fail_over_fast(
     failed: BrokerId,
     id: &PartitionId,
@@ -371,8 +371,13 @@ fn may_fail_over_fast(
     let has_enough_left =
         min_isr.is_some_and(|min_isr| partition.replicas.len() > usize::from(min_isr));
 
+    let gives_up_other_copy = partition.isr.len() == 2
+        && context.unreachable_votes(failed) >= context.votes_needed()
+        && !context.mostly_refused(failed);
+
     is_allowed
         && !has_no_answer
+        && !gives_up_other_copy
         && has_enough_left
         && partition.isr.len() == partition.replicas.len()
 }

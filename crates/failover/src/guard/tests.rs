@@ -965,3 +965,17 @@ fn acks_one_records_leave_any_failover_to_a_person() {
         );
     }
 }
+
+#[test]
+fn silent_broker_must_stay_in_an_isr_of_two() {
+    let two_replicas = crashed("p0..p5 led b1 of 1,2 isr 1,2 min 1\n");
+    let silent = "n1 sees b1 timed-out 400ms\nn2 sees b1 timed-out 400ms\n";
+    assert_eq!(
+        names(&objections(&two_replicas, silent)),
+        ["MayLoseReplicas"]
+    );
+
+    let (plan, ..) = allowed_plan(&format!("{two_replicas}{silent}"));
+    let actions: Vec<_> = plan.steps.iter().map(|step| step.action.name()).collect();
+    assert_eq!(actions, ["ReorderAndElect"]);
+}

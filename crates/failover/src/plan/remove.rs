@@ -76,6 +76,12 @@ pub(super) fn removals<'a>(
         })
         .collect();
 
+    let only_silent: BTreeSet<BrokerId> = failed
+        .iter()
+        .copied()
+        .filter(|broker| is_only_silent(*broker, snapshot, policy))
+        .collect();
+
     let copy_check = CopyCheck::new(snapshot, failed);
     let mut removals = Vec::new();
     let mut left = BTreeMap::<NoFastFailover, Vec<PartitionId>>::new();
@@ -128,12 +134,17 @@ pub(super) fn removals<'a>(
         let delays_return = snapshot.throttled_topics.contains(&id.topic)
             && stays_under_throttle(broker, partition.leader, snapshot, policy);
 
+        // If the last member died next, the partition would stay offline although this broker has
+        // woken up and has all records. Kafka alone keeps it in the ISR through a short pause.
+        let gives_up_other_copy = partition.isr.len() == 2 && only_silent.contains(&broker);
+
         let objection = if for_all.is_some() {
             for_all
         } else if has_second_failure {
             Some(NoFastFailover::OtherReplicaFailed)
         } else {
             objection_to(broker, row, snapshot)
+                .or(gives_up_other_copy.then_some(NoFastFailover::OnlyOtherCopy))
                 .or(is_throttled.then_some(NoFastFailover::ThrottleExhausted))
                 .or(delays_return.then_some(NoFastFailover::ThrottledReturn))
         };
@@ -373,6 +384,12 @@ fn stays_under_throttle(
     } else {
         leader != Some(broker)
     }
+}
+
+/// Returns whether nothing but missing answers speaks against a broker, as during a pause.
+fn is_only_silent(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let votes = count_votes(broker, snapshot, policy);
+    votes.is_unreachable_for_majority() && !votes.mostly_refused()
 }
 
 /// Returns whether Kafka certainly accepts every list of these replicas.

@@ -131,6 +131,8 @@ pub enum NoFastFailover {
     ThrottledReturn,
     /// Fewer than `min.insync.replicas` would be left.
     TooFewReplicas,
+    /// The broker is only silent and may be pausing, and the ISR would shrink to one member.
+    OnlyOtherCopy,
     MinIsrUnknown,
     /// Kafka's controllers may not know the log directories of the replicas yet, and could halt.
     DirectoriesUnknown,

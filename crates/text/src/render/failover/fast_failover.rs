@@ -47,6 +47,9 @@ pub(crate) fn reason(why: NoFastFailover) -> &'static str {
             "a replication throttle could delay the broker's return to the ISR"
         }
         NoFastFailover::TooFewReplicas => "fewer than min.insync.replicas would be left",
+        NoFastFailover::OnlyOtherCopy => {
+            "the broker may only be pausing, and a single in-sync replica would be left"
+        }
         NoFastFailover::MinIsrUnknown => "Tanist does not know min.insync.replicas",
         NoFastFailover::DirectoriesUnknown => {
             "Kafka's controllers may not know the log directories yet"
