@@ -348,8 +348,8 @@ pub(super) fn blast_radius_objection(
     context: &GuardContext<'_>,
 ) -> Option<Objection> {
     let brokers = &context.snapshot.topology.brokers;
-    let share = u64::try_from(brokers.len()).unwrap_or(u64::MAX)
-        * u64::from(context.policy.guard.blast_radius.0);
+    let all = u64::try_from(brokers.len()).unwrap_or(u64::MAX);
+    let share = all * u64::from(context.policy.guard.blast_radius.0);
     let racks_of_all: BTreeSet<Option<Rack>> = unreachable
         .iter()
         .map(|broker| {
@@ -360,10 +360,11 @@ pub(super) fn blast_radius_objection(
         .collect();
 
     // With eight brokers in three racks, a rack has up to three brokers, which is more than a
-    // third.
+    // third. But rounding must not allow a majority, such as two of three brokers.
     let is_one_rack = racks_of_all.len() == 1 && !racks_of_all.contains(&None);
-    let limit = if is_one_rack {
-        share.div_ceil(1000)
+    let rounded_up = share.div_ceil(1000);
+    let limit = if is_one_rack && rounded_up <= all / 2 {
+        rounded_up
     } else {
         share / 1000
     };

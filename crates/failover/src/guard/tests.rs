@@ -169,6 +169,12 @@ fn blast_radius() {
         "{objections:?}"
     );
 
+    let one_rack = refused("broker b2 rack a\nbroker b3 rack a\n");
+    assert!(
+        names(&super::tests::objections(&one_rack, second)).contains(&"BlastRadius"),
+        "two of three brokers are a majority"
+    );
+
     // Two of six brokers may be unreachable if they are in the same rack.
     let six = refused("broker b4\nbroker b5\nbroker b6\n").replace(" rack b", " rack a");
     let second_of_six = "n1 sees b6 timed-out 2s\nn3 sees b6 timed-out 2s\n";
