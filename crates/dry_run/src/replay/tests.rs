@@ -171,7 +171,7 @@ fn larger_blast_radius_would_have_helped() {
         inc-4: guard.blast_radius=0.5 would have changed 1 of 1 decision.
 
         record 5, 1970-01-01 00:00:00 UTC, ClientListenerUnreachable: differs
-          recorded: Tanist does not act: 3 brokers are unreachable at once, and the limit is 2: check the network first
+          recorded: Tanist does not act: 3 brokers are unreachable at once, and the limit is 2 (guard.blast_radius): check the network first
           replayed: Tanist acts: move the leadership of 6 partitions immediately
     "#]],
     );

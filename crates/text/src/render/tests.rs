@@ -120,7 +120,8 @@ fn why_at_a_time_during_a_pause_shows_the_objections() {
             In the minute from 2026-11-22 03:31:00 UTC, Tanist did not act on inc-10, because the guard stopped its plan
               (record 11 from 2026-11-22 03:31:00.002)
                 Paused: Tanist is paused
-                BlastRadius: 2 brokers are unreachable at once, and the limit is 1: check the network first
+                BlastRadius: 2 brokers are unreachable at once, and the limit is 1 (guard.blast_radius): check the network
+                  first
               b3 does not respond (BrokerUnresponsive); it led 4 partitions (record 10)
               olga had paused Tanist since 2026-11-22 03:30:00.000: "moving racks" (record 9)
               the mode was auto (record 3)
@@ -161,7 +162,8 @@ fn time_without_a_date_means_its_latest_occurrence() {
             In the minute from 2026-11-22 03:40:00 UTC, Tanist did not act on inc-10, because the guard stopped its plan
               (record 11 from 2026-11-22 03:31:00.002)
                 Paused: Tanist is paused
-                BlastRadius: 2 brokers are unreachable at once, and the limit is 1: check the network first
+                BlastRadius: 2 brokers are unreachable at once, and the limit is 1 (guard.blast_radius): check the network
+                  first
               b3 does not respond (BrokerUnresponsive); it led 4 partitions (record 10)
               the mode was auto (record 3)
               2026-11-22 03:40:00.000 olga resumed Tanist (record 14)
@@ -211,14 +213,14 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
         "b3 at 03:35",
         expect![[r#"
             inc-10: b3 does not respond; Tanist did not act: Tanist is paused; 2 brokers are unreachable at once, and the
-              limit is 1: check the network first; the incident is still open
+              limit is 1 (guard.blast_radius): check the network first; the incident is still open
               2026-11-22 03:31:00.000 b3 does not respond (BrokerUnresponsive); it led 4 partitions (record 10)
                 n1 timed out for 1.24 s, n2 timed out for 1.24 s, n3 timed out for 1.24 s; it is 3 records behind in the
                   metadata log; no client writes to its partitions; 2 brokers are unreachable at once
               2026-11-22 03:31:00.002 Tanist does not act: Tanist is paused; 2 brokers are unreachable at once, and the
-                limit is 1: check the network first (record 11)
+                limit is 1 (guard.blast_radius): check the network first (record 11)
               2026-11-22 03:32:00.000 Tanist has not acted for 1 min: Tanist is paused; 2 brokers are unreachable at once,
-                and the limit is 1: check the network first (record 12)
+                and the limit is 1 (guard.blast_radius): check the network first (record 12)
               2026-11-22 03:32:00.001 page: clients cannot reach the leader of 4 partitions: b3 does not respond. Tanist
                 does not act: Tanist is paused. Start b3 again, or replace it. (record 13)
             inc-4: b1 has crashed; Tanist's plan was carried out; the broker is healthy and leads its partitions again
@@ -274,7 +276,7 @@ fn short_answers_have_at_most_ten_lines() {
           impact: it is not known how long writes stopped; b3 led 4 partitions
             clients that were connected to a silent broker can wait longer, until their own timeout (by default up to 60 s)
           Kafka alone: not known
-          now: Tanist is paused; 2 brokers are unreachable at once, and the limit is 1: check the network first
+          now: Tanist is paused; 2 brokers are unreachable at once, and the limit is 1 (guard.blast_radius): check the network first
           not ended yet; to see how b3 is now: tanist status
         inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
         Details: tanist why b3 --details
@@ -287,7 +289,7 @@ fn short_answers_have_at_most_ten_lines() {
 
         In the minute from 2026-11-22 03:31:00 UTC, Tanist did not act on inc-10, because the guard stopped its plan (record 11 from 2026-11-22 03:31:00.002)
             Paused: Tanist is paused
-            BlastRadius: 2 brokers are unreachable at once, and the limit is 1: check the network first
+            BlastRadius: 2 brokers are unreachable at once, and the limit is 1 (guard.blast_radius): check the network first
           b3 does not respond (BrokerUnresponsive); it led 4 partitions (record 10)
           olga had paused Tanist since 2026-11-22 03:30:00.000: "moving racks" (record 9)
           the mode was auto (record 3)

@@ -116,7 +116,7 @@ pub(in crate::render) fn objection(objection: &Objection, names: &TopicNames) ->
         } => {
             let what = count_text(*unreachable, "broker");
             let why = if *unreachable > *limit {
-                format!("and the limit is {limit}")
+                format!("and the limit is {limit} (guard.blast_radius)")
             } else {
                 let racks = join_and(racks.iter().map(|rack| escape(&rack.0)));
                 format!("in different racks ({racks}), so the network may be the reason")

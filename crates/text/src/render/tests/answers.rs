@@ -41,11 +41,11 @@ fn audit_list_has_one_row_per_record() {
             9       2026-11-22 03:30:00  -       olga    olga paused Tanist: "moving racks"
             10      2026-11-22 03:31:00  inc-10  -       b3 does not respond (BrokerUnresponsive); it led 4 partitions
             11      2026-11-22 03:31:00  inc-10  Tanist  Tanist does not act: Tanist is paused; 2 brokers are
-                                                         unreachable at once, and the limit is 1: check the network
-                                                         first
+                                                         unreachable at once, and the limit is 1 (guard.blast_radius):
+                                                         check the network first
             12      2026-11-22 03:32:00  inc-10  Tanist  Tanist has not acted for 1 min: Tanist is paused; 2 brokers are
-                                                         unreachable at once, and the limit is 1: check the network
-                                                         first
+                                                         unreachable at once, and the limit is 1 (guard.blast_radius):
+                                                         check the network first
             13      2026-11-22 03:32:00  inc-10  Tanist  page: clients cannot reach the leader of 4 partitions: b3 does
                                                          not respond. Tanist does not act: Tanist is paused. Start b3
                                                          again, or replace it.
