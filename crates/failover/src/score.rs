@@ -53,6 +53,10 @@ const FAILS_AGAIN_WITHIN: Duration = Duration::from_hours(1);
 /// How far above an even share a broker gets the worst load score.
 const LOAD_EXCESS_MAX_PERMILLE: u64 = 500;
 
+/// What the failed broker's rack adds to the rack part of a score. With the default weights, that
+/// decides between brokers with a similar load, and one that leads 10 % too much outweighs it.
+const FAILED_RACK_PERMILLE: u32 = 200;
+
 /// Parts are rounded down to a multiple of this.
 const ROUNDING_PERMILLE: u32 = 100;
 
@@ -125,8 +129,11 @@ impl<'a> LeaderScorer<'a> {
             .collect();
 
         let mut leaders_by_rack: BTreeMap<Rack, u64> = BTreeMap::new();
-        for candidate in brokers.values() {
-            if let Some(rack) = &candidate.rack {
+        for (broker, candidate) in &brokers {
+            // The partitions of a failed broker count for the racks to which they are assigned.
+            if let Some(rack) = &candidate.rack
+                && !failed.contains(broker)
+            {
                 *leaders_by_rack.entry(rack.clone()).or_default() += candidate.leaders;
             }
         }
@@ -359,11 +366,14 @@ impl<'a> LeaderScorer<'a> {
         };
 
         let load_permille = excess_permille(candidate.leaders + 1, self.even_share.per_broker);
-        let rack_permille = candidate.rack.as_ref().map_or(0, |rack| {
+        let mut rack_permille = candidate.rack.as_ref().map_or(0, |rack| {
             let current = self.leaders_by_rack.get(rack).copied().unwrap_or_default();
             let even = self.even_share.per_rack.get(rack).copied();
             excess_permille(current + 1, even.unwrap_or_default())
         });
+        if candidate.failed_rack != FailedRack::No {
+            rack_permille = (rack_permille + FAILED_RACK_PERMILLE).min(1000);
+        }
 
         let mut score = Score {
             promotion: candidate.promotion,

@@ -152,7 +152,8 @@ pub(crate) async fn dead_rack_is_replaced(testbed: &AutoTestbed) {
     testbed.end(loaded).await;
 }
 
-/// Kafka would elect the next replica in the list, which is in the failed broker's rack.
+/// Kafka would elect the next replica in the list, which is in the failed broker's rack. Tanist does
+/// that only when the broker in the other rack has its share.
 pub(crate) async fn new_leader_is_in_another_rack(testbed: &AutoTestbed) {
     let neighbour = BrokerId(4);
     let other_rack = BrokerId(2);
@@ -168,13 +169,14 @@ pub(crate) async fn new_leader_is_in_another_rack(testbed: &AutoTestbed) {
     testbed.serves(&loaded, Acks::All, at).await;
     let topic = testbed.cluster.topic(&loaded.topic.name).await.unwrap();
 
-    assert!(
-        topic
-            .partitions
-            .iter()
-            .all(|partition| partition.leader == Some(other_rack.0)),
-        "{topic:?}"
-    );
+    let leaders: Vec<_> = topic
+        .partitions
+        .iter()
+        .map(|partition| partition.leader)
+        .collect();
+    assert_eq!(leaders[0], Some(other_rack.0), "{topic:?}");
+    assert!(leaders.contains(&Some(neighbour.0)), "{topic:?}");
+
     testbed.cluster.heal(&fault).unwrap();
     testbed.cluster.await_ready(VICTIM).await.unwrap();
     testbed.failed_back(&loaded).await;

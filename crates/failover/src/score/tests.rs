@@ -68,6 +68,14 @@ fn lag_outweighs_load_rack_and_cool_down() {
 }
 
 #[test]
+fn load_outweighs_the_rack_of_a_single_failed_broker() {
+    assert_eq!(shares("broker b2 rack a\n"), [3, 3]);
+
+    let enough_room = "broker b2 rack a\nbroker b4 rack b\np6..p99 led b4 of 4,2 isr 4,2\n";
+    assert_eq!(shares(enough_room), [0, 6]);
+}
+
+#[test]
 fn lag_within_the_noise_leaves_the_choice_to_the_load() {
     assert_eq!(shares("fresh p0..p5 2=1000 3=1100\n"), [3, 3]);
     assert_eq!(shares("fresh p0..p5 2=1000 3=1101\n"), [0, 6]);

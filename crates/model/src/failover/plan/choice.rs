@@ -92,7 +92,7 @@ pub struct Score {
     /// Whether the broker has failed a short time ago, and may well do so again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_failed_recently: bool,
-    /// Leaders in the candidate's rack above an even share.
+    /// Leaders in the candidate's rack above an even share. The failed broker's rack adds to it.
     pub rack_permille: u32,
     /// Leaders on the broker above an even share.
     pub load_permille: u32,
@@ -127,13 +127,9 @@ impl Score {
     /// which of them works, so any other choice could be worse than Kafka alone.
     pub fn key(&self, broker: BrokerId) -> impl Ord + use<> {
         let suitability = if self.promotion == Promotion::LastResort {
-            (false, FailedRack::No, 0)
+            (false, 0)
         } else {
-            (
-                self.has_failed_recently,
-                self.shares_failed_rack,
-                self.weighted_permille,
-            )
+            (self.has_failed_recently, self.weighted_permille)
         };
         (
             self.standing(),

@@ -276,6 +276,7 @@ fn drawback(loser: &Score, winner: &Score) -> String {
         "had failed recently"
     } else if loser.shares_failed_rack == FailedRack::Yes
         && winner.shares_failed_rack == FailedRack::No
+        && loser.rack_permille > winner.rack_permille
     {
         "is in the rack of the failed broker"
     } else if loser.weighted_permille != winner.weighted_permille {
