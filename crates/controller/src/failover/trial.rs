@@ -116,11 +116,21 @@ fn judge_trial(
     };
 
     let now = round.step.now.at;
-    let memory = round.memories.entry(incident).or_default();
-    let since = *memory.trial_watched_since.get_or_insert(now);
-
     let readings = round.step.observations.tracker.readings();
     let followers = working_followers(partition, failing);
+
+    // A follower that applies metadata late does not ask the new leader yet. That is not the
+    // leader's fault, so its time counts only from when all followers know of it.
+    let memory = round.memories.entry(incident).or_default();
+    let mut since = *memory.trial_watched_since.get_or_insert(now);
+    if let Some(at) = last_seen_in_older_epoch(readings, &followers, id, partition)
+        && at > since
+    {
+        since = at;
+        memory.trial_watched_since = Some(at);
+        memory.trial_uncopied = None;
+    }
+
     let all_have_copied = followers
         .iter()
         .all(|follower| has_copied(readings, *follower, id, since));
@@ -205,6 +215,24 @@ fn grows_alone(
         && still_for.is_some_and(|still_for| still_for < STILL_MIN);
 
     !followers.is_empty() && are_all_late && still_grows
+}
+
+/// Returns the time of the newest reading in which a follower did not know the present leader epoch.
+fn last_seen_in_older_epoch(
+    readings: &Readings,
+    followers: &[BrokerId],
+    id: PartitionId,
+    partition: &Partition,
+) -> Option<Timestamp> {
+    followers
+        .iter()
+        .filter_map(|follower| readings.log_ends.get(follower)?.get(&id))
+        .filter(|(end, _)| {
+            end.leader_epoch
+                .is_some_and(|epoch| epoch < partition.leader_epoch)
+        })
+        .map(|(_, at)| at)
+        .max()
 }
 
 fn has_copied(readings: &Readings, follower: BrokerId, id: PartitionId, since: Timestamp) -> bool {
