@@ -41,7 +41,7 @@ use tanist_model::basics::ids::{
 };
 use tanist_model::basics::time::LogTime;
 use tanist_model::change::restart::Restart;
-use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
+use tanist_model::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::maintenance::{Maintenance, Maintenances};
@@ -465,7 +465,7 @@ impl State {
             Body::IncidentClosed { resolution } => {
                 self.note_resolution(record.incident, *resolution)
             }
-            Body::InactionRepeated { why, .. } => self.hold_change(record.incident, Some(why)),
+            Body::InactionRepeated { why, .. } => self.note_waiting(record.incident, why),
             Body::Change(change) => self.apply_change(record, change),
             Body::Restart { event, by, .. } => self.apply_restart(record, event, by),
             Body::MemberJoined { node, store } => {
@@ -558,6 +558,23 @@ impl State {
     fn note_inaction(&mut self, id: Option<IncidentId>, why: Option<&Inaction>) {
         self.note_objections(id, why);
         self.update_incident(id, |incident| incident.inaction = why.cloned());
+    }
+
+    /// Notes what a change or a failback waits for. Neither has a decision while it has no plan.
+    fn note_waiting(&mut self, id: Option<IncidentId>, why: &Inaction) {
+        self.hold_change(id, Some(why));
+
+        // The next reason to wait also replaces an obstacle that is gone.
+        self.update_incident(id, |incident| {
+            let is_about_obstacle = incident
+                .inaction
+                .iter()
+                .chain([why])
+                .any(|why| matches!(why, Inaction::NoPlan(NoPlan::NotReadyToRestore(..))));
+            if is_about_obstacle {
+                incident.inaction = Some(why.clone());
+            }
+        });
     }
 
     fn apply_decision(&mut self, record: &Record, decision: &Decision) {

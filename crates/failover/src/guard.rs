@@ -662,6 +662,8 @@ fn check_precondition(
                 objections.insert(Objection::ClusterStateChanged);
             }
         }
-        Precondition::MovesStillValid | Precondition::AllInSync | Precondition::NotReassigning => {}
+        Precondition::MovesStillValid
+        | Precondition::EnoughInSync
+        | Precondition::NotReassigning => {}
     }
 }

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use self::choose::{LeaderChoices, Target, choose_leaders, kafka_accepts, led_by, records_at_risk};
 pub use self::isolate::plan_isolation;
 use self::remove::{Removal, Removals};
-use self::restore::{RestoreCondition, restore};
+use self::restore::restore;
 pub use self::restore::{is_all_restored, is_stable, write_rate};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
 use super::policy::{Policy, digest_of};
@@ -538,7 +538,6 @@ pub fn plan_failback(
 ) -> Result<Plan, NoPlan> {
     restore(
         Origin::Failback { broker, incident },
-        RestoreCondition::AllInSync,
         undo,
         snapshot,
         policy,
@@ -559,7 +558,6 @@ pub fn plan_undo(
             incident,
             by: by.clone(),
         },
-        RestoreCondition::FirstInSync,
         undo,
         snapshot,
         policy,
@@ -574,13 +572,7 @@ pub fn plan_leader_moves(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Result<Plan, NoPlan> {
-    restore(
-        origin,
-        RestoreCondition::FirstInSync,
-        orders,
-        snapshot,
-        policy,
-    )
+    restore(origin, orders, snapshot, policy)
 }
 
 /// The parts of a plan that its digest covers: everything that changes Kafka or undoes a change.

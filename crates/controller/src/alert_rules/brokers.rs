@@ -541,7 +541,12 @@ fn response<'a>(
         && !state.has_lost_replicas_with(broker, &snapshot.topology)
         && !state.failback_lacks_leader(broker, &snapshot.topology)
     {
+        let waits_for = match &incident.inaction {
+            Some(why @ Inaction::NoPlan(NoPlan::NotReadyToRestore(..))) => Some(why),
+            _ => None,
+        };
         return Response::WillFailBack {
+            waits_for,
             stable_time: policy.act.failback_after,
         };
     }
@@ -589,7 +594,7 @@ fn response_level(response: Response<'_>, state: &State) -> Option<(AlertLevel, 
         }
         Response::FailbackFailed => (AlertLevel::Ticket, Duration::ZERO),
         Response::DoesNotAct(_) | Response::PlanFailed => (AlertLevel::Ticket, PERSISTENT_AFTER),
-        Response::WillFailBack { stable_time } => (
+        Response::WillFailBack { stable_time, .. } => (
             AlertLevel::Ticket,
             stable_time.saturating_mul(FAILBACK_PERIODS_MAX),
         ),

@@ -9,6 +9,7 @@ use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal}
 use tanist_model::audit::record::{Body, Resolution};
 use tanist_model::basics::ids::{BrokerId, IncidentId, Person};
 use tanist_model::failover::broker_record::Suspicion;
+use tanist_model::failover::decision::RestoreObstacle;
 use tanist_model::failover::decision::{DecidedAction, Inaction, NoPlan};
 use tanist_model::failover::plan::Origin;
 use tanist_model::operator::request::RequestBody;
@@ -187,7 +188,7 @@ fn waits(world: &World) -> Vec<&'static str> {
             ..
         } => Some("not stable"),
         Body::InactionRepeated {
-            why: Inaction::NoPlan(NoPlan::NotReadyToRestore(_)),
+            why: Inaction::NoPlan(NoPlan::NotReadyToRestore(..)),
             ..
         } => Some("no eligible replica"),
         Body::InactionRepeated {
@@ -327,7 +328,8 @@ fn undo_is_refused_while_the_broker_is_out_of_sync() {
         },
     );
     let all = world.topology.partitions.keys().copied().collect();
-    let refused = OperatorResponse::Refused(RequestRefusal::NoPlan(NoPlan::NotReadyToRestore(all)));
+    let why = NoPlan::NotReadyToRestore(RestoreObstacle::NotInSync(VICTIM), all);
+    let refused = OperatorResponse::Refused(RequestRefusal::NoPlan(why));
 
     assert_eq!(
         world.answers,

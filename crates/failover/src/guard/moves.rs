@@ -413,14 +413,12 @@ pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections:
                 check_lists_are_accepted(&id, partition, context, objections);
             }
 
-            let all_in_sync = !step.preconditions.contains(&Precondition::AllInSync)
-                || moved
-                    .new_replicas
-                    .iter()
-                    .all(|replica| partition.isr.contains(replica));
+            let topic = context.snapshot.topology.topics.get(&id.topic);
+            let lacks_replicas = step.preconditions.contains(&Precondition::EnoughInSync)
+                && !partition.has_enough_in_sync(topic);
             if is_reassigning(&id, partition, context) {
                 reassigning.push(id);
-            } else if !all_in_sync || !may_lead(target, partition) {
+            } else if lacks_replicas || !may_lead(target, partition) {
                 out_of_sync = out_of_sync.or(Some((id, target)));
             } else {
                 movable += 1;

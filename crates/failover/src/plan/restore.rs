@@ -5,7 +5,7 @@
 mod tests;
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::choose::{kafka_accepts, kind_of_topic, records_at_risk, unreplicated_records};
 use super::steps::{PartitionMove, StepBuilder};
@@ -13,7 +13,7 @@ use crate::policy::Policy;
 use crate::votes::{self, healthy_for};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::risk::Risk;
-use tanist_model::failover::decision::NoPlan;
+use tanist_model::failover::decision::{NoPlan, RestoreObstacle};
 use tanist_model::failover::plan::{
     LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, StepCondition,
 };
@@ -27,22 +27,13 @@ const QUIET_FACTOR: u64 = 3;
 /// Less traffic than this is no better. Such a partition may get no record during its trial.
 const QUIET_RECORDS_PER_S: u64 = 30;
 
-/// Which replicas must be in sync before the order is restored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RestoreCondition {
-    AllInSync,
-    /// Only the original leader.
-    FirstInSync,
-}
-
 pub(super) fn restore(
     origin: Origin,
-    condition: RestoreCondition,
     undo: &[OriginalAssignment],
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Result<Plan, NoPlan> {
-    let (changes, waiting) = partition_moves(&origin, condition, undo, snapshot, policy);
+    let (changes, mut waiting) = partition_moves(&origin, undo, snapshot, policy);
     let mut changes = without_maintenance(changes, snapshot);
 
     // The first step is the trial.
@@ -57,14 +48,13 @@ pub(super) fn restore(
     });
 
     let Some((first, rest)) = changes.split_first() else {
-        return Err(if waiting.is_empty() {
-            NoPlan::NothingToRestore
-        } else {
-            NoPlan::NotReadyToRestore(waiting.into_iter().collect())
+        return Err(match waiting.pop_first() {
+            Some((obstacle, ids)) => NoPlan::NotReadyToRestore(obstacle, ids.into_iter().collect()),
+            None => NoPlan::NothingToRestore,
         });
     };
 
-    let preconditions = preconditions(&origin, condition);
+    let preconditions = preconditions(&origin);
     let mut steps = StepBuilder::new(policy.limits.partitions_per_batch);
     steps.push_elections(StepCondition::Immediately, [first], &preconditions);
     steps.push_elections(StepCondition::AfterPreviousStep, rest, &preconditions);
@@ -158,13 +148,10 @@ fn leader_change(change: &PartitionMove<'_>, snapshot: &Snapshot) -> (PartitionI
     )
 }
 
-fn preconditions(origin: &Origin, condition: RestoreCondition) -> Vec<Precondition> {
+fn preconditions(origin: &Origin) -> Vec<Precondition> {
     let mut preconditions = vec![Precondition::MovesStillValid, Precondition::NotReassigning];
-    if condition == RestoreCondition::AllInSync {
-        preconditions.push(Precondition::AllInSync);
-    }
     if let Origin::Failback { broker, .. } = origin {
-        preconditions.push(Precondition::Reachable(*broker));
+        preconditions.extend([Precondition::EnoughInSync, Precondition::Reachable(*broker)]);
     }
     preconditions
 }
@@ -172,13 +159,15 @@ fn preconditions(origin: &Origin, condition: RestoreCondition) -> Vec<Preconditi
 /// Returns the moves that are possible now, and the partitions that must wait.
 fn partition_moves<'a>(
     origin: &Origin,
-    condition: RestoreCondition,
     undo: &'a [OriginalAssignment],
     snapshot: &'a Snapshot,
     policy: &Policy,
-) -> (Vec<PartitionMove<'a>>, Vec<PartitionId>) {
+) -> (
+    Vec<PartitionMove<'a>>,
+    BTreeMap<RestoreObstacle, Vec<PartitionId>>,
+) {
     let mut changes = Vec::new();
-    let mut waiting = Vec::new();
+    let mut waiting: BTreeMap<RestoreObstacle, Vec<PartitionId>> = BTreeMap::new();
     for original in undo {
         let Some(leader) = original.replicas.first().copied() else {
             continue;
@@ -196,20 +185,21 @@ fn partition_moves<'a>(
                 continue;
             }
 
-            if may_move(&id, partition, original, condition, snapshot)
-                && may_lead_again(leader, partition, origin, snapshot, policy)
-            {
-                let kind = kind_of_topic(snapshot.topology.topics.get(&id.topic));
-                changes.push(PartitionMove::new(
-                    id,
-                    kind,
-                    partition,
-                    Cow::Borrowed(&original.replicas),
-                    leader,
-                ));
-            } else {
-                waiting.push(id);
+            let obstacle = partition_obstacle(&id, partition, leader, origin, snapshot)
+                .or_else(|| leader_obstacle(leader, partition, origin, snapshot, policy));
+            if let Some(obstacle) = obstacle {
+                waiting.entry(obstacle).or_default().push(id);
+                continue;
             }
+
+            let kind = kind_of_topic(snapshot.topology.topics.get(&id.topic));
+            changes.push(PartitionMove::new(
+                id,
+                kind,
+                partition,
+                Cow::Borrowed(&original.replicas),
+                leader,
+            ));
         }
     }
 
@@ -248,56 +238,73 @@ fn is_restored(partition: &Partition, original: &OriginalAssignment) -> bool {
         && partition.leader == original.replicas.first().copied()
 }
 
-fn may_move(
+/// Returns why the replicas of a partition are not ready for `leader`, its original one.
+///
+/// A failback does not wait for all replicas: one in another region, or on a broker that is gone,
+/// may never be in sync. It needs enough for writes, and a follower whose copying proves the leader.
+fn partition_obstacle(
     id: &PartitionId,
     partition: &Partition,
-    original: &OriginalAssignment,
-    condition: RestoreCondition,
+    leader: BrokerId,
+    origin: &Origin,
     snapshot: &Snapshot,
-) -> bool {
-    let in_sync = match condition {
-        RestoreCondition::AllInSync => original
-            .replicas
-            .iter()
-            .all(|replica| partition.isr.contains(replica)),
-        RestoreCondition::FirstInSync => original
-            .replicas
-            .first()
-            .is_some_and(|first| partition.isr.contains(first)),
-    };
-    let reassigning = partition.reassigning || snapshot.reassigning.contains(id);
-    in_sync && !reassigning && kafka_accepts(&original.replicas, snapshot)
+) -> Option<RestoreObstacle> {
+    if !partition.isr.contains(&leader) {
+        return Some(RestoreObstacle::NotInSync(leader));
+    }
+
+    let mut replicas = partition.replicas.iter().copied();
+    if let Origin::Failback { broker, .. } = origin {
+        let out_of_sync: BTreeSet<BrokerId> = replicas
+            .clone()
+            .filter(|replica| !partition.isr.contains(replica))
+            .collect();
+        if out_of_sync.contains(broker) {
+            return Some(RestoreObstacle::NotInSync(*broker));
+        }
+        if !partition.has_enough_in_sync(snapshot.topology.topics.get(&id.topic)) {
+            return Some(RestoreObstacle::TooFewInSync(out_of_sync));
+        }
+    }
+
+    if partition.reassigning || snapshot.reassigning.contains(id) {
+        return Some(RestoreObstacle::Reassigning);
+    }
+    replicas
+        .find(|replica| !kafka_accepts(&[*replica], snapshot))
+        .map(RestoreObstacle::ReplicaRefused)
 }
 
-/// Returns `true` if the original leader is healthy enough to lead again. An undo waits only for
+/// Returns why the original leader is not healthy enough to lead again. An undo waits only for
 /// other suspected brokers.
 ///
 /// The original leader can be another broker than the recovered one. It gets no trial, so it must
 /// not be suspected, and must have been healthy for long enough. If it lags in the metadata log,
 /// its disk may have stalled.
-fn may_lead_again(
+fn leader_obstacle(
     leader: BrokerId,
     partition: &Partition,
     origin: &Origin,
     snapshot: &Snapshot,
     policy: &Policy,
-) -> bool {
+) -> Option<RestoreObstacle> {
     let lacks_trial = snapshot.may_lead(leader).is_suspected()
         && partition.leader != Some(leader)
         && recovered_broker(origin, snapshot) != Some(leader);
 
     match origin {
-        Origin::Failback { broker, .. } => {
-            !lacks_trial
-                && !votes::is_lagging(leader, snapshot, policy)
-                && (leader == *broker || is_stable(leader, snapshot, policy))
+        Origin::Failback { .. } | Origin::Undo { .. } if lacks_trial => {
+            Some(RestoreObstacle::Suspected(leader))
         }
-        Origin::Undo { .. } => !lacks_trial,
-        Origin::Finding { .. }
-        | Origin::FailedTrial { .. }
-        | Origin::UnwantedRemoval { .. }
-        | Origin::Isolation { .. }
-        | Origin::Change { .. } => true,
+        Origin::Failback { .. } if votes::is_lagging(leader, snapshot, policy) => {
+            Some(RestoreObstacle::MetadataLagging(leader))
+        }
+        Origin::Failback { broker, .. }
+            if leader != *broker && !is_stable(leader, snapshot, policy) =>
+        {
+            Some(RestoreObstacle::NotStable(leader))
+        }
+        _ => None,
     }
 }
 

@@ -1,5 +1,6 @@
 //! Decisions, with everything that is needed to compute them again.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -96,6 +97,10 @@ impl Inaction {
                         .zip(right)
                         .all(|(this, that)| this.name() == that.name())
             }
+            (
+                Self::NoPlan(NoPlan::NotReadyToRestore(this, _)),
+                Self::NoPlan(NoPlan::NotReadyToRestore(that, _)),
+            ) => this == that,
             (Self::NoPlan(this), Self::NoPlan(that)) => {
                 std::mem::discriminant(this) == std::mem::discriminant(that)
             }
@@ -134,7 +139,7 @@ impl Inaction {
             | Self::NoPlan(
                 NoPlan::NoEligibleReplica(_)
                 | NoPlan::ElectionPostponed(..)
-                | NoPlan::NotReadyToRestore(_)
+                | NoPlan::NotReadyToRestore(..)
                 | NoPlan::TopologyUnknown
                 | NoPlan::BrokerNeeded(_)
                 | NoPlan::LeftInIsr(_)
@@ -174,9 +179,28 @@ pub enum NoPlan {
     NotCopied,
     /// The broker is suspected, and no trial can show whether it is repaired.
     NotProven,
-    /// These partitions cannot get their original leader back yet, mostly because a replica is not
-    /// in sync.
-    NotReadyToRestore(PartitionSet),
+    /// These partitions cannot get their original leader back yet. If others wait for another
+    /// reason, that is named when this one has ended.
+    NotReadyToRestore(RestoreObstacle, PartitionSet),
 
     NothingToRestore,
+}
+
+/// What a partition waits for before it gets its original order and leader back.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RestoreObstacle {
+    /// The original leader, or the broker that has returned, is not in the ISR.
+    NotInSync(BrokerId),
+    /// Too few replicas are in the ISR. These are not.
+    TooFewInSync(BTreeSet<BrokerId>),
+    Reassigning,
+    /// Kafka refuses the list of replicas, because this broker is cordoned or not registered.
+    ReplicaRefused(BrokerId),
+    /// The original leader is suspected, and needs a trial of its own.
+    Suspected(BrokerId),
+    /// The original leader lags in the metadata log.
+    MetadataLagging(BrokerId),
+    /// The original leader has not been healthy for `act.failback_after`.
+    NotStable(BrokerId),
 }

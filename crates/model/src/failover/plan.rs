@@ -264,7 +264,8 @@ pub enum Precondition {
     /// A majority still sees this gray failure of the broker.
     StillFailing(BrokerId, FindingKind),
     Reachable(BrokerId),
-    AllInSync,
+    /// The ISR has `min.insync.replicas` members, and at least two.
+    EnoughInSync,
     NotReassigning,
 }
 

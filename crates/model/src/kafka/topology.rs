@@ -118,6 +118,14 @@ impl Partition {
         self.min_isr(topic).unwrap_or(1) < self.replicas.len()
     }
 
+    /// Returns whether the ISR has `min.insync.replicas` members, and a follower if the partition has
+    /// one. If the minimum is unknown, all replicas must be in sync.
+    pub fn has_enough_in_sync(&self, topic: Option<&Topic>) -> bool {
+        let all = self.replicas.len();
+        let needed = self.min_isr(topic).unwrap_or(all).max(2).min(all);
+        self.isr.len() >= needed
+    }
+
     /// Returns whether every replica is in the ISR.
     pub fn is_fully_in_sync(&self) -> bool {
         self.replicas

@@ -7,7 +7,7 @@ use crate::guard::guard;
 use crate::plan::{plan_failback, plan_undo};
 use tanist_model::basics::ids::{BrokerId, IncidentId, Person};
 use tanist_model::failover::broker_record::BrokerOutage;
-use tanist_model::failover::decision::NoPlan;
+use tanist_model::failover::decision::{NoPlan, RestoreObstacle};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{OriginalAssignment, Plan};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
@@ -43,7 +43,7 @@ fn failback_moves_one_partition_first_and_then_batches() {
 }
 
 #[test]
-fn failback_waits_until_all_replicas_are_in_sync() {
+fn failback_waits_until_the_broker_is_in_sync() {
     let plan = failback(&format!("{UNDONE}p0..p4 led b2 of 2,3,1 isr 2,3\n")).expect("a plan");
     expect![[r#"
         restore
@@ -52,9 +52,27 @@ fn failback_waits_until_all_replicas_are_in_sync() {
     "#]]
     .assert_eq(&format!("restore\n{}", show_plan(&plan)));
     let none = failback(&UNDONE.replace("isr 1,2,3", "isr 2,3"));
+    assert_eq!(none, all_wait_for(RestoreObstacle::NotInSync(BrokerId(1))));
+}
+
+fn all_wait_for(obstacle: RestoreObstacle) -> Result<Plan, NoPlan> {
+    let all = (0..=6).map(partition).collect();
+    Err(NoPlan::NotReadyToRestore(obstacle, all))
+}
+
+#[test]
+fn failback_needs_only_enough_other_replicas() {
+    let without_b3 = UNDONE.replace("isr 1,2,3", "isr 1,2");
+    assert!(failback(&without_b3).is_ok());
     assert_eq!(
-        none,
-        Err(NoPlan::NotReadyToRestore((0..=6).map(partition).collect()))
+        failback(&without_b3.replace("min 2", "min 3")),
+        all_wait_for(RestoreObstacle::TooFewInSync([BrokerId(3)].into()))
+    );
+
+    let alone = UNDONE.replace("isr 1,2,3 min 2", "isr 1 min 1");
+    assert_eq!(
+        failback(&alone),
+        all_wait_for(RestoreObstacle::TooFewInSync([2, 3].map(BrokerId).into()))
     );
 }
 
@@ -139,7 +157,7 @@ fn lagging_broker_gets_no_leadership_back() {
                 n3 metadata b1 lagging 3 records 0\n";
     assert_eq!(
         failback(&format!("{UNDONE}{lags}")),
-        Err(NoPlan::NotReadyToRestore((0..=6).map(partition).collect()))
+        all_wait_for(RestoreObstacle::MetadataLagging(BrokerId(1)))
     );
 
     // If the broker lags only after the plan was made, the guard stops the plan.
@@ -179,6 +197,7 @@ fn failback_waits_until_the_first_replica_is_stable() {
     };
 
     let waits = Err(NoPlan::NotReadyToRestore(
+        RestoreObstacle::NotStable(BrokerId(3)),
         [partition(6)].into_iter().collect(),
     ));
     assert_eq!(

@@ -136,6 +136,8 @@ pub enum Response<'a> {
     /// Tanist returns the leadership when the broker has been healthy for this long.
     WillFailBack {
         stable_time: Duration,
+        /// What the failback waits for although that time is over.
+        waits_for: Option<&'a Inaction>,
     },
 }
 
@@ -517,16 +519,7 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
             )
         }
         Response::DoesNotAct(why) => {
-            let names = match why {
-                Inaction::NoPlan(
-                    NoPlan::NoEligibleReplica(set)
-                    | NoPlan::ElectionPostponed(_, set)
-                    | NoPlan::NotReadyToRestore(set)
-                    | NoPlan::ReplicaUnregistered(_, set),
-                ) => names_of(set, topology),
-                _ => TopicNames::default(),
-            };
-            let why_text = sentences::inaction(why, &names);
+            let why_text = inaction_text(why, topology);
             match why {
                 Inaction::NothingToDo(_) | Inaction::WarningOnly(_) => as_sentence(&why_text),
                 _ if why.blocking_followers().is_some() => text!(
@@ -555,12 +548,32 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
             "It has failed its trial with one partition. {NOT_COPYING_CAUSES} Then run: {}",
             actions::undo(failed.incident)
         ),
-        Response::WillFailBack { stable_time } => text!(
+        Response::WillFailBack {
+            waits_for: Some(why),
+            ..
+        } => text!(
+            "Tanist does not return its leadership yet: {}.",
+            inaction_text(why, topology)
+        ),
+        Response::WillFailBack { stable_time, .. } => text!(
             "It leads its partitions again when it has been healthy for {}. To do this now: {}",
             duration_text(*stable_time),
             actions::undo(failed.incident)
         ),
     })
+}
+
+fn inaction_text(why: &Inaction, topology: &Topology) -> Text {
+    let names = match why {
+        Inaction::NoPlan(
+            NoPlan::NoEligibleReplica(set)
+            | NoPlan::ElectionPostponed(_, set)
+            | NoPlan::NotReadyToRestore(_, set)
+            | NoPlan::ReplicaUnregistered(_, set),
+        ) => names_of(set, topology),
+        _ => TopicNames::default(),
+    };
+    sentences::inaction(why, &names)
 }
 
 /// Says that a failover does not free the clients of these silent brokers.

@@ -412,12 +412,18 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
         .brokers
         .iter()
         .any(|listed| listed.id == *broker && listed.answers());
+    let awaits_replicas = matches!(
+        state,
+        Some(IncidentState::NoAction(Inaction::NoPlan(
+            NoPlan::NotReadyToRestore(..)
+        )))
+    );
     let text: Text = match (state, failback) {
         // It has answered all the time, and only a failback shows whether it works again.
         (
             None | Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }),
             Some(failback),
-        ) if kind.is_gray() => {
+        ) if kind.is_gray() && !awaits_replicas => {
             let past = sentences::past_problem(*kind, *broker);
             text!(
                 "{past}; Tanist returns to the old leaders and replica orders {}",
@@ -449,9 +455,12 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
             "{broker} is back; the plan that returns its leadership waits for your approval: {}",
             actions::show_plan(plan)
         ),
-        (Some(IncidentState::NoAction(why @ Inaction::Held(_))), Some(failback))
-            if failback.remaining.is_zero() =>
-        {
+        (
+            Some(IncidentState::NoAction(
+                why @ (Inaction::Held(_) | Inaction::NoPlan(NoPlan::NotReadyToRestore(..))),
+            )),
+            Some(failback),
+        ) if failback.remaining.is_zero() && incident.open_requests.is_empty() => {
             let why = sentences::inaction(why, &TopicNames::default());
             text!(
                 "{broker} is back; Tanist does not return its leadership yet: {}",
@@ -501,7 +510,7 @@ pub(crate) fn failback_time(failback: &FailbackView) -> String {
         Some(FailbackDelay::NeedsTrial) => {
             format!("if it passes a trial with one partition, which is due in {remaining}")
         }
-        _ if failback.remaining.is_zero() => "as soon as its replicas are in sync".to_owned(),
+        _ if failback.remaining.is_zero() => "as soon as it can".to_owned(),
         Some(FailbackDelay::AnsweredLate) => {
             format!(
                 "in {remaining}: it answered late, so the {stable_time} for which it must be \

@@ -2,7 +2,7 @@
 //! scores of all candidates.
 
 use tanist_model::answer::status::{PlanState, PlanView};
-use tanist_model::failover::plan::{Action, Plan, Precondition, Step};
+use tanist_model::failover::plan::{Plan, Precondition, Step};
 use tanist_model::failover::ruling::GuardRuling;
 
 use super::choices::ChoicesText;
@@ -208,17 +208,14 @@ fn step_lines(step: &Step, names: &TopicNames) -> Vec<String> {
     }));
 
     if !step.preconditions.is_empty() {
-        let preconditions = step
-            .preconditions
-            .iter()
-            .map(|condition| precondition_text(condition, &step.action));
+        let preconditions = step.preconditions.iter().map(precondition_text);
         lines.push(format!("     only if {}", join_and(preconditions)));
     }
 
     lines
 }
 
-fn precondition_text(precondition: &Precondition, action: &Action) -> String {
+fn precondition_text(precondition: &Precondition) -> String {
     match precondition {
         Precondition::MovesStillValid => {
             "the replicas are unchanged and the new leader is in sync".to_owned()
@@ -231,10 +228,7 @@ fn precondition_text(precondition: &Precondition, action: &Action) -> String {
             )
         }
         Precondition::Reachable(broker) => format!("{broker} is reachable"),
-        Precondition::AllInSync if action.moves().is_empty() => {
-            "all partitions are in sync".to_owned()
-        }
-        Precondition::AllInSync => "all replicas are in sync".to_owned(),
+        Precondition::EnoughInSync => "enough replicas are in sync".to_owned(),
         Precondition::NotReassigning => "no reassignment is in progress".to_owned(),
     }
 }

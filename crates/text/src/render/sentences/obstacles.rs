@@ -7,7 +7,7 @@ use tanist_model::audit::record::{PauseFile, UnfitToLead};
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
-use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::decision::{Inaction, NoPlan, RestoreObstacle};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::ROUND_TRIP_MAX;
 use tanist_model::failover::ruling::{GuardRuling, Objection};
@@ -275,10 +275,9 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
             "Tanist does not have enough cluster metadata".into()
         }
         Inaction::NoPlan(NoPlan::NothingToRestore) => "there is nothing to restore".into(),
-        Inaction::NoPlan(NoPlan::NotReadyToRestore(set)) => text!(
-            "the original leader of {} is down, or its replicas are not ready yet",
-            names.partitions(set)
-        ),
+        Inaction::NoPlan(NoPlan::NotReadyToRestore(obstacle, set)) => {
+            restore_obstacle(obstacle, &names.partitions(set)).into()
+        }
         Inaction::NoPlan(NoPlan::NotStableYet) => {
             "the broker has not been stable for long enough to lead again".into()
         }
@@ -316,6 +315,31 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
             "Tanist has used all attempts for this incident, and the failure remains: repair the \
              broker"
                 .into()
+        }
+    }
+}
+
+/// Says what keeps these partitions from their original leaders.
+fn restore_obstacle(obstacle: &RestoreObstacle, partitions: &str) -> String {
+    match obstacle {
+        RestoreObstacle::NotInSync(broker) => not_in_sync_text(*broker, partitions),
+        RestoreObstacle::TooFewInSync(missing) => format!(
+            "too few replicas of {partitions} are in sync without {}",
+            join_and(missing)
+        ),
+        RestoreObstacle::Reassigning => format!("a reassignment of {partitions} is in progress"),
+        RestoreObstacle::ReplicaRefused(broker) => format!(
+            "Kafka accepts no new order for {partitions}, because {broker} is cordoned or not \
+             registered"
+        ),
+        RestoreObstacle::Suspected(broker) => {
+            format!("{broker} would lead {partitions}, but must first pass a trial of its own")
+        }
+        RestoreObstacle::MetadataLagging(broker) => {
+            format!("{broker} would lead {partitions}, but lags in the metadata log")
+        }
+        RestoreObstacle::NotStable(broker) => {
+            format!("{broker} would lead {partitions}, but has not been healthy for long enough")
         }
     }
 }

@@ -272,7 +272,10 @@ fn broker_that_keeps_pausing_is_named_with_the_likely_cause() {
             Recovery::Pausing,
         )],
         AffectedPartitions::default(),
-        Response::WillFailBack { stable_time },
+        Response::WillFailBack {
+            stable_time,
+            waits_for: None,
+        },
         expect![[r#"
             b2 keeps pausing for seconds
             - It leads its partitions again when it has been healthy for 5 min. To do this now: tanist undo inc-4

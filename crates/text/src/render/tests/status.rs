@@ -128,8 +128,7 @@ fn status_says_what_happens_next_for_each_incident() {
     let waits = "b1 is back; Tanist returns its leadership in 3 min 20 s, when it has been \
         healthy for 5 min";
     check(no_action(crashed), true, Some(200), waits);
-    let catches_up =
-        "b1 is back; Tanist returns its leadership as soon as its replicas are in sync";
+    let catches_up = "b1 is back; Tanist returns its leadership as soon as it can";
 
     check(
         no_action(Inaction::NoPlan(NoPlan::NotStableYet)),

@@ -9,7 +9,7 @@ use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
 use tanist_model::audit::record::{Body, Record, finding_of};
 use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
 use tanist_model::change::plan::ChangePlan;
-use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
 use tanist_model::failover::plan::{Origin, Plan, RecordsAtRisk};
 
 use super::super::cost::{cost_notes, kafka_alone_with_source};
@@ -283,15 +283,16 @@ fn incident_story(
         return lines;
     }
 
-    let decision = own.iter().rev().find_map(|record| match &record.body {
-        Body::Decided(decision) => Some(decision.as_ref()),
+    let latest = own.iter().rev().find_map(|record| match &record.body {
+        Body::Decided(decision) => Some(now(decision, &names)),
+        // A failback that waits has no plan to decide about.
+        Body::InactionRepeated {
+            why: why @ Inaction::NoPlan(_),
+            ..
+        } => Some(Some(sentences::inaction(why, &names))),
         _ => None,
     });
-    lines.extend(
-        decision
-            .and_then(|decision| now(decision, &names))
-            .map(|now| text!("  now: {}", now)),
-    );
+    lines.extend(latest.flatten().map(|now| text!("  now: {}", now)));
 
     // The records do not show whether the broker answers at this moment.
     lines.push(text!(
