@@ -9,6 +9,7 @@ mod java_producer;
 mod leader_map;
 mod lost_records;
 mod probe;
+mod producers;
 mod raw_producer;
 mod steady_load;
 
@@ -16,7 +17,8 @@ pub use batch_load::{BatchLoad, ByPartition, SurvivingLog, Traffic};
 pub(crate) use java_producer::JavaProducer;
 pub use lost_records::{FinalRead, final_read};
 pub use probe::{Probe, Recovery};
-pub use raw_producer::RawProducer;
+pub use producers::Producers;
+pub use raw_producer::{RawProducer, write_batches};
 pub use steady_load::{LoadOptions, LoadReport, SteadyLoad};
 pub use tanist_measure::ClientStats;
 pub use tanist_measure::writer::RecordLocation;

@@ -32,6 +32,7 @@ mod repeated_requests;
 mod replicas;
 mod restarts;
 mod rolling;
+mod shapes;
 mod storage;
 mod stuck;
 mod testbed;
@@ -195,6 +196,22 @@ const STUCK: Group = Group {
         case!(stuck::leader_is_cut_off_after_its_restart),
         case!(stuck::needed_follower_that_cannot_fetch_is_elected),
     ],
+    ..THREE_BROKERS
+};
+
+/// No trial may disturb the producers of these cases.
+const SHAPES: Group = Group {
+    name: "shapes",
+    cases: &[
+        case!(shapes::many_producers_with_retries_get_their_failover),
+        case!(shapes::burst_of_acks_one_survives_two_pauses),
+    ],
+    ..STUCK
+};
+
+const TWO_REPLICAS: Group = Group {
+    name: "two-replicas",
+    cases: &[case!(shapes::pause_and_crash_leave_two_replicas_a_leader)],
     ..THREE_BROKERS
 };
 
@@ -368,6 +385,8 @@ fn main() -> ExitCode {
         SMALL_DISKS,
         THROTTLE,
         STUCK,
+        SHAPES,
+        TWO_REPLICAS,
         BETWEEN_TRIALS,
         STALLED_DISK,
         LONG_HANG,

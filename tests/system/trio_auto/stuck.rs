@@ -3,13 +3,14 @@
 use std::time::{Duration, Instant};
 
 use tanist::adapters::clock;
-use tanist_lab::{Acks, BrokerId, Fault, FaultKind};
+use tanist_lab::{Acks, BrokerId, Fault, FaultKind, TopicPlan};
 use tanist_model::audit::record::Body;
 use tanist_model::audit::write_outage::WriteOutage;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::LOG_END_INTERVAL;
 
 use crate::gray::{cut_off_followers, inject, spread_load};
+use crate::shapes::start_producers;
 use crate::testbed::{AutoTestbed, LoadedTopic, PATIENCE, VICTIM, intents};
 use crate::throttle::{await_forecast, set_throttle};
 
@@ -52,6 +53,11 @@ pub(crate) async fn leader_is_cut_off_after_its_restart(testbed: &AutoTestbed) {
 /// Only one pair of brokers is left, so no diagnosis can tell which of the two has failed.
 pub(crate) async fn needed_follower_that_cannot_fetch_is_elected(testbed: &AutoTestbed) {
     let loaded = spread_load(testbed, "needed").await;
+    // Without idempotence, the leader appends each retry again, so its log keeps growing.
+    let plan = TopicPlan::led_by("retried", BrokerId(2), 1, &testbed.cluster.brokers());
+    let settings = [("acks", "all"), ("socket.timeout.ms", "3000")];
+    let (_, producer) = start_producers(testbed, &plan, 1, 5, &settings).await;
+
     let (stop, at) = inject(testbed, "terminate b3");
     testbed.cluster.await_exit(BrokerId(3)).await.unwrap();
     testbed.serves(&loaded, Acks::All, at).await;
@@ -59,7 +65,9 @@ pub(crate) async fn needed_follower_that_cannot_fetch_is_elected(testbed: &AutoT
     let (freeze, at) = inject(testbed, "fetch-freeze b1");
     is_cured(testbed, &loaded, at, FindingKind::WritesStuck).await;
 
+    producer.stop().unwrap();
     end(testbed, loaded, &[freeze, stop]).await;
+    testbed.cluster.delete_topic("retried").await.unwrap();
 }
 
 /// Checks that a plan for this finding ends the outage, and that Tanist reports its true length.

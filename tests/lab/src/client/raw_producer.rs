@@ -1,15 +1,19 @@
-//! A producer that only causes load. It has one connection, and does not follow leaders.
+//! Producers that only cause load. Each has one connection, and does not follow leaders.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time;
 
+use crate::requests::{encode_batch, produce_batches};
 use crate::{Acks, LabRequests, admin};
-use tanist::adapters::kafka::wire::TopicPartition;
+use tanist::adapters::kafka::wire::{TopicPartition, WireError};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The default of the Java client.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 
 /// Loads one broker with records of a fixed size.
@@ -46,5 +50,32 @@ impl RawProducer {
             }
             time::sleep(RECONNECT_DELAY).await;
         }
+    }
+}
+
+/// Writes a batch with acks=all after each pause, until a request fails. It costs far less than a
+/// producer of librdkafka, of which two cores cannot run 200.
+pub async fn write_batches(
+    address: SocketAddr,
+    partition: TopicPartition,
+    batch_records: u32,
+    pause: Duration,
+) -> Result<Infallible, WireError> {
+    let connection = admin::connect(address).await?;
+    let batches = [(
+        partition,
+        encode_batch(&Bytes::from_static(b"x"), batch_records)?,
+    )];
+
+    loop {
+        produce_batches(
+            &connection,
+            &batches,
+            Acks::All,
+            REQUEST_TIMEOUT,
+            REQUEST_TIMEOUT,
+        )
+        .await?;
+        time::sleep(pause).await;
     }
 }

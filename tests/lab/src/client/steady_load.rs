@@ -39,7 +39,7 @@ pub struct LoadOptions {
 }
 
 impl LoadOptions {
-    fn write_plan(&self) -> WritePlan {
+    pub(super) fn write_plan(&self) -> WritePlan {
         WritePlan {
             topic: self.topic.clone(),
             partitions: self.partitions,
@@ -169,7 +169,7 @@ impl SteadyLoad {
     }
 }
 
-const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Settings of a producer that must not lose records.
 const PRODUCER_SETTINGS: [(&str, &str); 4] = [
@@ -184,7 +184,10 @@ const CONSUMER_SETTINGS: [(&str, &str); 3] = [
     ("fetch.wait.max.ms", "100"),
 ];
 
-fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), LabError> {
+pub(super) fn spawn_thread(
+    name: &str,
+    work: impl FnOnce() + Send + 'static,
+) -> Result<(), LabError> {
     thread::Builder::new()
         .name(name.to_owned())
         .spawn(work)
@@ -192,7 +195,7 @@ fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), 
         .map_err(LabError::socket("start a client's thread"))
 }
 
-fn settings(options: &LoadOptions, own: &[(&str, &str)]) -> ClientConfig {
+pub(super) fn settings(options: &LoadOptions, own: &[(&str, &str)]) -> ClientConfig {
     let brokers: Vec<String> = options.brokers.iter().map(ToString::to_string).collect();
     let mut config = ClientConfig::new();
     config
