@@ -29,7 +29,7 @@ test: ## runs format, Clippy and `cargo test`, a failover and a change on real K
 	@tests/setup/run.sh test
 
 check: setup scenarios ## adds all scenarios, 100 random worlds, a real language model, Prometheus, all pages, and more on Kafka
-	tests/setup/random_worlds.py $(SIMULATOR) 100 1
+	tests/setup/random_worlds.py $(SIMULATOR) --worlds 100 --minutes 1 --first 1
 	tests/setup/fault_matrix.py $(SIMULATOR) --only '^calm:'
 	@tests/setup/run.sh check
 
@@ -60,7 +60,7 @@ checked:
 	CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --release --target-dir $(TARGET)/checked $(ASSERT)
 
 simulate: scenarios checked ## plays all scenarios, random worlds (SEEDS=1000 MINUTES=10) and the fault matrix, and writes BENCHMARKS.md
-	tests/setup/random_worlds.py $(TARGET)/checked/release/tanist $(or $(SEEDS),1000) $(or $(MINUTES),10)
+	tests/setup/random_worlds.py $(TARGET)/checked/release/tanist --worlds $(or $(SEEDS),1000) --minutes $(or $(MINUTES),10)
 	tests/setup/random_ratio.py $(TARGET)/checked/release/tanist 100 $(or $(MINUTES),10)
 	tests/setup/fault_matrix.py $(TARGET)/checked/release/tanist --publish
 

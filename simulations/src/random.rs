@@ -49,6 +49,9 @@ pub struct RandomWorld {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RandomRun {
     pub violation: Option<Violation>,
+    /// The first outage whose length Tanist has misreported (check S17). Faults overlap here, so that
+    /// is a rate, and no violation.
+    pub misreport: Option<String>,
     pub span: Duration,
     pub trace: TraceHash,
     pub statistics: Statistics,
@@ -149,6 +152,10 @@ impl RandomWorld {
     ) -> RandomRun {
         let commands = self.commands(episodes);
         let mut player = Player::with_measurement();
+        if self.bug == InjectedBug::None {
+            player.tolerate_misreports();
+        }
+
         let mut run = RandomRun::default();
         for command in commands {
             if let Command::Inflict(_) | Command::Node(..) | Command::Link(..) = &command {
@@ -185,6 +192,7 @@ impl RandomWorld {
         }
 
         run.violation = player.violation().cloned();
+        run.misreport = player.misreport().map(str::to_owned);
         run
     }
 

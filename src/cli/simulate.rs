@@ -428,6 +428,15 @@ fn table(ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyhow::Result<
         ran.statistics.unavoidable_losses
     )?;
 
+    writeln!(
+        to,
+        "needless elections: {}",
+        ran.detection.needless_elections
+    )?;
+    if let Some(misreport) = &ran.misreport {
+        writeln!(to, "misreported outage: {misreport}")?;
+    }
+
     let steps = ran.statistics.node_steps;
     writeln!(
         to,
@@ -468,6 +477,8 @@ fn json(seed: u64, ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyho
         "faults": ran.faults,
         "records": ran.records,
         "found": detection_counts(ran).into_iter().collect::<BTreeMap<_, _>>(),
+        "needless_elections": ran.detection.needless_elections,
+        "misreport": ran.misreport,
         "unavoidable_losses": ran.statistics.unavoidable_losses,
         "probes": ran.check_counts,
         "violation": ran.violation.as_ref().map(ToString::to_string),

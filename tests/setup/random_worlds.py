@@ -1,22 +1,32 @@
 #!/usr/bin/env python3
-"""Plays random simulated clusters on all cores: random_worlds.py TANIST SEEDS [MINUTES].
+"""Plays random simulated clusters on all cores, by default with fresh seeds.
 
-Each seed must keep every invariant. A seed that fails is printed with the command that shortens it.
-Ends with a summary of all worlds.
-The run also fails if all worlds together have too many false alarms, or too many failovers that cost replicas.
+Each world must keep every invariant. A seed that breaks one is printed with the command that shortens it.
+False alarms, needless elections and misreported outages are rates. With --against, an older program plays the same seeds, and no
+rate may rise beyond its noise.
 """
 
+import argparse
 import collections
 import concurrent.futures
 import json
+import math
 import os
+import random
 import shlex
 import subprocess
 import sys
 import time
 
-# A finding about a broker that has had no fault.
-FALSE_ALARMS_MAX = 0
+# What each rate counts in one world.
+RATES = {
+    "false alarms": lambda run: run["found"]["wrong"],
+    "needless elections": lambda run: run["needless_elections"],
+    "worlds with a misreported outage": lambda run: int(run["misreport"] is not None),
+}
+
+# Fewer worlds would hide a rate that has doubled.
+COMPARED_WORLDS_MIN = 300
 
 # Check S10 lets a lost replica pass only after certain races (simulations/src/checks/fast_failover.rs). Two of five worlds try
 # to cause one.
@@ -25,42 +35,80 @@ WORLDS_PER_LOSS_MIN = 100
 # About one world in ten ends with a recovery. If check S18 never runs in this many worlds, they no longer reach the election.
 WORLDS_PER_RECOVERY_MAX = 100
 
-tanist, seeds, minutes = sys.argv[1], int(sys.argv[2]), (sys.argv[3:] or ["10"])[0]
-cores = len(os.sched_getaffinity(0))
-begun = time.time()
+
+def command(tanist, seed, minutes):
+    return [tanist, "simulate", "--random", "--seed", str(seed), "--minutes", str(minutes)]
 
 
-def command(seed):
-    return [tanist, "simulate", "--random", "--seed", str(seed), "--minutes", minutes]
+def play(tanist, seeds, minutes):
+    """Returns the run of each seed. Each has a process of its own, because the simulator stops at the first one that fails."""
+    def run_of(seed):
+        ran = subprocess.run([*command(tanist, seed, minutes), "-o", "json"], stdout=subprocess.PIPE, text=True, check=False)
+        if not ran.stdout:
+            sys.exit(f"seed {seed} has no result: {shlex.join(command(tanist, seed, minutes))}")
+        return json.loads(ran.stdout)
+
+    with concurrent.futures.ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+        return list(pool.map(run_of, seeds))
 
 
-def play(seed):
-    """Each seed has a process of its own, because the simulator stops at the first one that fails."""
-    return subprocess.run([*command(seed), "-o", "json"], stdout=subprocess.PIPE, text=True, check=False)
+def noise(differences):
+    """Returns two standard deviations of the sum, if each difference were as likely to have the other sign."""
+    return 2 * math.sqrt(sum(difference**2 for difference in differences))
 
 
-with concurrent.futures.ThreadPoolExecutor(cores) as pool:
-    results = list(pool.map(play, range(1, seeds + 1)))
-failed = any(result.returncode for result in results)
-runs = [json.loads(line) for result in results for line in result.stdout.splitlines()]
+def report_rates(runs, older_runs):
+    """Prints each rate. Returns whether one has risen beyond its noise."""
+    has_risen = False
+    for what, count in RATES.items():
+        line = f"{what}: {sum(map(count, runs))}"
+        if older_runs:
+            differences = [count(new) - count(old) for new, old in zip(runs, older_runs)]
+            is_worse = sum(differences) > noise(differences)
+            line += f", before {sum(map(count, older_runs))}, noise {noise(differences):.1f}{': THIS RATE HAS RISEN' if is_worse else ''}"
+            has_risen |= is_worse
+        print(f"{line}; seeds: {[run['seed'] for run in runs if count(run)]}")
+    return has_risen
 
-total = lambda key: sum((collections.Counter(run[key]) for run in runs), collections.Counter())
-print(f"{len(runs)} random worlds, {sum(run['simulated_s'] for run in runs) / 3600:.0f} simulated hours, {time.time() - begun:.0f} s")
-for key in ("faults", "records", "found"):
-    print(f"{key}: " + ", ".join(f"{name} {count}" for name, count in sorted(total(key).items())))
-for run in runs:
-    if run["violation"]:
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("tanist", help="the program")
+    parser.add_argument("--worlds", type=int, default=COMPARED_WORLDS_MIN)
+    parser.add_argument("--minutes", type=int, default=10, help="how long each world has faults")
+    parser.add_argument("--first", type=int, default=random.randrange(10**6, 10**9), help="the first seed, to repeat a run")
+    parser.add_argument("--against", metavar="OLDER_PROGRAM", help="compare the rates with this program")
+    options = parser.parse_args()
+    if options.against and options.worlds < COMPARED_WORLDS_MIN:
+        parser.error(f"a comparison needs at least {COMPARED_WORLDS_MIN} worlds")
+
+    seeds = range(options.first, options.first + options.worlds)
+    print(f"{options.worlds} random worlds from seed {options.first} on", flush=True)
+    begun = time.time()
+    runs = play(options.tanist, seeds, options.minutes)
+    print(f"{sum(run['simulated_s'] for run in runs) / 3600:.0f} simulated hours in {time.time() - begun:.0f} s")
+
+    for key in ("faults", "records", "found"):
+        total = sum((collections.Counter(run[key]) for run in runs), collections.Counter())
+        print(f"{key}: " + ", ".join(f"{name} {count}" for name, count in sorted(total.items())))
+
+    broken = [run for run in runs if run["violation"]]
+    for run in broken:
         print(f"seed {run['seed']} breaks an invariant: {run['violation']}")
-        print(f"  to find its shortest scenario: {shlex.join(command(run['seed']))}")
-for what, counts, limit in [
-    ("false alarms", {run["seed"]: run["found"]["wrong"] for run in runs}, FALSE_ALARMS_MAX),
-    ("failovers that cost replicas", {run["seed"]: run["unavoidable_losses"] for run in runs}, seeds // WORLDS_PER_LOSS_MIN),
-]:
-    print(f"{what}: {sum(counts.values())}, at most {limit} may occur; seeds: {[seed for seed in counts if counts[seed]]}")
-    failed |= limit < sum(counts.values())
+        print(f"  to find its shortest scenario: {shlex.join(command(options.tanist, run['seed'], options.minutes))}")
 
-recovered = [run["seed"] for run in runs if "S18" in run["probes"]]
-print(f"recovered partitions: {total('probes')['S18']}; seeds: {recovered}")
-failed |= len(recovered) < seeds // WORLDS_PER_RECOVERY_MAX
+    losses = {run["seed"]: run["unavoidable_losses"] for run in runs if run["unavoidable_losses"]}
+    losses_max = options.worlds // WORLDS_PER_LOSS_MIN
+    print(f"failovers that cost replicas: {sum(losses.values())}, at most {losses_max} may occur; seeds: {list(losses)}")
 
-sys.exit(failed or len(runs) < seeds)
+    recovered = [run["seed"] for run in runs if "S18" in run["probes"]]
+    print(f"worlds with a recovery: {len(recovered)}", flush=True)
+    lacks_recoveries = len(recovered) < options.worlds // WORLDS_PER_RECOVERY_MAX
+
+    older_runs = play(options.against, seeds, options.minutes) if options.against else None
+    has_risen = report_rates(runs, older_runs)
+    return 1 if broken or sum(losses.values()) > losses_max or lacks_recoveries or has_risen else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -24,6 +24,8 @@ pub struct DetectionStats {
     /// Findings about a broker without a fault, while Kafka's controllers and the trio were
     /// healthy.
     pub false_alarms: u64,
+    /// Failovers that took leadership from such a broker.
+    pub needless_elections: u64,
 }
 
 #[derive(Debug, Default)]
@@ -84,6 +86,10 @@ impl DetectionTracker {
 
     pub(super) fn count_false_alarm(&mut self) {
         self.stats.false_alarms = self.stats.false_alarms.saturating_add(1);
+    }
+
+    pub(super) fn count_needless_election(&mut self) {
+        self.stats.needless_elections = self.stats.needless_elections.saturating_add(1);
     }
 
     /// Stops waiting for `MetadataLagging` findings about brokers that Kafka has fenced: no warning

@@ -8,6 +8,7 @@ use tanist_failover::policy::PLAN_VALID_FOR;
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::decision::DecidedAction;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
@@ -84,6 +85,20 @@ fn is_false_alarm(scene: Scene<'_>, finding: &Finding) -> bool {
     }
 }
 
+/// Returns whether the record starts a failover that replaces a leader without a fault.
+fn is_needless_election(scene: Scene<'_>, record: &Record) -> bool {
+    let Body::Decided(decision) = &record.body else {
+        return false;
+    };
+    let (Some(finding), Some(plan)) = (&decision.finding, &decision.plan) else {
+        return false;
+    };
+
+    matches!(decision.verdict, DecidedAction::Act { .. })
+        && plan.choices.iter().any(|choice| choice.chosen.is_some())
+        && is_false_alarm(scene, finding)
+}
+
 impl Checks {
     pub(crate) fn expect_finding(&mut self, broker: BrokerId, expected: ExpectedFinding) {
         self.expected_findings.insert(broker, expected);
@@ -113,6 +128,10 @@ impl Checks {
     }
 
     pub(super) fn on_finding(&mut self, scene: Scene<'_>, record: &Record) {
+        if is_needless_election(scene, record) {
+            self.detection.count_needless_election();
+        }
+
         let (Body::IncidentOpened(finding)
         | Body::FailedAgain(finding)
         | Body::IncidentReclassified { to: finding, .. }) = &record.body

@@ -52,6 +52,10 @@ pub struct Player {
     violation: Option<Violation>,
     failures: Vec<String>,
     muted: Option<String>,
+    /// Whether the run goes on after check S17 has failed.
+    tolerates_misreports: bool,
+    /// The first failure of that check, if it was tolerated.
+    misreport: Option<String>,
     /// Commands and when they ended. Only recorded if outages are measured.
     history: Option<Vec<(Command, Timestamp)>>,
     timeline: Timeline,
@@ -66,6 +70,15 @@ impl Player {
             history: Some(Vec::new()),
             ..Self::default()
         }
+    }
+
+    /// Lets the run go on if Tanist misreports an outage, so that all other checks see all of it.
+    pub(crate) fn tolerate_misreports(&mut self) {
+        self.tolerates_misreports = true;
+    }
+
+    pub(crate) fn misreport(&self) -> Option<&str> {
+        self.misreport.as_deref()
     }
 
     /// Returns a player after the same faults without Tanist. Each command takes as long as in the
@@ -136,6 +149,10 @@ impl Player {
 
     fn note_wrong_claim(&mut self, world: &World, description: String) -> Option<String> {
         if self.violation.is_some() || self.muted.as_deref() == Some("S17") {
+            return None;
+        }
+        if self.tolerates_misreports {
+            self.misreport.get_or_insert(description);
             return None;
         }
 
