@@ -23,11 +23,12 @@ jobs:
     runs-on: ubuntu-24.04
     # The tests install Debian packages as root. Ubuntu has Chromium only as a snap.
     container: rust:1.95-bookworm
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
       - uses: Swatinem/rust-cache@v2
       - run: make test
+      - run: make scenarios
 
   # The tests on real Kafka need Linux.
   macos:

@@ -1,0 +1,28 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+env:
+  CARGO_INCREMENTAL: "0"
+
+jobs:
+  simulate:
+    runs-on: ubuntu-24.04
+    container: rust:1.95-bookworm
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        # The fault matrix, and random worlds with fresh seeds.
+        script: [fault_matrix.py, random_worlds.py]
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+      - run: make checked
+      - run: tests/setup/${{ matrix.script }} target/checked/release/tanist
