@@ -200,7 +200,8 @@ settings! {
     pub struct GuardPolicy {
         /// Tanist makes no failover if more than this share of the brokers is unreachable at once,
         /// or brokers in several racks, because its own network may be at fault. 0.34 means 34 %.
-        /// If the brokers share a rack, the limit is rounded up. One broker is always allowed.
+        /// If the brokers share a rack, the limit is rounded up, but never to a majority. One
+        /// broker is always allowed.
         #[serde(rename = "blast_radius_permille")]
         blast_radius: Permille, default Permille(340), within Permille(0)..=Permille(500);
     }
