@@ -1,12 +1,16 @@
 //! Runs `isolate.command`, the only step of a plan that is no request to Kafka.
 
 use std::collections::BTreeSet;
-use std::process::Stdio;
+use std::io;
+use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
-use tokio::process::Command;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use tokio::io::AsyncReadExt as _;
+use tokio::process::{Child, Command};
 
 use crate::ports::{Actuator, Applied};
 use tanist_kafka::{ApplyError, ReadBackResult};
@@ -80,35 +84,68 @@ async fn run(
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
-        .kill_on_drop(true);
+        .process_group(0);
     let child = command
         .spawn()
         .with_context(|| format!("cannot start {program}"))?;
-    let Ok(output) = tokio::time::timeout(limit, child.wait_with_output()).await else {
+    let mut group = ProcessGroup(child);
+    let Ok(ended) = tokio::time::timeout(limit, group.wait()).await else {
         return Err(anyhow!(
             "{program} has not ended within {} s, and was stopped",
             limit.as_secs_f32()
         ));
     };
 
-    let output = output.with_context(|| format!("cannot wait for {program}"))?;
-    if output.status.success() {
+    let (status, errors) = ended.with_context(|| format!("cannot wait for {program}"))?;
+    if status.success() {
         return Ok(());
     }
 
-    let errors = String::from_utf8_lossy(&output.stderr);
+    let errors = String::from_utf8_lossy(&errors);
     let last_line = errors
         .lines()
         .rfind(|line| !line.trim().is_empty())
         .unwrap_or("it has printed no error");
-    Err(anyhow!(
-        "{program} has ended with {}: {last_line}",
-        output.status
-    ))
+    Err(anyhow!("{program} has ended with {status}: {last_line}"))
+}
+
+/// A program that leads a process group. Unless the program has ended, dropping this value kills
+/// the whole group: after a timeout, and when the node stops. Otherwise the `ssh` of a script could
+/// go on, and kill a broker that has recovered meanwhile.
+struct ProcessGroup(Child);
+
+impl ProcessGroup {
+    /// Waits for the end of the program, and returns its status and its standard error.
+    async fn wait(&mut self) -> io::Result<(ExitStatus, Vec<u8>)> {
+        // Read first. A process in the background can keep the pipe open, and the ID of the group
+        // is only reserved until `Child::wait` has returned.
+        let mut errors = Vec::new();
+        if let Some(pipe) = &mut self.0.stderr {
+            pipe.read_to_end(&mut errors).await?;
+        }
+
+        Ok((self.0.wait().await?, errors))
+    }
+}
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        let Some(id) = self.0.id() else {
+            return;
+        };
+
+        if let Err(error) = killpg(Pid::from_raw(id.cast_signed()), Signal::SIGKILL) {
+            tracing::warn!(%error, id, "cannot stop isolate.command; kill this process group");
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use nix::sys::stat::Mode;
+    use tokio::net::unix::pipe;
+    use tokio::task::JoinHandle;
+
     use super::*;
 
     async fn shell(script: &str, limit: Duration) -> anyhow::Result<()> {
@@ -153,5 +190,44 @@ mod tests {
             format!("{:#}", missing.unwrap_err()),
             "cannot start no-such-program: No such file or directory (os error 2)"
         );
+    }
+
+    /// Runs a script that starts a second process and then `last_command`. Returns once the second
+    /// process runs, with a pipe that it keeps open.
+    async fn start_script(last_command: &str, limit: Duration) -> (JoinHandle<()>, pipe::Receiver) {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("pipe");
+        nix::unistd::mkfifo(&path, Mode::S_IRWXU).unwrap();
+        let mut pipe = pipe::OpenOptions::new().open_receiver(&path).unwrap();
+        let script = format!("(echo; sleep 60) >{} & {last_command}", path.display());
+        let command = tokio::spawn(async move {
+            shell(&script, limit).await.unwrap_err();
+        });
+
+        pipe.read_u8().await.unwrap();
+        (command, pipe)
+    }
+
+    async fn assert_closes(mut pipe: pipe::Receiver) {
+        let closed = tokio::time::timeout(Duration::from_secs(30), pipe.read_u8()).await;
+        assert!(closed.is_ok(), "the second process still runs");
+    }
+
+    #[tokio::test]
+    async fn timeout_ends_all_processes_of_the_command() {
+        let limit = Duration::from_secs(3);
+        let (waits, has_exited) =
+            tokio::join!(start_script("wait", limit), start_script("exit", limit));
+        for (command, pipe) in [waits, has_exited] {
+            command.await.unwrap();
+            assert_closes(pipe).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn stop_of_the_node_ends_all_processes_of_the_command() {
+        let (command, pipe) = start_script("wait", Duration::from_secs(60)).await;
+        command.abort();
+        assert_closes(pipe).await;
     }
 }
