@@ -248,6 +248,7 @@ impl StepResult {
             Err(ApplyError::Stale(_)) => StepStatus::Refused(StepRefusal::Stale),
             Err(ApplyError::Refused(refusal, _)) => StepStatus::Refused(*refusal),
             Err(ApplyError::Unreachable(_)) => StepStatus::NotSent(NotSentReason::Unreachable),
+            Err(ApplyError::MayBeAlive(_)) => StepStatus::NotSent(NotSentReason::BrokerMayBeAlive),
             Err(ApplyError::Unanswered(_)) => StepStatus::Unanswered,
             Err(ApplyError::Expired) => StepStatus::NotSent(NotSentReason::Expired),
             Err(ApplyError::Deposed(_)) => StepStatus::NotSent(NotSentReason::TermChanged),

@@ -31,6 +31,7 @@ use super::timing::{
 use tanist_model::basics::ids::{BrokerId, PartitionId, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::fast_failover::OpenRequest;
+use tanist_model::failover::observation::ProbeError;
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::failover::plan::{Action, Move, Step};
 use tanist_model::kafka::topology::Topology;
@@ -44,6 +45,9 @@ pub enum ApplyError {
     /// Nothing was sent: retry while the step is valid.
     #[error("cannot reach a Kafka controller, nothing was sent: {0}")]
     Unreachable(String),
+    /// Nothing was sent, and the plan stops.
+    #[error("cannot check whether the broker answers again, so it stays registered: {0}")]
+    MayBeAlive(String),
     /// Read the state back from Kafka. Do not send the step again.
     #[error("Kafka did not answer, the step may have been applied: {0}")]
     Unanswered(String),
@@ -118,6 +122,10 @@ type Forwarder<C> = (Responder<C>, BTreeMap<PartitionId, OngoingReassignment>);
 /// A step that moves leaders begins in any case if this much of its time is left. A new intent
 /// would give it only twice as much.
 const ENOUGH_TO_BEGIN: Duration = Duration::from_millis(400);
+
+/// The last check before an unregistration leaves this much of the step's time for the request. If
+/// Kafka needs longer, the read-back shows the result.
+const KEPT_TO_UNREGISTER: Duration = Duration::from_millis(200);
 
 impl<N: Network> StepSender<N> {
     /// Creates a sender without opening a connection. [`Self::keep_connected`] opens them early.
@@ -527,15 +535,7 @@ impl<N: Network> StepSender<N> {
         }
 
         preference.responsive.push(peer.broker);
-        let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
-        let is_alive = self
-            .client
-            .open(broker, Purpose::SignOfLife, within)
-            .await
-            .is_ok();
-        if is_alive {
-            return Err(ApplyError::Stale(StepRefusal::BrokerRestarted));
-        }
+        self.confirm_unreachable(broker, lease).await?;
 
         let not_registered = StepRefusal::KafkaError(ResponseError::BrokerIdNotRegistered.code());
         let request = Request::UnregisterBroker(broker);
@@ -546,6 +546,35 @@ impl<N: Network> StepSender<N> {
         }
 
         Ok(step_status(&[], &[]))
+    }
+
+    /// Checks that a new connection to the broker fails in a way that counts against the broker.
+    ///
+    /// Only time tells a slow broker from a frozen one, so this waits as long as the lease allows.
+    /// A broker that has only just returned and is even slower still counts as unreachable.
+    async fn confirm_unreachable(
+        &self,
+        broker: BrokerId,
+        lease: SendLease,
+    ) -> Result<(), ApplyError> {
+        let within = self
+            .remaining(lease)?
+            .saturating_sub(KEPT_TO_UNREGISTER)
+            .clamp(RECHECK_TIMEOUT, CONNECT_TIMEOUT);
+        let Err(error) = self.client.open(broker, Purpose::SignOfLife, within).await else {
+            return Err(ApplyError::Stale(StepRefusal::BrokerRestarted));
+        };
+
+        match error.cause {
+            Cause::ConnectionRefused
+            | Cause::ConnectTimedOut
+            | Cause::NoAnswer(_)
+            | Cause::Closed
+            | Cause::Other(ProbeError::ClosedEarly | ProbeError::NoRoute) => Ok(()),
+            // The broker has answered, for example by refusing the login, or this node has a
+            // problem of its own (invariant 5).
+            Cause::Kafka(_) | Cause::Other(_) => Err(ApplyError::MayBeAlive(error.message)),
+        }
     }
 
     /// Sends a change and returns the partitions that Kafka refused.

@@ -241,6 +241,8 @@ pub enum NotSentReason {
     PreconditionFailed,
     Paused,
     EarlierStepFailed,
+    /// The last check before an unregistration could not tell whether the broker answers.
+    BrokerMayBeAlive,
 }
 
 /// When a failover has reached one of its stages.

@@ -2,19 +2,20 @@
 
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse, MetadataResponse,
-    TopicName,
+    TopicName, UnregisterBrokerResponse,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::probe::describe_cluster;
-use crate::adapters::kafka::wire::fake_broker::{FakeBroker, ReceivedRequest};
+use crate::adapters::kafka::wire::fake_broker::{FakeBroker, Peer, ReceivedRequest};
 use crate::adapters::kafka::wire::{Api, Endpoint, Options, Rights};
 use crate::adapters::kafka::{KafkaOptions, TcpNetwork};
 use tanist_kafka::timing::PollIntervals;
@@ -185,5 +186,103 @@ async fn nothing_is_sent_for_an_old_term() {
     assert_eq!(
         apply_with_role_change(other_term, other_term).await,
         (Vec::new(), Err(ApplyError::Deposed(TERM)))
+    );
+}
+
+/// Applies a step that unregisters b2, which treats each connection as `script` says. Returns
+/// whether b1 has received the request, and the result of the step.
+async fn unregister<F: Future<Output = ()> + Send + 'static>(
+    script: fn(Peer) -> F,
+) -> (bool, Result<StepStatus, ApplyError>) {
+    let failed = FakeBroker::start(script).await;
+    let addresses = Arc::new(OnceLock::<[Endpoint; 2]>::new());
+    let was_sent = Arc::new(AtomicBool::new(false));
+    let shared = (Arc::clone(&addresses), Arc::clone(&was_sent));
+    let healthy = FakeBroker::start(move |mut peer| {
+        let (addresses, was_sent) = shared.clone();
+        async move {
+            peer.negotiate().await;
+            while let Some(request) = peer.request().await {
+                let body = if request.key == Api::DescribeCluster.key() {
+                    let mut body = bytes::BytesMut::from(&[0_u8; 5][..]);
+                    describe_cluster(&mut body, addresses.get().unwrap());
+                    body.to_vec()
+                } else {
+                    assert_eq!(request.key, Api::UnregisterBroker.key());
+                    was_sent.store(true, Ordering::SeqCst);
+                    answer(&request, &UnregisterBrokerResponse::default())
+                };
+                peer.answer(request.correlation, &body).await;
+            }
+        }
+    })
+    .await;
+    addresses
+        .set([healthy.endpoint.clone(), failed.endpoint.clone()])
+        .unwrap();
+
+    let options = KafkaOptions {
+        role: watch::channel(NodeRole::Leader(TERM)).1,
+        ..KafkaOptions::new(
+            vec![healthy.endpoint.clone()],
+            Options::new(Rights::ReadWrite),
+        )
+    };
+    let network = TcpNetwork::new(options, mpsc::channel(1).0, CancellationToken::new());
+    let client = Client::new(network, PollIntervals::default(), Listener::clients());
+    client.find_brokers().await.unwrap();
+
+    let step = Step {
+        number: 1,
+        when: StepCondition::Immediately,
+        action: Action::Unregister {
+            broker: BrokerId(2),
+        },
+        preconditions: Vec::new(),
+    };
+    let applied = StepSender::new(client)
+        .apply(&step, TERM, Duration::from_secs(20))
+        .await;
+    (was_sent.load(Ordering::SeqCst), applied.result)
+}
+
+#[tokio::test]
+async fn broker_that_hangs_or_closes_is_unregistered() {
+    for (was_sent, result) in [
+        unregister(Peer::hang).await,
+        unregister(|peer| async { peer.reset() }).await,
+    ] {
+        assert!(was_sent && result.is_ok(), "{result:?}");
+    }
+}
+
+#[tokio::test]
+async fn broker_that_answers_slowly_stays_registered() {
+    let (was_sent, result) = unregister(|mut peer| async move {
+        tokio::time::sleep(Duration::from_millis(400)).await;
+        peer.negotiate().await;
+        peer.hang().await;
+    })
+    .await;
+
+    assert!(!was_sent, "{result:?}");
+    assert!(matches!(result, Err(ApplyError::Stale(_))), "{result:?}");
+}
+
+#[tokio::test]
+async fn broker_that_answers_with_an_error_stays_registered() {
+    let (was_sent, result) = unregister(|mut peer| async move {
+        let request = peer.request().await.unwrap();
+        // ILLEGAL_SASL_STATE, no versions and no throttle: the listener wants a login.
+        peer.answer(request.correlation, &[0, 34, 1, 0, 0, 0, 0, 0])
+            .await;
+        peer.hang().await;
+    })
+    .await;
+
+    assert!(!was_sent, "{result:?}");
+    assert!(
+        matches!(result, Err(ApplyError::MayBeAlive(_))),
+        "{result:?}"
     );
 }

@@ -78,6 +78,9 @@ pub fn not_sent(why: NotSentReason) -> &'static str {
         NotSentReason::PreconditionFailed => "the cluster had changed",
         NotSentReason::Paused => "Tanist had been paused",
         NotSentReason::EarlierStepFailed => "an earlier step had failed",
+        NotSentReason::BrokerMayBeAlive => {
+            "Tanist could not check whether the broker answers again: see the log of its leader"
+        }
     }
 }
 
