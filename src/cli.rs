@@ -48,6 +48,7 @@ use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::config::{self, Settings};
 use crate::node;
 use crate::node::data_dir::CLUSTER_FILE;
+use crate::node::own_certificates::trio_files;
 use client::ApiEndpoint;
 use query::run_query;
 use tanist_model::answer::checkup::ModeSource;
@@ -256,7 +257,8 @@ fn load(file: &Path) -> anyhow::Result<Settings> {
 }
 
 fn check_config(file: &Path, output: OutputFormat) -> anyhow::Result<ExitStatus> {
-    let checked = config::check(file, std::env::vars_os());
+    let checked = config::check(file, std::env::vars_os())
+        .and_then(|settings| check_certificates(file, &settings));
     match output {
         OutputFormat::Table => {
             checked?;
@@ -282,6 +284,22 @@ fn check_config(file: &Path, output: OutputFormat) -> anyhow::Result<ExitStatus>
             })
         }
     }
+}
+
+/// Checks the contents of the files in `node.tls`. A single node does not use them.
+fn check_certificates(file: &Path, settings: &Settings) -> Result<(), config::ConfigError> {
+    if settings.is_single_node() {
+        return Ok(());
+    }
+
+    let checked = trio_files(settings).check(settings.node.id);
+    checked.map_err(|error| config::ConfigError {
+        problems: vec![config::SettingsProblem {
+            location: file.display().to_string(),
+            setting: Some("node.tls".to_owned()),
+            reason: format!("{:#}", anyhow::Error::new(error)),
+        }],
+    })
 }
 
 fn print_config(file: Option<&Path>, output: OutputFormat) -> anyhow::Result<ExitStatus> {

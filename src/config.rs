@@ -87,7 +87,7 @@ pub fn parse_kafka(
 pub fn check(
     file: &Path,
     variables: impl IntoIterator<Item = Variable>,
-) -> Result<(), ConfigError> {
+) -> Result<Settings, ConfigError> {
     let (mut settings, written) = parse_needed(
         &file.display().to_string(),
         &read_file(file)?,
@@ -120,7 +120,7 @@ pub fn check(
     }
 
     if problems.is_empty() {
-        Ok(())
+        Ok(settings)
     } else {
         Err(ConfigError { problems })
     }

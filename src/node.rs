@@ -10,7 +10,7 @@ pub(crate) mod language_model;
 pub(crate) mod logging;
 pub(crate) mod node_clock;
 mod node_settings;
-mod own_certificates;
+pub(crate) mod own_certificates;
 mod recent;
 pub(crate) mod services;
 #[cfg(test)]
@@ -36,9 +36,7 @@ use crate::adapters::kafka::{KafkaOptions, KafkaProbe, TcpNetwork};
 use crate::adapters::language_model::LanguageModel;
 use crate::adapters::ledger::{self, LedgerHandle, LedgerOptions, StartedLedger};
 use crate::adapters::notifier::Notifier;
-use crate::adapters::peers::{
-    LinkEvent, LinkOptions, PeerFrame, PeerIdentity, PeerLinks, Refusal, TlsFiles,
-};
+use crate::adapters::peers::{LinkEvent, LinkOptions, PeerFrame, PeerIdentity, PeerLinks, Refusal};
 use crate::adapters::planner::Planners;
 use crate::adapters::renewed::Renewed;
 use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
@@ -792,11 +790,7 @@ fn link_options(settings: &Settings, cluster: &ClusterId, admission: Admission) 
             .other_peers()
             .map(|peer| (peer.id, peer_address(peer)))
             .collect(),
-        tls: TlsFiles {
-            ca: settings.node.tls_ca.clone(),
-            certificate: settings.node.tls_cert.clone(),
-            key: settings.node.tls_key.clone(),
-        },
+        tls: own_certificates::trio_files(settings),
         admission,
     }
 }

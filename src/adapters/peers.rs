@@ -18,6 +18,7 @@ pub mod tls;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -31,6 +32,9 @@ pub use self::tls::TlsFiles;
 use crate::adapters::renewed::Renewed;
 use tanist_consensus::{Admission, NotAdmitted, Standing, TrioId, wire};
 use tanist_model::basics::ids::{NodeId, RaftIndex};
+
+/// Good files that last for less than this time need not be remembered.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Who this node is, where it listens, and which nodes it accepts.
 #[derive(Debug, Clone)]
@@ -112,6 +116,7 @@ struct OutgoingLink {
 pub struct PeerLinks {
     shared: Arc<Shared>,
     listener: JoinHandle<()>,
+    renewals: JoinHandle<()>,
     address: SocketAddr,
 }
 
@@ -128,7 +133,7 @@ impl PeerLinks {
             tls,
             admission,
         } = options;
-        let tls = tls::LoadedTls::renewed(tls)?;
+        let tls = tls::LoadedTls::renewed(tls, identity.node)?;
         let failed = |source| LinkError::Listen {
             address: listen,
             source,
@@ -147,9 +152,11 @@ impl PeerLinks {
         });
 
         let listener = tokio::spawn(inbound::listen(Arc::clone(&shared), listener));
+        let renewals = tokio::spawn(load_renewals(Arc::clone(&shared)));
         let links = Self {
             shared,
             listener,
+            renewals,
             address,
         };
         links.set_peers(&peers);
@@ -242,6 +249,7 @@ impl PeerLinks {
 impl Drop for PeerLinks {
     fn drop(&mut self) {
         self.listener.abort();
+        self.renewals.abort();
         lock(&self.shared.outgoing)
             .values()
             .for_each(|link| link.task.abort());
@@ -315,6 +323,17 @@ impl Shared {
     async fn emit(&self, event: LinkEvent) {
         // The receiver only closes when the node is about to end.
         let _ended = self.events.send(event).await;
+    }
+}
+
+/// Loads renewed certificates although no connection needs them yet. Connections stay open for
+/// months. If the files broke then, the node would fall back on a certificate that has expired.
+async fn load_renewals(shared: Arc<Shared>) {
+    loop {
+        tokio::time::sleep(RENEWAL_INTERVAL).await;
+        let shared = Arc::clone(&shared);
+        // The task fails only when the node ends.
+        let _ended = tokio::task::spawn_blocking(move || shared.tls.get()).await;
     }
 }
 

@@ -14,10 +14,17 @@ type Load<T> = dyn Fn() -> anyhow::Result<T> + Send + Sync;
 pub struct Renewed<T> {
     files: Vec<PathBuf>,
     load: Box<Load<T>>,
-    current: Mutex<(Versions, T)>,
+    current: Mutex<Current<T>>,
 }
 
-impl<T: Clone> Renewed<T> {
+struct Current<T> {
+    value: T,
+    versions: Versions,
+    /// Why newer files were not loaded. The log says each reason only once.
+    error: Option<String>,
+}
+
+impl<T: Clone + 'static> Renewed<T> {
     /// Loads the value, and again each time that one of the files has changed.
     ///
     /// Errors: those of the first time. Later, the old value stays in use.
@@ -25,7 +32,11 @@ impl<T: Clone> Renewed<T> {
         files: Vec<PathBuf>,
         load: impl Fn() -> Result<T, E> + Send + Sync + 'static,
     ) -> Result<Self, E> {
-        let current = Mutex::new((versions(&files), load()?));
+        let current = Mutex::new(Current {
+            versions: versions(&files),
+            value: load()?,
+            error: None,
+        });
         let load = Box::new(move || load().map_err(anyhow::Error::new));
         Ok(Self {
             files,
@@ -34,21 +45,47 @@ impl<T: Clone> Renewed<T> {
         })
     }
 
+    /// Lets a renewed value replace the present one only if it passes this check.
+    pub fn only_if<E: Error + Send + Sync + 'static>(
+        self,
+        check: impl Fn(&T) -> Result<(), E> + Send + Sync + 'static,
+    ) -> Self {
+        let load = self.load;
+        let load = Box::new(move || {
+            let value = load()?;
+            check(&value)?;
+            Ok(value)
+        });
+        Self { load, ..self }
+    }
+
     /// Checks the files on each call, and returns the newest value that could be loaded.
     pub fn get(&self) -> T {
         let versions = versions(&self.files);
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if current.0 != versions {
+        if current.versions != versions {
             match (self.load)() {
-                Ok(renewed) => *current = (versions, renewed),
-                // Perhaps only one of the files is there yet. The next connection tries again.
+                Ok(value) => {
+                    *current = Current {
+                        value,
+                        versions,
+                        error: None,
+                    }
+                }
+                // Perhaps only one of the files is there yet. The next call tries again.
                 Err(error) => {
                     let error = format!("{error:#}");
-                    tracing::warn!(%error, "cannot use the changed files; the old ones stay in use")
+                    if current.error.as_ref() != Some(&error) {
+                        tracing::warn!(
+                            %error,
+                            "cannot use the changed files; the old ones stay in use"
+                        );
+                    }
+                    current.error = Some(error);
                 }
             }
         }
-        current.1.clone()
+        current.value.clone()
     }
 }
 

@@ -9,7 +9,7 @@ use rustls_pki_types::pem::PemObject as _;
 use tokio::sync::{mpsc, watch};
 use x509_parser::objects::{oid_registry, oid2abbrev};
 
-use super::own_certificates::OwnCertificate;
+use super::own_certificates::{OwnCertificate, TrioFilesCheck};
 use super::services::permissions::PermissionProblem;
 use crate::adapters::clock;
 use crate::adapters::kafka::wire::{
@@ -39,6 +39,7 @@ pub(crate) struct KafkaAccess {
     pub(crate) connect: Options,
     /// For connections to the other nodes and to people.
     own_certificates: Arc<[OwnCertificate]>,
+    trio_files: Option<Arc<TrioFilesCheck>>,
 }
 
 impl KafkaAccess {
@@ -62,6 +63,7 @@ impl KafkaAccess {
                 ..Options::new(Rights::ReadOnly)
             },
             own_certificates: OwnCertificate::all(settings).into(),
+            trio_files: TrioFilesCheck::new(settings).map(Arc::new),
         }
     }
 
@@ -70,7 +72,7 @@ impl KafkaAccess {
         self
     }
 
-    /// Returns why this node cannot log in, and which certificates expire soon.
+    /// Returns why this node cannot log in, and which certificates are broken or expire soon.
     pub(super) fn login_problems(&self) -> LoginProblems {
         // A report lists only the first certificates, so begin with the most urgent one.
         let mut all = self.certificate_expiry();
@@ -83,6 +85,7 @@ impl KafkaAccess {
             failures: self.connect.security.problems(),
             expiring_certificates: certificates.map(|risk| risk_text(&risk).plain()).collect(),
             has_expired_certificate,
+            broken_certificate_files: self.trio_files.as_ref().and_then(|files| files.problem()),
             ..LoginProblems::default()
         }
     }
@@ -90,9 +93,15 @@ impl KafkaAccess {
     /// Looks for renewed files on another thread, so that a stalled disk delays no probe.
     async fn reread_own_certificates(&self) {
         let own = Arc::clone(&self.own_certificates);
+        let trio_files = self.trio_files.clone();
+        let reread = move || {
+            own.iter().for_each(OwnCertificate::reread);
+            if let Some(files) = trio_files {
+                files.reread();
+            }
+        };
         // The task fails only when the node ends.
-        let _ended =
-            tokio::task::spawn_blocking(move || own.iter().for_each(OwnCertificate::reread)).await;
+        let _ended = tokio::task::spawn_blocking(reread).await;
     }
 
     /// Reads the certificates of all brokers again. A broker may have a new one, or may have left

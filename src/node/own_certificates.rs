@@ -1,12 +1,57 @@
-//! When the certificates expire that a node uses for other nodes and for people.
+//! The certificates that a node uses for other nodes and for people: when they expire, and whether
+//! the files for the other nodes are broken.
 
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::adapters::kafka::wire::certificate_file_expiry;
-use crate::adapters::peers::tls::belong_together;
+use crate::adapters::peers::tls::{TlsError, TlsFiles, belong_together};
 use crate::config::Settings;
+use tanist_model::basics::ids::NodeId;
 use tanist_model::kafka::login::CertificateExpiry;
+
+/// Returns the files in `node.tls`.
+pub(crate) fn trio_files(settings: &Settings) -> TlsFiles {
+    TlsFiles {
+        ca: settings.node.tls_ca.clone(),
+        certificate: settings.node.tls_cert.clone(),
+        key: settings.node.tls_key.clone(),
+    }
+}
+
+/// The files in `node.tls`, and what is wrong with them. Open connections do not need the files, so
+/// broken ones would show only at the next restart.
+#[derive(Debug)]
+pub(super) struct TrioFilesCheck {
+    files: TlsFiles,
+    node: NodeId,
+    problem: Mutex<Option<String>>,
+}
+
+impl TrioFilesCheck {
+    /// Returns `None` for a single node, which does not use the files.
+    pub(super) fn new(settings: &Settings) -> Option<Self> {
+        (!settings.is_single_node()).then(|| Self {
+            files: trio_files(settings),
+            node: settings.node.id,
+            problem: Mutex::default(),
+        })
+    }
+
+    /// Returns the result of the last [`Self::reread`]. Does not wait for the disk.
+    pub(super) fn problem(&self) -> Option<String> {
+        lock(&self.problem).clone()
+    }
+
+    pub(super) fn reread(&self) {
+        let problem = match self.files.check(self.node) {
+            // The expiry has an alert of its own.
+            Ok(()) | Err(TlsError::Expired(_)) => None,
+            Err(error) => Some(format!("{:#}.", anyhow::Error::new(error))),
+        };
+        *lock(&self.problem) = problem;
+    }
+}
 
 /// A file with certificates, and when the first of them expires.
 #[derive(Debug)]
@@ -39,7 +84,7 @@ impl OwnCertificate {
 
     /// Returns `None` if the file has never been readable. Does not wait for the disk.
     pub(super) fn expiry(&self) -> Option<CertificateExpiry> {
-        self.lock().clone()
+        lock(&self.expiry).clone()
     }
 
     /// Reads the file again. If the node cannot use it, the old certificate stays in use, so its
@@ -55,13 +100,13 @@ impl OwnCertificate {
             .as_ref()
             .is_none_or(|key| belong_together(&self.file, key))
         {
-            *self.lock() = found;
+            *lock(&self.expiry) = found;
         }
     }
+}
 
-    fn lock(&self) -> MutexGuard<'_, Option<CertificateExpiry>> {
-        self.expiry.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -71,6 +116,7 @@ mod tests {
     use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 
     use super::*;
+    use crate::node::certificates::issue;
 
     #[test]
     fn renewal_counts_once_the_node_can_use_it() {
@@ -101,5 +147,61 @@ mod tests {
 
         fs::write(&key_file, new_key).unwrap();
         assert!(expires_at() > old);
+    }
+
+    #[test]
+    fn broken_files_are_named_until_they_are_corrected() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        let hosts = ["a".to_owned(), "b".to_owned()];
+        issue(&hosts, folder.path()).unwrap();
+        issue(&hosts, &path("new")).unwrap();
+        fs::write(path("empty"), "").unwrap();
+        let check = TrioFilesCheck {
+            files: TlsFiles {
+                ca: path("ca.crt"),
+                certificate: path("node-1.crt"),
+                key: path("node-1.key"),
+            },
+            node: NodeId(1),
+            problem: Mutex::default(),
+        };
+
+        for (file, replacement, expected) in [
+            (
+                "node-1.crt",
+                "empty",
+                "node-1.crt does not contain a certificate",
+            ),
+            (
+                "node-1.key",
+                "empty",
+                "node-1.key does not contain a private key",
+            ),
+            (
+                "node-1.key",
+                "node-2.key",
+                "node-1.key is not the key of node-1.crt",
+            ),
+            (
+                "ca.crt",
+                "new/ca.crt",
+                "node-1.crt does not come from the authority in ca.crt",
+            ),
+        ] {
+            let good = fs::read(path(file)).unwrap();
+            fs::copy(path(replacement), path(file)).unwrap();
+            check.reread();
+            let problem = check.problem().unwrap();
+            let problem = problem.replace(&path("").display().to_string(), "");
+            assert!(problem.starts_with(expected), "{problem}");
+
+            fs::write(path(file), good).unwrap();
+            check.reread();
+            assert_eq!(check.problem(), None);
+        }
+
+        let swapped = check.files.check(NodeId(2)).unwrap_err().to_string();
+        assert!(swapped.contains("lacks the DNS name node-2"), "{swapped}");
     }
 }

@@ -297,6 +297,29 @@ async fn both_nodes_name_the_certificate_that_fails() {
 }
 
 #[tokio::test]
+async fn node_keeps_its_files_if_another_authority_replaces_its_own() {
+    let authority = Authority::new();
+    let other_authority = Authority::new();
+    let mut files = authority.certificate(A);
+    let own_ca = files.key.with_file_name("ca.pem");
+    std::fs::copy(&files.ca, &own_ca).unwrap();
+    files.ca.clone_from(&own_ca);
+    let at_a = free_address();
+    let at_b = free_address();
+    let mut a = Node::start(options(A, at_a, &[(B, at_b)], files.clone())).await;
+
+    std::fs::copy(other_authority.certificate(A).ca, &own_ca).unwrap();
+    // Two writes in quick succession can get the same time.
+    let replaced = std::fs::File::options().write(true).open(&own_ca).unwrap();
+    replaced.set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert!(files.check(A).is_err());
+
+    let mut b = Node::start(options(B, at_b, &[(A, at_a)], authority.certificate(B))).await;
+    a.until(|event| *event == LinkEvent::Up(B)).await;
+    b.until(|event| *event == LinkEvent::Up(A)).await;
+}
+
+#[tokio::test]
 async fn port_in_use_is_reported() {
     let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (events, _receiver) = mpsc::channel(1);

@@ -1,22 +1,28 @@
 //! Mutual TLS between nodes, also if they run on one machine. The operator's own CA signs the
 //! certificates, and each certificate has the DNS name `node-<id>`.
 
+use std::error::Error;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, InvalidDnsNameError, PrivateKeyDer, ServerName};
+use rustls_pki_types::{CertificateDer, InvalidDnsNameError, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::version::TLS13;
-use tokio_rustls::rustls::{self, AlertDescription, ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::rustls::{
+    self, AlertDescription, CertificateError, ClientConfig, RootCertStore, ServerConfig,
+};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use x509_parser::extensions::GeneralName;
 
 use super::handshake::{Reason, Refusal, RefusedBy};
+use crate::adapters::clock;
 use crate::adapters::renewed::Renewed;
 use tanist_model::basics::ids::NodeId;
 
@@ -42,36 +48,92 @@ pub enum TlsError {
         #[source]
         source: std::io::Error,
     },
-    #[error("{} does not contain a {wanted} in PEM format", .path.display())]
+    #[error(
+        "{} does not contain a {wanted} in PEM format: put back the right file, or create a new \
+         one with `tanist node certificates`", .path.display()
+    )]
     NotPem { path: PathBuf, wanted: &'static str },
-    #[error("the certificate, key and CA in `node.tls` do not work together")]
-    Unusable(#[source] Box<dyn std::error::Error + Send + Sync>),
+    #[error(
+        "{} is not the key of {}: put back the two files that were created together",
+        .0.key.display(), .0.certificate.display()
+    )]
+    WrongKey(TlsFiles),
+    #[error(
+        "{} does not come from the authority in {}: put back the file that was replaced, or \
+         follow \"Change the authority\" in docs/guides/certificates.md",
+        .0.certificate.display(), .0.ca.display()
+    )]
+    WrongAuthority(TlsFiles),
+    #[error(
+        "{} lacks the DNS name {name}: use the certificate and the key of this node",
+        .path.display()
+    )]
+    WrongName { path: PathBuf, name: String },
+    #[error("{} has expired: renew it as docs/guides/certificates.md describes", .0.display())]
+    Expired(PathBuf),
+    #[error(
+        "{}, {} and {} do not work together: create new files with `tanist node certificates`",
+        .0.certificate.display(), .0.key.display(), .0.ca.display()
+    )]
+    Unusable(TlsFiles, #[source] Box<dyn Error + Send + Sync>),
+}
+
+impl TlsFiles {
+    /// Reads the files, and checks that a node with the same authority would accept them as those
+    /// of `node`.
+    pub fn check(&self, node: NodeId) -> Result<(), TlsError> {
+        LoadedTls::new(self)?.check(self, node)
+    }
+
+    fn unusable(&self, error: impl Error + Send + Sync + 'static) -> TlsError {
+        TlsError::Unusable(self.clone(), Box::new(error))
+    }
+
+    fn explain(&self, error: rustls::Error) -> TlsError {
+        match error {
+            rustls::Error::InconsistentKeys(_) => TlsError::WrongKey(self.clone()),
+            // Another authority with the same name shows as a wrong signature.
+            rustls::Error::InvalidCertificate(
+                CertificateError::UnknownIssuer | CertificateError::BadSignature,
+            ) => TlsError::WrongAuthority(self.clone()),
+            rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { .. }) => {
+                TlsError::Expired(self.certificate.clone())
+            }
+            other => self.unusable(other),
+        }
+    }
 }
 
 #[derive(Clone)]
 pub(super) struct LoadedTls {
     pub(super) connector: TlsConnector,
     pub(super) acceptor: TlsAcceptor,
+    chain: Vec<CertificateDer<'static>>,
+    verifier: Arc<dyn ClientCertVerifier>,
 }
 
 impl LoadedTls {
-    /// Reads the files. Renewed certificates apply to the next connection.
-    pub(super) fn renewed(files: TlsFiles) -> Result<Renewed<Self>, TlsError> {
-        let TlsFiles {
-            ca,
-            certificate,
-            key,
-        } = &files;
-        Renewed::new(
-            vec![ca.clone(), certificate.clone(), key.clone()],
-            move || Self::new(&files),
-        )
+    /// Reads the files. Renewed certificates apply to the next connection, if they pass
+    /// [`TlsFiles::check`].
+    ///
+    /// The first files need not pass it, because there are no better ones. The node can then still
+    /// tell people what is wrong, and needs no restart when they have corrected it.
+    pub(super) fn renewed(files: TlsFiles, node: NodeId) -> Result<Renewed<Self>, TlsError> {
+        let paths = vec![
+            files.ca.clone(),
+            files.certificate.clone(),
+            files.key.clone(),
+        ];
+        let to_load = files.clone();
+        let renewed = Renewed::new(paths, move || Self::new(&to_load))?;
+        Ok(renewed.only_if(move |loaded| loaded.check(&files, node)))
     }
 
     fn new(files: &TlsFiles) -> Result<Self, TlsError> {
+        let explain = |error| files.explain(error);
         let mut roots = RootCertStore::empty();
         for certificate in certificates(&files.ca)? {
-            roots.add(certificate).map_err(unusable)?;
+            roots.add(certificate).map_err(explain)?;
         }
 
         let roots = Arc::new(roots);
@@ -88,25 +150,46 @@ impl LoadedTls {
         let provider = Arc::new(ring::default_provider());
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
-            .map_err(unusable)?
+            .map_err(explain)?
             .with_root_certificates(Arc::clone(&roots))
             .with_client_auth_cert(chain.clone(), key.clone_key())
-            .map_err(unusable)?;
+            .map_err(explain)?;
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
             .build()
-            .map_err(unusable)?;
+            .map_err(|error| files.unusable(error))?;
         let server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
-            .map_err(unusable)?
-            .with_client_cert_verifier(verifier)
-            .with_single_cert(chain, key)
-            .map_err(unusable)?;
+            .map_err(explain)?
+            .with_client_cert_verifier(Arc::clone(&verifier))
+            .with_single_cert(chain.clone(), key)
+            .map_err(explain)?;
 
         Ok(Self {
             connector: Arc::new(client).into(),
             acceptor: Arc::new(server).into(),
+            chain,
+            verifier,
         })
+    }
+
+    /// Checks this node's certificate as it would check that of a node which connects.
+    fn check(&self, files: &TlsFiles, node: NodeId) -> Result<(), TlsError> {
+        let Some((own, intermediates)) = self.chain.split_first() else {
+            return Err(files.unusable(rustls::Error::NoCertificatesPresented));
+        };
+        if !names_node(own, node) {
+            return Err(TlsError::WrongName {
+                path: files.certificate.clone(),
+                name: certificate_name(node),
+            });
+        }
+
+        let now = UnixTime::since_unix_epoch(Duration::from_millis(clock::wall_ms()));
+        match self.verifier.verify_client_cert(own, intermediates, now) {
+            Ok(_) => Ok(()),
+            Err(error) => Err(files.explain(error)),
+        }
     }
 }
 
@@ -159,7 +242,8 @@ pub(super) fn certificate_refusal(error: &io::Error, own: NodeId, peer: NodeId) 
         // Another authority with the same name shows as a wrong signature.
         AlertDescription::UnknownCA | AlertDescription::DecryptError => format!(
             "the certificate of {owner} comes from an authority that {checker} does not know: \
-             compare the file `node.tls.ca` on both nodes"
+             run `tanist config check` on both nodes, and if it finds nothing, compare their files \
+             `node.tls.ca`"
         ),
         AlertDescription::BadCertificate
         | AlertDescription::UnsupportedCertificate
@@ -205,8 +289,4 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
         path: path.to_owned(),
         source,
     })
-}
-
-fn unusable(error: impl std::error::Error + Send + Sync + 'static) -> TlsError {
-    TlsError::Unusable(Box::new(error))
 }

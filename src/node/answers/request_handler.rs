@@ -486,7 +486,13 @@ impl RequestHandler {
         let impacts = self.leaders_impacts(request, &view).await;
         self.monitor
             .with(|monitor| monitor.complete_status(&mut view, impacts, self.clock.now()));
-        view.problems.extend(self.kafka.login_problems().failures);
+        let logins = self.kafka.login_problems();
+        if let Some(reason) = logins.broken_certificate_files {
+            view.problems.push(format!(
+                "This node's certificate files are broken. {reason} Good files need no restart."
+            ));
+        }
+        view.problems.extend(logins.failures);
         view.problems.extend(self.history_reader.problems().await);
         if view
             .unavailable_probes

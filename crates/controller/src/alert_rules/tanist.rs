@@ -15,9 +15,10 @@ use tanist_model::failover::snapshot::MissingData;
 use tanist_model::kafka::login::LoginProblems;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::{
-    AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost, certificate_expired,
-    certificate_expires, changes_denied, controller_unreachable, duplicate_node, faulted_node,
-    login_failed, over, paused_for_long, silent_node, two_trios,
+    AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost,
+    broken_certificate_files, certificate_expired, certificate_expires, changes_denied,
+    controller_unreachable, duplicate_node, faulted_node, login_failed, over, paused_for_long,
+    silent_node, two_trios,
 };
 use tanist_text::render::audit::access::settings_differ;
 
@@ -309,14 +310,20 @@ pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = A
             certificate_expires
         },
     );
-    failures.into_iter().chain(certificates)
+    let files = login_problem(
+        situation,
+        "certificate-files",
+        |problems| problems.broken_certificate_files.as_slice(),
+        broken_certificate_files,
+    );
+    [failures, certificates, files].into_iter().flatten()
 }
 
 /// Joins what all nodes report about one kind of problem with logins.
 fn login_problem(
     situation: Situation<'_>,
     key: &str,
-    texts_of: fn(&LoginProblems) -> &Vec<String>,
+    texts_of: fn(&LoginProblems) -> &[String],
     describe: fn(&BTreeSet<NodeId>, BTreeSet<String>) -> AlertText,
 ) -> Option<AlertProblem> {
     let mut nodes = BTreeSet::new();

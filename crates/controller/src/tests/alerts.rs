@@ -338,6 +338,25 @@ fn certificate_that_expires_soon_raises_a_ticket() {
 }
 
 #[test]
+fn broken_certificate_files_raise_a_ticket() {
+    let mut world = auto();
+    let text = "node.crt does not contain a certificate in PEM format.";
+    let broken = LoginProblems {
+        broken_certificate_files: Some(text.to_owned()),
+        ..LoginProblems::default()
+    };
+    world.login_problems.insert(NodeId(3), broken);
+    world.commit_for_seconds(15);
+
+    assert_eq!(
+        active(&world),
+        ["Ticket certificate-files: the certificate files of n3 are broken"]
+    );
+    let alert = &world.controller.state().alerts["certificate-files"];
+    assert_eq!(alert.details[..1], [text]);
+}
+
+#[test]
 fn missing_right_raises_a_ticket_before_kafka_refuses_a_change() {
     let mut world = auto();
     world.event(Event::LoginProblems(LoginProblems {

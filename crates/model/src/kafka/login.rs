@@ -105,8 +105,8 @@ pub struct CertificateExpiry {
     pub lifetime: Duration,
 }
 
-/// Why a node cannot log in to Kafka or change it, or will soon be unable to. Each text also says
-/// what to do.
+/// Why a node cannot log in to Kafka or to the other nodes, or change Kafka, or will soon be unable
+/// to. Each text also says what to do.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct LoginProblems {
     pub failures: Vec<String>,
@@ -119,4 +119,7 @@ pub struct LoginProblems {
     /// A broker answers, but the node cannot reach the addresses in `advertised.listeners`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wrong_address: Option<String>,
+    /// What is wrong with the files in `node.tls`, as they are on the disk now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub broken_certificate_files: Option<String>,
 }

@@ -26,10 +26,10 @@ pub use partitions::{
     lost_replicas, no_copy_to_spare, other_cluster, replica_loss, wrong_advertised_address,
 };
 pub use tanist::{
-    audit_copies_differ, audit_log_rebuilt, audit_records_lost, certificate_expired,
-    certificate_expires, changes_denied, controller_unreachable, duplicate_node, empty_nodes_wait,
-    faulted_node, login_failed, no_majority, nothing_recorded, paused_for_long, silent_node,
-    two_trios,
+    audit_copies_differ, audit_log_rebuilt, audit_records_lost, broken_certificate_files,
+    certificate_expired, certificate_expires, changes_denied, controller_unreachable,
+    duplicate_node, empty_nodes_wait, faulted_node, login_failed, no_majority, nothing_recorded,
+    paused_for_long, silent_node, two_trios,
 };
 
 pub(super) use listing::{alert_line, alert_text, level_name};

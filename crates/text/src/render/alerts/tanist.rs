@@ -171,6 +171,21 @@ pub fn certificate_expired(nodes: &BTreeSet<NodeId>, certificates: BTreeSet<Stri
     AlertText::new(title, certificates.into_iter().map(Text::from).collect())
 }
 
+/// Describes nodes whose files in `node.tls` are broken. Each reason names the files and says what
+/// to do.
+pub fn broken_certificate_files(nodes: &BTreeSet<NodeId>, reasons: BTreeSet<String>) -> AlertText {
+    let warning = "Restart no node until this is corrected. A running node keeps its last good \
+                   files, but after a restart it may not reach the others.";
+    AlertText::new(
+        format!("the certificate files of {} are broken", join_and(nodes)),
+        reasons
+            .into_iter()
+            .map(Text::from)
+            .chain([warning.into()])
+            .collect(),
+    )
+}
+
 /// Reminds the reader that Tanist has been paused for more than 4 hours.
 pub fn paused_for_long() -> AlertText {
     AlertText::new(
