@@ -55,7 +55,7 @@ fn to_partition(view: PartitionView) -> Partition {
 
 pub(super) fn registrations(cluster: &ClusterView) -> BTreeMap<BrokerId, Registration> {
     let registration = |fenced, rack: &Option<String>| Registration {
-        rack: rack.clone().map(Rack),
+        rack: Rack::from_setting(rack.clone()),
         // Before Kafka 4.0, the list contains only unfenced brokers.
         state: if fenced {
             BrokerState::Fenced
@@ -137,5 +137,25 @@ mod tests {
             states(&[(1, false), (2, false)], false)[2],
             (3, BrokerState::Unknown)
         );
+    }
+
+    #[test]
+    fn empty_rack_is_no_rack() {
+        let cluster = ClusterView {
+            cluster_id: "c".to_owned(),
+            controller: None,
+            nodes: vec![RegisteredBroker {
+                id: 1,
+                endpoint: Endpoint::new("h", 1),
+                rack: Some(String::new()),
+                fenced: false,
+            }],
+            includes_fenced: true,
+        };
+        assert_eq!(registrations(&cluster)[&BrokerId(1)].rack, None);
+
+        let in_file = r#"{"rack": "", "state": "active"}"#;
+        let read: Registration = serde_json::from_str(in_file).unwrap();
+        assert_eq!(read.rack, None);
     }
 }

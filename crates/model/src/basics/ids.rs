@@ -135,6 +135,13 @@ pub struct ClusterId(pub String);
 #[serde(transparent)]
 pub struct Rack(pub String);
 
+impl Rack {
+    /// Returns `None` for an empty value, which Kafka reports for the line `broker.rack=`.
+    pub fn from_setting(value: Option<String>) -> Option<Self> {
+        value.filter(|name| !name.is_empty()).map(Self)
+    }
+}
+
 /// A broker's listener, as one node connects to it. It is an `Arc` because each observation of each
 /// broker contains it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

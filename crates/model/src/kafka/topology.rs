@@ -39,8 +39,13 @@ pub struct Topology {
 /// What Kafka's metadata says about one broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Registration {
+    #[serde(default, deserialize_with = "deserialize_rack")]
     pub rack: Option<Rack>,
     pub state: BrokerState,
+}
+
+fn deserialize_rack<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Rack>, D::Error> {
+    Option::deserialize(deserializer).map(Rack::from_setting)
 }
 
 /// The state of a broker's registration. A dead broker stays active until Kafka fences it.
