@@ -34,7 +34,9 @@ use tanist_model::failover::snapshot::{BrokerLoad, MissingData};
 use tanist_model::kafka::topology::{BrokerState, Partition, PartitionWithTopic, Topology};
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::query::FailureTarget;
-use tanist_observe::forecast::{Consequence, Forecast, brokers_of, racks, topic_counts};
+use tanist_observe::forecast::{
+    Consequence, Forecast, brokers_of, brokers_without_rack, racks, topic_counts,
+};
 
 /// An answer lists this many groups of partitions with their new leaders. That is enough for any
 /// one broker.
@@ -129,6 +131,14 @@ impl<'a> DryRun<'a> {
         }
     }
 
+    /// Returns the basis of an answer in which racks fail.
+    fn basis_for_racks(&self) -> ForecastBasis {
+        let mut basis = self.basis.clone();
+        let unknown = brokers_without_rack(self.topology).map(UnknownFact::Racks);
+        basis.unknown.extend(unknown);
+        basis
+    }
+
     fn single_failures(
         &self,
         fault: BrokerFailure,
@@ -190,7 +200,7 @@ impl<'a> DryRun<'a> {
 
         SingleFailuresView {
             fault,
-            basis: self.basis.clone(),
+            basis: self.basis_for_racks(),
             failures,
         }
     }
@@ -202,11 +212,10 @@ impl<'a> DryRun<'a> {
             .map(|target| self.meant(target))
             .collect();
         let brokers = brokers_of(&failed, self.topology)?;
+        let rack_fails = failed.iter().any(FailureTarget::is_rack);
         let hosts_fail = match question.fault {
             BrokerFailure::Hang => true,
-            BrokerFailure::Crash => failed
-                .iter()
-                .any(|target| matches!(target, FailureTarget::Rack(_))),
+            BrokerFailure::Crash => rack_fails,
             _ => false,
         };
         let controllers = self.controllers_after(question.fault, &brokers, hosts_fail);
@@ -235,7 +244,11 @@ impl<'a> DryRun<'a> {
 
         let mut view = WhatIfView {
             fault: failure.fault,
-            basis: self.basis.clone(),
+            basis: if rack_fails {
+                self.basis_for_racks()
+            } else {
+                self.basis.clone()
+            },
             kafka_alone: kafka_alone.forecast.by_topic(failed.clone(), self.topology),
             with_tanist: with_tanist.forecast.by_topic(failed, self.topology),
             applications: None,

@@ -17,7 +17,9 @@ use tanist_model::operator::query::{FailureTarget, Traffic};
 use tanist_model::settings::topic::CLEANUP_POLICY;
 use tanist_observe::applications::Application;
 use tanist_observe::disk_growth::{NEARLY_FULL_PERCENT, disk_outlooks, tiered_topics};
-use tanist_observe::forecast::{Forecast, racks, single_brokers, topic_counts};
+use tanist_observe::forecast::{
+    Forecast, brokers_without_rack, racks, single_brokers, topic_counts,
+};
 use tanist_observe::partition_health::FreshFailures;
 use tanist_observe::readings::{CurrentTopology, Readings};
 
@@ -53,6 +55,7 @@ impl Monitor {
         let fresh = self.fresh_failures(status, now, settings.log_end_age_max);
         let by_rack = rack_forecasts(topology, &fresh);
         let mut risks = partition_risks(topology, &fresh, settings.replicas_min);
+        risks.extend(brokers_without_rack(topology).map(|brokers| Risk::NoRack { brokers }));
         risks.extend(uneven_racks(topology, &fresh, &by_rack));
         risks.extend(self.readings.no_offsets_topic().map(Risk::NoOffsetsTopic));
         risks.extend(controller_majority(&self.readings));

@@ -170,6 +170,29 @@ fn replicas_that_share_a_rack_are_a_risk() {
 }
 
 #[test]
+fn broker_without_a_rack_is_a_risk_and_comes_first_in_advice() {
+    let partitions = "p0..p5 led b1 of 1,2,4 isr 1,2,4 min 2\n";
+    let monitor = monitor_at(START, &format!("{THREE_RACKS}broker b4\n{partitions}"));
+    show_risks(
+        &monitor,
+        START,
+        &expect![[r#"
+            1 risk
+
+            1.  b4 has no rack, so it is not known what stops if a rack fails.
+                Set broker.rack on each broker that lacks it, and restart that broker.
+        "#]],
+    );
+    assert!(risks(&monitor, START, 3).risks[0].is_urgent());
+
+    let no_racks = monitor_at(
+        START,
+        &format!("broker b1\nbroker b2\nbroker b4\n{partitions}"),
+    );
+    assert_eq!(risks(&no_racks, START, 3).risks, []);
+}
+
+#[test]
 fn disks_controllers_throttles_and_leaders_are_checked() {
     let mut monitor = monitor_at(
         START,

@@ -12,7 +12,7 @@ use tanist_model::answer::response::NotFound;
 use tanist_model::answer::risk::FailureForecast;
 use tanist_model::basics::exact::count;
 use tanist_model::basics::ids::{BrokerId, PartitionId, Rack};
-use tanist_model::kafka::topology::{PartitionWithTopic, Topology};
+use tanist_model::kafka::topology::{BrokerState, PartitionWithTopic, Topology};
 use tanist_model::operator::query::FailureTarget;
 
 /// What a failure changes. Partitions whose state stays the same are not included.
@@ -153,6 +153,23 @@ pub fn racks(topology: &Topology) -> BTreeMap<BrokerId, Rack> {
         .iter()
         .filter_map(|(broker, registration)| Some((*broker, registration.rack.clone()?)))
         .collect()
+}
+
+/// Returns the active brokers that lack a rack although others have one. They can fail together
+/// with any rack. Returns `None` if there are none, also in a cluster that uses no racks.
+pub fn brokers_without_rack(topology: &Topology) -> Option<BTreeSet<BrokerId>> {
+    let uses_racks = topology
+        .brokers
+        .values()
+        .any(|broker| broker.rack.is_some());
+    // Kafka does not name the rack of every broker that is down.
+    let without: BTreeSet<BrokerId> = topology
+        .brokers
+        .iter()
+        .filter(|(_, broker)| broker.rack.is_none() && broker.state == BrokerState::Active)
+        .map(|(id, _)| *id)
+        .collect();
+    (uses_racks && !without.is_empty()).then_some(without)
 }
 
 /// Returns these brokers and the brokers in these racks. Errors: one of them does not exist.

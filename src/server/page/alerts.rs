@@ -48,7 +48,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         html! { section.part id="open" { (open(&alerts, status.now_wall_ms, &site.visitor)) } },
         html! { section.part id="risks" { (self::risks(risks.as_deref(), &site.visitor)) } },
         html! { section.part id="advice" { (self::advice(advice.as_deref(), &site.visitor)) } },
-        html! { section.part id="losses" { (losses(risks.as_deref())) } },
+        html! { section.part id="losses" { (losses(risks.as_deref(), status)) } },
         html! { section.part id="ended" { (ended(site, status).await) } },
     ];
     Page {
@@ -269,11 +269,16 @@ fn advice(view: Option<&AdviceView>, visitor: &Visitor) -> Markup {
     } }
 }
 
-fn losses(view: Option<&RisksView>) -> Markup {
+fn losses(view: Option<&RisksView>, status: &StatusView) -> Markup {
     let Some(view) = view else { return html! {} };
     html! {
         header { div { h2 { "What stops if one broker or rack fails now" } } }
-        @if view.failures.is_empty() {
+        @if view.failures.is_empty() && cluster::lacks_racks(status) {
+            p {
+                "Nothing stops if one broker fails. For a rack, this is not known, because not all \
+                 brokers have one."
+            }
+        } @else if view.failures.is_empty() {
             p { "Nothing: the other brokers have all partitions in sync." }
         } @else {
             table.table {

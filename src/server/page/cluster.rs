@@ -19,6 +19,7 @@ use tanist_model::answer::risk::RisksView;
 use tanist_model::answer::status::{BrokerView, NodeView, Quorum, StatusView};
 use tanist_model::basics::ids::{NodeId, Rack};
 use tanist_model::failover::observation::Reachability;
+use tanist_model::kafka::topology::BrokerState;
 use tanist_model::operator::query::{
     FailureTarget, PartitionPage, PartitionProblem, PartitionQuery,
 };
@@ -278,6 +279,9 @@ fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -
         .collect();
 
     match topics.len() {
+        0 if lacks_racks(data.status) => html! {
+            (parts::sign(Sign::Unknown)) " Risk not known: some brokers have no rack"
+        },
         0 if risks.more_failures == 0 => html! { "Safe to lose" },
         0 => html! {},
         count => html! {
@@ -289,6 +293,12 @@ fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -
             }
         },
     }
+}
+
+/// Returns whether an active broker has no rack, so that it may fail together with any other one.
+pub(super) fn lacks_racks(status: &StatusView) -> bool {
+    let mut brokers = status.brokers.iter();
+    brokers.any(|broker| broker.rack.is_none() && broker.state == BrokerState::Active)
 }
 
 fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {

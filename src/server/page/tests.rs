@@ -94,6 +94,7 @@ fn topology(topics: i32) -> Topology {
 /// Returns the site of a node that knows this cluster.
 fn site(topology: Topology) -> Site {
     let monitor = SharedMonitor::default();
+    let registered = topology.brokers.clone();
     let reading = TopologyReading {
         topology: Arc::new(topology),
         sources: [].into(),
@@ -113,7 +114,8 @@ fn site(topology: Topology) -> Site {
         metadata_lag: MetadataLagState::CaughtUp,
     };
     let brokers = (1..=BROKERS).map(|id| BrokerView {
-        rack: rack(id),
+        rack: registered[&BrokerId(id)].rack.clone(),
+        state: registered[&BrokerId(id)].state,
         partitions_led: 1000,
         replicas: 3000,
         trouble: None,
@@ -195,6 +197,20 @@ async fn rack_with_the_only_replica_of_a_partition_is_not_safe_to_lose() {
 
     assert!(shown("r2").contains("Safe to lose"), "{}", shown("r2"));
     assert!(page.contains("fails now, 1 partition of topic-0 has no leader."));
+}
+
+#[tokio::test]
+async fn no_rack_is_safe_to_lose_if_a_broker_has_none() {
+    let mut topology = topology(1);
+    topology.brokers.get_mut(&BrokerId(BROKERS)).unwrap().rack = None;
+    let site = site(topology);
+
+    let cluster = page_at(&site, "/").await;
+    assert!(!cluster.contains("Safe to lose"));
+    assert!(cluster.contains("Risk not known"));
+    let alerts = page_at(&site, "/alerts").await;
+    assert!(alerts.contains("b200</a> has no rack"));
+    assert!(alerts.contains("For a rack, this is not known"));
 }
 
 async fn page_at(site: &Site, address: &str) -> String {

@@ -404,6 +404,31 @@ fn unknown_controllers_are_named() {
 }
 
 #[test]
+fn broker_without_a_rack_makes_the_answer_for_racks_unknown() {
+    let mixed = cluster(&SIX.replace("b6 rack c", "b6"));
+    assert!(view(&mixed, "b1", BrokerFailure::Crash).is_safe());
+    assert!(!view(&mixed, "rack:a", BrokerFailure::Crash).is_safe());
+    assert!(verdict(&mixed, "rack:a", BrokerFailure::Crash).contains("b6 has no rack"));
+    expect![[r#"
+        It is not known whether topics stop if one broker or rack fails.
+        b6 has no rack, so it is not known what stops if a rack fails. Set broker.rack on each broker that lacks it, and restart that broker.
+
+    "#]]
+    .assert_eq(&verdict(&mixed, "", BrokerFailure::Crash));
+}
+
+#[test]
+fn cluster_without_racks_gets_an_answer_only_for_brokers() {
+    let rackless =
+        cluster("broker b1\nbroker b2\nbroker b3\np0..p3 led b1 of 1,2,3 isr 1,2,3 min 2\n");
+    expect![[r#"
+        If any one broker fails, running applications wait up to about 1 s, but no further topic stops for good. For a rack, this is not known: the brokers have no rack, or all the same one.
+
+    "#]]
+    .assert_eq(&verdict(&rackless, "", BrokerFailure::Crash));
+}
+
+#[test]
 fn rack_with_two_nodes_gets_no_failover() {
     let shared = cluster(&format!("{SIX}n2 no-vote b1\nn3 no-vote b4"));
     let view = view(&shared, "rack:a", BrokerFailure::Hang);

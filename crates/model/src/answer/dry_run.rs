@@ -78,9 +78,7 @@ pub struct ForecastBasis {
 }
 
 /// Something that a forecast needs and does not know. More partitions can then stop than it says.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum UnknownFact {
     /// The metadata is too old.
@@ -88,6 +86,8 @@ pub enum UnknownFact {
     MinIsr,
     /// Which controllers Kafka has, and so whether they fail with the brokers.
     Controllers,
+    /// The racks of these brokers, and so whether they fail with a rack.
+    Racks(BTreeSet<BrokerId>),
 }
 
 /// Whether Kafka can still elect leaders after a failure.

@@ -103,6 +103,11 @@ pub enum Risk {
         /// How many replicas each of these topics needs to survive a failure.
         replicas_needed: BTreeMap<String, u32>,
     },
+    /// These brokers have no rack, although others have one. So the two following risks may exist
+    /// without being found.
+    NoRack {
+        brokers: BTreeSet<BrokerId>,
+    },
     /// All replicas are in this rack.
     OneRack {
         rack: Rack,
@@ -200,6 +205,7 @@ impl Risk {
             | Self::VolumeFull { .. }
             | Self::VolumeFills { .. }
             | Self::StateNotCompacted { .. }
+            | Self::NoRack { .. }
             | Self::StalledReassignment { .. }
             | Self::ThrottleLeftBehind { .. } => true,
             Self::InternalTopicOneReplica { .. }

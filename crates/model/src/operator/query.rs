@@ -23,6 +23,10 @@ pub enum FailureTarget {
 }
 
 impl FailureTarget {
+    pub fn is_rack(&self) -> bool {
+        matches!(self, Self::Rack(_))
+    }
+
     /// Returns what a sentence calls it: `b3` or `rack a`.
     pub fn name(&self) -> String {
         match self {

@@ -180,6 +180,11 @@ fn problem(risk: &Risk) -> String {
             partitions(topics),
             refuse(topics)
         ),
+        Risk::NoRack { brokers } => format!(
+            "{} {} no rack, so it is not known what stops if a rack fails.",
+            join_and(brokers),
+            if brokers.len() == 1 { "has" } else { "have" }
+        ),
         Risk::OneRack { rack, topics } => {
             let partitions = partitions(topics);
             let have = have(topics);
@@ -336,6 +341,9 @@ fn remedy(risk: &Risk) -> Text {
                  are lost. {}",
                 add
             )
+        }
+        Risk::NoRack { .. } => {
+            "Set broker.rack on each broker that lacks it, and restart that broker.".into()
         }
         Risk::OneRack { .. } => text!(
             "Tanist can move one replica of each to another rack: {}",

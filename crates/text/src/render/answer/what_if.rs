@@ -10,7 +10,7 @@ use tanist_model::answer::dry_run::{
     WhatIfView,
 };
 use tanist_model::answer::impact::TopicCounts;
-use tanist_model::answer::risk::FailureForecast;
+use tanist_model::answer::risk::{FailureForecast, Risk};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::outlook::{BrokerFailure, Outage, Outlook};
@@ -19,7 +19,7 @@ use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::query::FailureTarget;
 
 use super::doctor::outage_text;
-use super::risks::{partitions, stopped_text, targets_text, total};
+use super::risks::{partitions, risk_text, stopped_text, targets_text, total};
 use crate::render::failover::fast_failover;
 use crate::render::failover::plans::plan_lines;
 use crate::render::formatting::{
@@ -440,6 +440,9 @@ pub fn basis_warnings(basis: &ForecastBasis) -> Vec<Text> {
              the right DescribeConfigs, and up to 30 s for a new topic."
                 .to_text()
         }
+        UnknownFact::Racks(brokers) => risk_text(&Risk::NoRack {
+            brokers: brokers.clone(),
+        }),
     });
 
     let accept = if total(&basis.stopped) == 1 {
@@ -682,6 +685,15 @@ pub fn failures_headline(view: &SingleFailuresView) -> String {
         .iter()
         .filter_map(|failure| failure.applications?.expected.time())
         .max();
+    let has_racks = view.failures.iter().any(|failure| failure.failed.is_rack());
+    let (tried, untried) = if has_racks {
+        ("broker or rack", "")
+    } else {
+        (
+            "broker",
+            " For a rack, this is not known: the brokers have no rack, or all the same one.",
+        )
+    };
 
     match view.failures.first() {
         Some(worst) if stopping > 0 => format!(
@@ -695,11 +707,11 @@ pub fn failures_headline(view: &SingleFailuresView) -> String {
         }
         _ => match longest_wait {
             Some(time) => format!(
-                "If any one broker or rack {happens}, running applications wait up to {}, but no \
-                 further topic stops for good.",
+                "If any one {tried} {happens}, running applications wait up to {}, but no further \
+                 topic stops for good.{untried}",
                 outage_text(Outage::About(time))
             ),
-            None => format!("No further topic stops if any one broker or rack {happens}."),
+            None => format!("No further topic stops if any one {tried} {happens}.{untried}"),
         },
     }
 }
