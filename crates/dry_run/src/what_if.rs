@@ -31,7 +31,9 @@ use tanist_model::basics::similar::meant_rack;
 use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::outlook::{BrokerFailure, Outlook};
 use tanist_model::failover::snapshot::{BrokerLoad, MissingData};
-use tanist_model::kafka::topology::{BrokerState, Partition, PartitionWithTopic, Topology};
+use tanist_model::kafka::topology::{
+    BrokerState, OFFSETS_TOPIC, Partition, PartitionWithTopic, TRANSACTIONS_TOPIC, Topology,
+};
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::query::FailureTarget;
 use tanist_observe::forecast::{
@@ -71,6 +73,8 @@ struct DryRun<'a> {
     /// The partitions of which each broker has a replica.
     hosted: BTreeMap<BrokerId, Vec<PartitionId>>,
     basis: ForecastBasis,
+    /// See [`WhatIfView::coordinator_partitions`].
+    coordinator_partitions: TopicCounts,
 }
 
 /// Brokers that work now, and fail together.
@@ -123,11 +127,22 @@ impl<'a> DryRun<'a> {
             basis.unknown.insert(UnknownFact::Controllers);
         }
 
+        let of_coordinators: Vec<PartitionId> = topology
+            .partitions_with_topics()
+            .filter(|(.., topic)| {
+                topic.is_some_and(|topic| {
+                    [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic.name.as_str())
+                })
+            })
+            .map(|(id, ..)| *id)
+            .collect();
+
         Self {
             cluster,
             topology,
             hosted: topology.partitions_by_broker(&BTreeSet::new()),
             basis,
+            coordinator_partitions: topic_counts(topology, &of_coordinators),
         }
     }
 
@@ -260,6 +275,7 @@ impl<'a> DryRun<'a> {
             leaders: self.new_leaders(&kafka_alone, &with_tanist, &failovers),
             brokers: self.broker_forecasts(&failure, &kafka_alone, &with_tanist),
             topics,
+            coordinator_partitions: self.coordinator_partitions.clone(),
             decisions: failovers.decisions,
             review: failovers.review,
         };

@@ -369,6 +369,26 @@ fn first_sentence_has_the_wait_of_running_applications() {
 }
 
 #[test]
+fn stopped_internal_topic_stops_transactions_or_groups() {
+    let headline = |name: &str, partitions: &str| {
+        let mut cluster = cluster(&format!("broker b1\nbroker b2\n{partitions}"));
+        let topology = std::sync::Arc::make_mut(&mut cluster.snapshot.topology);
+        for topic in topology.topics.values_mut() {
+            name.clone_into(&mut topic.name);
+        }
+        render::answer::what_if::headline(&view(&cluster, "b1", BrokerFailure::Crash))
+    };
+
+    let both_needed = "p0..p3 led b1 of 1,2 isr 1,2 min 2\n";
+    expect!["If b1 fails now, 4 partitions of __transaction_state refuse writes with acks=all. All transactional producers stop, whatever topics they write to."]
+        .assert_eq(&headline(TRANSACTIONS_TOPIC, both_needed));
+    let one_replica = "p0 led b1 of 1 isr 1 min 1\np1..p3 led b2 of 2 isr 2\n";
+    expect!["If b1 fails now, 1 partition of __consumer_offsets has no leader. About 25 % of the consumer groups can neither commit nor rebalance, whatever topics they read."]
+        .assert_eq(&headline(OFFSETS_TOPIC, one_replica));
+    assert!(!headline("orders", both_needed).contains("whatever"));
+}
+
+#[test]
 fn no_time_is_promised_if_no_partition_recovers() {
     for failed in ["b1 b2 b3", "b1 b2"] {
         let text = verdict(&cluster(PLAIN), failed, BrokerFailure::Crash);

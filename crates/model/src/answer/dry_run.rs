@@ -52,6 +52,9 @@ pub struct WhatIfView {
     pub brokers: Vec<BrokerForecast>,
     /// The names of the topics in this answer.
     pub topics: BTreeMap<TopicId, String>,
+    /// How many partitions the topics have in which Kafka keeps groups and transactions.
+    #[serde(default)]
+    pub coordinator_partitions: TopicCounts,
     pub review: Option<Box<Review>>,
 }
 

@@ -15,6 +15,7 @@ use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::outlook::{BrokerFailure, Outage, Outlook};
 use tanist_model::kafka::timeouts::CLIENT_TIMEOUT;
+use tanist_model::kafka::topology::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::query::FailureTarget;
 
@@ -205,9 +206,13 @@ pub fn headline(view: &WhatIfView) -> String {
         (true, false) => "nothing else stops",
         (true, true) => "no topic stops",
     };
+    let coordinators = coordinators_text(view);
     let result = match (stopped_text(expected), applications_text(view)) {
-        (Some(stopped), Some(wait)) => format!("{stopped}. For other partitions, {wait}"),
-        (Some(stopped), None) => stopped,
+        (Some(stopped), Some(wait)) if coordinators.is_empty() => {
+            format!("{stopped}. For other partitions, {wait}")
+        }
+        (Some(stopped), Some(wait)) => format!("{stopped}{coordinators}. Other {wait}"),
+        (Some(stopped), None) => stopped + &coordinators,
         (None, Some(wait)) => format!("{wait}, but {nothing} for good"),
         (None, None) => nothing.to_owned(),
     };
@@ -215,6 +220,41 @@ pub fn headline(view: &WhatIfView) -> String {
         "If {} now, {result}.",
         failure_text(&expected.failed, view.fault)
     )
+}
+
+/// Says how many transactional producers and consumer groups stop, in sentences that follow another
+/// one. Kafka spreads them evenly over the partitions of its two internal topics.
+fn coordinators_text(view: &WhatIfView) -> String {
+    let expected = view.expected();
+    let mut text = String::new();
+    for (topic, consequence) in [
+        (
+            TRANSACTIONS_TOPIC,
+            "transactional producers stop, whatever topics they write to",
+        ),
+        (
+            OFFSETS_TOPIC,
+            "consumer groups can neither commit nor rebalance, whatever topics they read",
+        ),
+    ] {
+        let count = |counts: &TopicCounts| u64::from(counts.get(topic).copied().unwrap_or(0));
+        let stopped = count(&expected.offline) + count(&expected.under_min_isr);
+        let all = count(&view.coordinator_partitions);
+        if stopped == 0 {
+            continue;
+        }
+
+        text += &if stopped < all {
+            format!(
+                ". About {} % of the {consequence}",
+                (stopped * 100).div_ceil(all)
+            )
+        } else {
+            format!(". All {consequence}")
+        };
+    }
+
+    text
 }
 
 /// Returns `None` if no wait ends by itself.
