@@ -45,9 +45,9 @@ pub struct Controller {
     role: NodeRole,
     /// What only the Raft leader needs. It is lost when this node stops leading.
     leader: Option<Leader>,
-    /// Whether this node has followed a leader since it started. If not, all nodes may have been
-    /// down.
-    has_followed: bool,
+    /// Whether this node has led or followed a leader since it started. If not, all nodes may have
+    /// been down.
+    has_known_a_leader: bool,
     /// The record that the next committed entry completes, if the driver has decoded it.
     decoded: Option<Box<Record>>,
     /// When this node received the last record.
@@ -74,7 +74,7 @@ impl Controller {
             state,
             role: NodeRole::Leaderless(Term(0)),
             leader: None,
-            has_followed: false,
+            has_known_a_leader: false,
             decoded: None,
             last_record_seen_at: Timestamp(u64::MAX),
             leader_lost_at: Timestamp(0),
@@ -547,7 +547,9 @@ impl Controller {
         self.stop_leading();
         match role {
             NodeRole::Leader(term) => {
-                let all_nodes_were_down = !self.has_followed;
+                let all_nodes_were_down = !self.has_known_a_leader;
+                self.has_known_a_leader = true;
+
                 let unrecorded = self.leader_lost_at.since(self.last_record_seen_at);
                 let (mut context, _) = self.parts(now);
                 self.leader = Some(Leader::new(
@@ -557,7 +559,7 @@ impl Controller {
                     unrecorded,
                 ));
             }
-            NodeRole::Follower { .. } => self.has_followed = true,
+            NodeRole::Follower { .. } => self.has_known_a_leader = true,
             NodeRole::Leaderless(_) => {}
         }
 

@@ -817,6 +817,22 @@ fn simultaneous_approvals_both_count() {
 }
 
 #[test]
+fn first_leader_keeps_approvals_if_it_is_elected_again() {
+    let (mut world, plan) = awaiting_approval();
+    world.event(Event::Role(NodeRole::Leaderless(TERM)));
+    world.event(Event::Role(NodeRole::Leader(Term(TERM.0 + 1))));
+    world.commit();
+
+    let withdrawals = world.find(|body| match body {
+        Body::Withdrawn { why, .. } => Some(why),
+        _ => None,
+    });
+    assert!(withdrawals.is_empty(), "{withdrawals:?}");
+    let state = world.controller.state();
+    assert!(state.pending_approvals.contains_key(&plan));
+}
+
+#[test]
 fn waiting_commands_are_answered_if_the_node_stops_leading() {
     let (mut world, plan) = awaiting_approval();
     world.ask_as("ada", 1, reject(plan));
