@@ -19,7 +19,7 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::broker_record::Phase;
 use tanist_model::failover::decision::Decision;
 use tanist_model::failover::fast_failover::OpenRequest;
-use tanist_model::failover::observation::ProbeRequest;
+use tanist_model::failover::observation::{COMMIT_TIME_MAX, ProbeRequest};
 use tanist_model::failover::outcome::{
     FailoverStage, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
     TimelineEntry,
@@ -68,8 +68,12 @@ pub(super) struct PlanExecution {
     pub(super) failed: BTreeSet<BrokerId>,
     /// No step is sent after this time.
     valid_until: Timestamp,
-    /// How much time each extension of the intent adds.
+    /// How long the intent and each extension are valid after they were proposed.
     valid_for: Duration,
+    /// How long the commit of the intent or of its last extension took.
+    commit_time: Duration,
+    /// The last step that got an extension because of a slow commit.
+    retried_step: Option<u16>,
     /// The results of the finished steps.
     step_outcomes: Vec<StepOutcome>,
     /// Kafka's words about the step that has just ended.
@@ -139,8 +143,10 @@ impl PlanExecution {
             term,
             failed,
 
-            valid_until: now.plus(valid_for),
+            valid_until: time_limit(now, valid_for, commit_time),
             valid_for,
+            commit_time,
+            retried_step: None,
             step_outcomes: Vec::new(),
             kafka_message: None,
             open_requests: Vec::new(),
@@ -211,10 +217,18 @@ impl PlanExecution {
             .all(|(_, kind)| kind.is_failure())
     }
 
-    /// Lets the next steps be sent, because the record that extends the intent is committed.
-    pub(super) fn extended(&mut self, now: Timestamp, plan: PlanDigest, valid_for: Duration) {
+    /// Lets the next steps be sent, because the record that extends the intent is committed. The
+    /// commit took `commit_time`.
+    pub(super) fn extended(
+        &mut self,
+        now: Timestamp,
+        plan: PlanDigest,
+        valid_for: Duration,
+        commit_time: Duration,
+    ) {
         if self.digest == plan && self.phase == ExecutionPhase::AwaitingExtension {
-            self.valid_until = now.plus(valid_for);
+            self.valid_until = time_limit(now, valid_for, commit_time);
+            self.commit_time = commit_time;
             self.phase = ExecutionPhase::Extended;
         }
     }
@@ -578,12 +592,23 @@ impl PlanExecution {
     }
 
     /// Verifies what was done so far. The intent is then extended, but only if there was something
-    /// to verify.
+    /// to verify, or if a slow commit has taken the step's time.
     fn intent_expired(&mut self, context: &mut StepContext<'_>, number: u16) -> Option<Body> {
         if self.unverified().next().is_some() {
             return self.verify(context);
         }
-        self.stop(context, number, StepStatus::NotSent(NotSentReason::Expired))
+
+        if self.commit_time <= COMMIT_TIME_MAX {
+            return self.stop(context, number, StepStatus::NotSent(NotSentReason::Expired));
+        }
+        if self.retried_step == Some(number) {
+            let status = StepStatus::NotSent(NotSentReason::SlowCommit);
+            return self.stop(context, number, status);
+        }
+
+        // An intent can have megabytes. An extension is small, so its commit may be faster.
+        self.retried_step = Some(number);
+        Some(self.extend())
     }
 
     /// Stops the plan, because a step failed. Verifies what was done before.
@@ -745,6 +770,14 @@ impl PlanExecution {
             };
         }
     }
+}
+
+/// Returns until when a record that is committed now lets steps be sent.
+///
+/// The time counts from the proposal. A follower restarts its election timer when the record
+/// arrives, and the leader may learn of the commit much later (decision 2).
+fn time_limit(now: Timestamp, valid_for: Duration, commit_time: Duration) -> Timestamp {
+    now.plus(valid_for.saturating_sub(commit_time))
 }
 
 fn may_have_changed_kafka(status: &StepStatus) -> bool {

@@ -238,7 +238,8 @@ impl Leader {
                 plan, valid_for, ..
             } => {
                 if let Some(execution) = self.execution.as_mut() {
-                    execution.extended(context.now.at, *plan, *valid_for);
+                    let commit_time = context.log_time.since(record.at);
+                    execution.extended(context.now.at, *plan, *valid_for, commit_time);
                 }
             }
             Body::Outcome(outcome) => {

@@ -46,9 +46,9 @@ pub struct Policy {
     pub limits: Limits,
 }
 
-/// How soon after its commit the first step of a plan must be sent. This is shorter than any
-/// election among the Tanist nodes (1 s), so that an old leader sends nothing after a new one has
-/// taken over.
+/// How soon after the proposal of its intent the first step of a plan must be sent. This is shorter
+/// than any election among the Tanist nodes (1 s), so that an old leader sends nothing after a new
+/// one has taken over.
 pub const PLAN_VALID_FOR: Duration = ms(800);
 
 /// A reading of the brokers' metadata lag that is older than this does not count. It spans eight

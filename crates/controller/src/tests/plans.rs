@@ -394,6 +394,32 @@ fn new_leader_checks_a_running_plan_and_does_not_repeat_it() {
 }
 
 #[test]
+fn time_of_the_commit_counts_against_the_intent() {
+    let commit_time = Duration::from_millis(300);
+    let mut world = auto();
+    world.kill();
+    world.skip(commit_time);
+    world.commit();
+    assert_eq!(world.sent[0].within, PLAN_VALID_FOR - commit_time);
+}
+
+#[test]
+fn intent_that_is_committed_too_late_is_extended_first() {
+    let mut world = auto();
+    world.kill();
+    world.skip(SECOND);
+    world.peers_say(GONE);
+    world.commit_once();
+    assert!(world.sent.is_empty(), "{:?}", world.sent);
+
+    let commit_time = Duration::from_millis(20);
+    world.skip(commit_time);
+    world.commit();
+    assert_eq!(world.count("intent extended"), 1, "{:?}", world.kinds());
+    assert_eq!(world.sent[0].within, PLAN_VALID_FOR - commit_time);
+}
+
+#[test]
 fn expired_intent_is_extended_before_the_next_step() {
     let limits = Limits {
         partitions_per_request: 3,

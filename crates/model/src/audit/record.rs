@@ -110,7 +110,7 @@ pub enum Body {
         duration: Duration,
     },
     /// The leader has confirmed that it still leads, so that the remaining steps may be sent for
-    /// another `valid_for`.
+    /// another `valid_for`, counted from the proposal of this record.
     IntentExtended {
         plan: PlanDigest,
         steps: Vec<StepOutcome>,

@@ -46,7 +46,7 @@ impl Decision {
 pub enum DecidedAction {
     /// The plan runs after this record is committed.
     Act {
-        /// How long after the commit the first step may be sent.
+        /// How long after the proposal of this record the first step may be sent.
         #[serde(with = "Millis", rename = "valid_for_ms")]
         valid_for: Duration,
         /// After a failover, other brokers are preferred as new leaders until then.

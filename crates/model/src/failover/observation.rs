@@ -25,9 +25,12 @@ pub const PING_INTERVAL: Duration = Duration::from_millis(250);
 /// Time between two regular readings of a broker's log ends.
 pub const LOG_END_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The slowest round trip to the surviving brokers with which a failover works. Two of them, and
-/// the controller's work, must fit into the 0.8 s of an intent (decision 2).
+/// The slowest round trip to the surviving brokers with which a failover works. Two of them, the
+/// commit and the controller's work must fit into the 0.8 s of an intent (decision 2).
 pub const ROUND_TRIP_MAX: Duration = Duration::from_millis(330);
+
+/// The slowest commit of an intent that leaves time for two of these round trips.
+pub const COMMIT_TIME_MAX: Duration = Duration::from_millis(100);
 
 /// One observation of this node. It never leaves the node.
 #[derive(Debug, Clone, PartialEq)]

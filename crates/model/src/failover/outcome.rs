@@ -237,6 +237,8 @@ pub enum StepRefusal {
 pub enum NotSentReason {
     Unreachable,
     Expired,
+    /// The intent expired, and so did its extension. Their commits had taken much of their time.
+    SlowCommit,
     TermChanged,
     PreconditionFailed,
     Paused,

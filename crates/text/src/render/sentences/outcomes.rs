@@ -74,6 +74,7 @@ pub fn not_sent(why: NotSentReason) -> &'static str {
     match why {
         NotSentReason::Unreachable => "Tanist could not reach a Kafka controller",
         NotSentReason::Expired => "the plan had expired",
+        NotSentReason::SlowCommit => "the Tanist nodes had stored the plan too slowly",
         NotSentReason::TermChanged => "another Tanist node had become leader",
         NotSentReason::PreconditionFailed => "the cluster had changed",
         NotSentReason::Paused => "Tanist had been paused",
