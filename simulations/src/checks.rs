@@ -29,7 +29,8 @@ use tanist_controller::state::State;
 use tanist_failover::policy::{Mode, Policy};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{
-    BrokerId, ChangeId, Digest, IncidentId, NodeId, PartitionId, Person, RecordIndex, Term,
+    BrokerId, ChangeId, Digest, IncidentId, NodeId, PartitionId, Person, RaftIndex, RecordIndex,
+    Term,
 };
 use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::failover::finding_kind::FindingKind;
@@ -409,6 +410,8 @@ pub(crate) struct Checks {
     leader_of_term: BTreeMap<Term, NodeId>,
     leading: BTreeMap<NodeId, Term>,
     permits: BTreeMap<NodeId, Vec<SendPermit>>,
+    /// When each node first sent its uncommitted Raft entries, by its own clock.
+    entries_sent_at: BTreeMap<NodeId, BTreeMap<(Term, RaftIndex), Timestamp>>,
     /// The plan's record, the step and the start time of each operation.
     operations: BTreeMap<(NodeId, OperationId), (RecordIndex, u16, Timestamp)>,
     sent_writes: VecDeque<execution::SentWrite>,

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use crate::kafka::fast_failover::failover_partitions;
 use crate::kafka::protocol::{CallId, ElectionKind, ReplicationFactorChange, Request};
+use tanist_consensus::wire::RaftPeerMessage;
 use tanist_controller::event::{CommittedRecord, OperationId};
 use tanist_failover::policy::Mode;
 use tanist_model::audit::record::{Body, Record};
-use tanist_model::basics::ids::{BrokerId, NodeId, Term};
+use tanist_model::basics::ids::{BrokerId, NodeId, RaftIndex, Term};
 use tanist_model::change::plan::SettingOwner;
 use tanist_model::failover::decision::DecidedAction;
 use tanist_model::failover::outcome::{NotSentReason, StepOutcome, StepStatus};
@@ -41,15 +42,62 @@ pub(super) struct SentWrite {
 const SENT_WRITES_MAX: usize = 256;
 
 impl Checks {
+    /// Notes when a leader first sends each entry of its log.
+    pub(crate) fn on_raft_message(
+        &mut self,
+        scene: Scene<'_>,
+        from: NodeId,
+        message: &RaftPeerMessage,
+    ) {
+        let Some(machine) = scene.machines.get(&from) else {
+            return;
+        };
+
+        for entry in &message.entries {
+            if entry.index > message.commit {
+                self.entries_sent_at
+                    .entry(from)
+                    .or_default()
+                    .entry((Term(entry.term), RaftIndex(entry.index)))
+                    .or_insert(machine.clock.local(scene.now));
+            }
+        }
+    }
+
+    /// Returns how long ago a node first sent a committed record, by its own clock, and forgets
+    /// the entries up to it. No follower can have restarted its election timer for it earlier.
+    fn take_time_since_sending(
+        &mut self,
+        scene: Scene<'_>,
+        node: NodeId,
+        kept: &CommittedRecord,
+    ) -> Duration {
+        let (Some(machine), Some(entries)) = (
+            scene.machines.get(&node),
+            self.entries_sent_at.get_mut(&node),
+        ) else {
+            return Duration::ZERO;
+        };
+
+        let position = (kept.record.term, kept.raft_index);
+        let sent_at = entries.get(&position).copied();
+        entries.retain(|sent, _| *sent > position);
+        sent_at.map_or(Duration::ZERO, |at| {
+            machine.clock.local(scene.now).since(at)
+        })
+    }
+
     /// Updates what a node may send. Only the leader that wrote a record gets its permits, at the
-    /// time of its own commit.
+    /// time of its own commit. Their time counts from the sending of the record.
     pub(super) fn update_permits(
         &mut self,
         scene: Scene<'_>,
         node: NodeId,
         kept: &CommittedRecord,
     ) {
-        let until = |span: Duration| {
+        let used = self.take_time_since_sending(scene, node, kept);
+        let until = |valid_for: Duration| {
+            let span = valid_for.saturating_sub(used);
             let own = scene
                 .machines
                 .get(&node)

@@ -208,6 +208,9 @@ impl World {
         {
             self.checks.on_report(scene!(self), from, report);
         }
+        if let Frame::Raft(message) = &frame {
+            self.checks.on_raft_message(scene!(self), from, message);
+        }
 
         if !self.has_process(to) {
             return;
