@@ -45,7 +45,7 @@ use tanist_model::failover::decision::{DecidedAction, Decision, Inaction, NoPlan
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::maintenance::{Maintenance, Maintenances};
-use tanist_model::failover::outcome::Outcome;
+use tanist_model::failover::outcome::{NotSentReason, Outcome, StepStatus};
 use tanist_model::failover::plan::{Origin, PlanDigest};
 use tanist_model::failover::review::{CheckedPlan, Review};
 use tanist_model::failover::snapshot::{ActiveConstraints, Snapshot};
@@ -123,6 +123,9 @@ pub struct State {
     pub withdrawn_plans: VecDeque<WithdrawnPlan>,
     /// Intents without an outcome.
     pub intents: BTreeMap<PlanDigest, Intent>,
+    /// When slow commits last stopped a plan.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slow_commit_at: Option<LogTime>,
     /// The replica orders from before Tanist changed them, until they are restored.
     pub original_orders: BTreeMap<PartitionId, OriginalPartitionOrder>,
     /// What Tanist remembers about brokers that have failed.
@@ -669,6 +672,11 @@ impl State {
         let Some(intent) = self.intents.remove(&outcome.plan) else {
             return;
         };
+
+        let too_slow = StepStatus::NotSent(NotSentReason::SlowCommit);
+        if outcome.steps.iter().any(|step| step.status == too_slow) {
+            self.slow_commit_at = Some(at);
+        }
 
         let plan = &intent.plan;
         if let Origin::Change { change, stage, .. } = plan.origin {

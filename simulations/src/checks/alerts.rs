@@ -23,12 +23,13 @@ const ONE_SENDER_AFTER: Duration = Duration::from_secs(5);
 const ALERT_LEFT_MAX: Duration = Duration::from_mins(5);
 
 /// Alerts of these kinds do not depend on the health of the cluster.
-const INDEPENDENT_ALERTS: [&str; 6] = [
+const INDEPENDENT_ALERTS: [&str; 7] = [
     "paused",
     "audit-log",
     "no-copy-to-spare",
     "lost-replicas",
     "rights",
+    "slow-commits",
     "chg-",
 ];
 

@@ -18,7 +18,7 @@ use tanist_text::render::alerts::{
     AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost,
     broken_certificate_files, certificate_expired, certificate_expires, changes_denied,
     controller_unreachable, duplicate_node, faulted_node, login_failed, over, paused_for_long,
-    silent_node, two_trios,
+    silent_node, slow_commits, two_trios,
 };
 use tanist_text::render::audit::access::settings_differ;
 
@@ -37,6 +37,10 @@ const REFUSED_NODE_GONE_AFTER: Duration = Duration::from_secs(10);
 const DIFFERENT_SETTINGS_MAX: Duration = Duration::from_mins(5);
 
 const PAUSED_MAX: Duration = Duration::from_hours(4);
+
+/// For how long the alert about slow commits stays. A trio without incidents commits hardly
+/// anything, so it cannot tell when the cause has passed.
+const SLOW_COMMITS_ALERT_TIME: Duration = Duration::from_hours(1);
 
 /// A node opens its audit log again after an error, which mostly helps within this time.
 const AUDIT_PROBLEM_MAX: Duration = Duration::from_secs(10);
@@ -116,6 +120,16 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
             "paused",
             paused_for_long(),
             PAUSED_MAX,
+        ));
+    }
+
+    if let Some(at) = situation.state.slow_commit_at
+        && snapshot.taken_at.since(at) < SLOW_COMMITS_ALERT_TIME
+    {
+        problems.push(AlertProblem::ticket(
+            "slow-commits",
+            slow_commits(),
+            Duration::ZERO,
         ));
     }
 

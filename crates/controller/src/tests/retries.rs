@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::fixtures::{auto, failed_over, failing_over, quick_failback};
+use super::fixtures::{GONE, auto, failed_over, failing_over, quick_failback};
 use super::world::World;
 use crate::event::Event;
 use crate::timing::TICK_INTERVAL;
@@ -58,6 +58,27 @@ fn expired_first_step_does_not_count_as_an_attempt() {
             .attempts,
         0
     );
+}
+
+#[test]
+fn plan_that_expires_in_slow_commits_raises_a_ticket() {
+    let mut world = auto();
+    world.kill();
+    world.peers_say(GONE);
+    for _ in 0..2 {
+        world.pass(Duration::from_secs(1));
+        world.commit_once();
+    }
+    assert!(world.sent.is_empty(), "{:?}", world.sent);
+
+    world.commit_for_seconds(2);
+    assert_eq!(
+        world.outcomes()[0].steps[0].status,
+        StepStatus::NotSent(NotSentReason::SlowCommit)
+    );
+    let alerts = &world.controller.state().alerts;
+    assert!(alerts.contains_key("slow-commits"), "{alerts:?}");
+    assert!(!world.sent.is_empty(), "the next plan runs");
 }
 
 #[test]

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use tanist_model::audit::gap::AuditGap;
 use tanist_model::basics::ids::NodeId;
+use tanist_model::failover::observation::COMMIT_TIME_MAX;
 
 use super::AlertText;
-use crate::render::formatting::join_and;
+use crate::render::formatting::{duration_text, join_and};
 use crate::{Text, actions, text};
 
 /// Warns that forwarded requests get no answer. Tanist talks only to brokers, so it cannot tell
@@ -37,6 +38,23 @@ pub fn nothing_recorded(node: NodeId) -> AlertText {
  itself, after about 10 s.".into(),
 text!("Check the disk of {node}, and start the Tanist nodes that are down."),
 ],
+    )
+}
+
+/// Says that a plan has expired because of slow commits.
+pub fn slow_commits() -> AlertText {
+    AlertText::new(
+        "a plan has expired, because the Tanist nodes stored it too slowly".to_owned(),
+        vec![
+            "While they are this slow, a failover can be late or fail. Kafka then replaces failed \
+             leaders itself, after about 10 s."
+                .into(),
+            text!(
+                "Check the disks of the Tanist nodes, and the network between them. Two nodes \
+                 should store a record within {}.",
+                duration_text(COMMIT_TIME_MAX)
+            ),
+        ],
     )
 }
 
