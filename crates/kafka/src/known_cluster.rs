@@ -205,12 +205,12 @@ impl KnownCluster {
             .is_some_and(|known| known.answers && known.rate_limiter.has_room(now))
     }
 
-    /// Returns whether a routine request may be sent now, and counts it.
-    pub(super) fn may_ask(&self, broker: BrokerId, now: Timestamp) -> bool {
+    /// Returns whether a routine request that was due at `due_at` may be sent now, and counts it.
+    pub(super) fn may_ask(&self, broker: BrokerId, due_at: Timestamp, now: Timestamp) -> bool {
         self.known()
             .brokers
             .get_mut(&broker)
-            .is_some_and(|known| known.rate_limiter.try_take_routine(now))
+            .is_some_and(|known| known.rate_limiter.try_take_routine(due_at, now))
     }
 
     /// Returns the brokers that are not excluded: those that answer first, then by ID, starting at

@@ -1,11 +1,10 @@
 //! Limits how many requests this node sends to one broker, with a token bucket.
 //!
 //! Pings and extra probes are always sent, and use up tokens. Regular probes wait if few tokens are
-//! left.
+//! left, but not for long.
 
 use std::time::Duration;
 
-use tanist_model::basics::exact::Minus;
 use tanist_model::basics::time::Timestamp;
 
 /// The rate, and the size of the bucket.
@@ -17,6 +16,10 @@ const TOKEN: Duration = Duration::from_millis(1_000 / REQUESTS_PER_SECOND as u64
 /// How soon a delayed probe tries again. If it waited for its next turn, more frequent probes would
 /// use up the tokens.
 pub(super) const DEFERRED_RETRY_AFTER: Duration = Duration::from_millis(50);
+/// After this time, a delayed probe is sent without a token. With few or slow brokers, the other
+/// requests can use up all tokens for good. Log ends are read every 5 s, may pause for 3 s, and are
+/// too old after 12 s.
+const DEFERRED_MAX: Duration = Duration::from_secs(2);
 const FULL: Duration = TOKEN.saturating_mul(REQUESTS_PER_SECOND);
 
 /// The token bucket of one broker. It counts time instead of tokens.
@@ -47,11 +50,12 @@ impl RateLimiter {
         self.saved_time >= RESERVED.saturating_add(TOKEN)
     }
 
-    /// Returns whether a regular probe may be sent now, and counts it if so.
-    pub(super) fn try_take_routine(&mut self, now: Timestamp) -> bool {
-        let is_allowed = self.has_room(now);
+    /// Returns whether a regular probe that was due at `due_at` may be sent now, and counts it if
+    /// so.
+    pub(super) fn try_take_routine(&mut self, due_at: Timestamp, now: Timestamp) -> bool {
+        let is_allowed = self.has_room(now) || now.since(due_at) >= DEFERRED_MAX;
         if is_allowed {
-            self.saved_time = self.saved_time.minus(TOKEN);
+            self.take_urgent(now);
         }
         is_allowed
     }
@@ -84,7 +88,7 @@ mod tests {
                 sent += 1;
             }
             if tick % 2 == 0 {
-                if limiter.try_take_routine(now) {
+                if limiter.try_take_routine(now, now) {
                     sent += 1
                 } else {
                     held += 1
@@ -106,8 +110,22 @@ mod tests {
         for _ in 0..20 {
             limiter.take_urgent(now);
         }
-        assert!(!limiter.try_take_routine(now));
-        assert!(!limiter.try_take_routine(now.plus(Duration::from_millis(200))));
-        assert!(limiter.try_take_routine(now.plus(Duration::from_millis(400))));
+        assert!(!limiter.try_take_routine(now, now));
+        assert!(!limiter.try_take_routine(now, now.plus(Duration::from_millis(200))));
+        assert!(limiter.try_take_routine(now, now.plus(Duration::from_millis(400))));
+    }
+
+    #[test]
+    fn urgent_requests_cannot_delay_a_probe_for_good() {
+        let due_at = Timestamp(1_000_000);
+        let mut limiter = RateLimiter::new(due_at);
+        let sent_after = (0..100).map(|turn| TOKEN * turn).find(|waited| {
+            let now = due_at.plus(*waited);
+            for _ in 0..REQUESTS_PER_SECOND {
+                limiter.take_urgent(now);
+            }
+            limiter.try_take_routine(due_at, now)
+        });
+        assert_eq!(sent_after, Some(DEFERRED_MAX));
     }
 }

@@ -27,7 +27,7 @@ pub struct PollIntervals {
     /// Between two requests for a broker's log ends.
     pub offsets: Duration,
     /// Between two requests for reassignments, topic settings and log directories, but see
-    /// [`PollIntervals::next_log_dirs`].
+    /// [`PollIntervals::next_background`].
     pub background: Duration,
     /// Between two checks whether a broker accepts another connection, but see
     /// [`PollIntervals::next_new_connection`].
@@ -73,12 +73,12 @@ impl PollIntervals {
             .max(self.metadata)
     }
 
-    /// Returns the time until the next request for a broker's log directories, after one that ended
-    /// with this error.
+    /// Returns the time until the next request for reassignments, settings or log directories,
+    /// after one that ended with this error.
     ///
-    /// If the broker did not answer, it is asked again soon, so that `status` does not call a
-    /// recovered broker unavailable.
-    pub fn next_log_dirs(&self, error: Option<ProbeError>) -> Duration {
+    /// A request without an answer is repeated soon. Otherwise, a failover would not know a new
+    /// throttle, and `status` would call a recovered broker unavailable.
+    pub fn next_background(&self, error: Option<ProbeError>) -> Duration {
         if error.is_none_or(ProbeError::is_refusal) {
             self.background
         } else {
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unanswered_log_dirs_request_is_repeated_soon() {
+    fn unanswered_background_request_is_repeated_soon() {
         let intervals = PollIntervals::default();
         for error in [
             ProbeError::NotTried,
@@ -186,7 +186,7 @@ mod tests {
             ProbeError::NoRoute,
         ] {
             assert_eq!(
-                intervals.next_log_dirs(Some(error)),
+                intervals.next_background(Some(error)),
                 intervals.offsets,
                 "{error:?}"
             );
@@ -198,7 +198,7 @@ mod tests {
             Some(ProbeError::Unsupported),
         ] {
             assert_eq!(
-                intervals.next_log_dirs(error),
+                intervals.next_background(error),
                 intervals.background,
                 "{error:?}"
             );

@@ -30,7 +30,8 @@ impl<N: Network> Client<N> {
         let mut copies = Arc::default();
         loop {
             self.wait_for_takeover().await;
-            while !self.known.may_ask(broker, self.network.now()) {
+            let due_at = self.network.now();
+            while !self.known.may_ask(broker, due_at, self.network.now()) {
                 let takeover = self.known.takeover_remaining(self.network.now());
                 self.network.sleep(DEFERRED_RETRY_AFTER.max(takeover)).await;
             }
@@ -190,32 +191,37 @@ impl<N: Network> Client<N> {
         self.wait_for_topology().await;
         loop {
             self.wait_for_takeover().await;
-            let may_ask = self.known.may_ask(broker, self.network.now());
-            let error = if may_ask {
-                self.read_log_dirs(broker).await
-            } else {
-                Some(ProbeError::NotTried)
-            };
+            let due_at = self.network.now();
+            while !self.known.may_ask(broker, due_at, self.network.now()) {
+                self.network.sleep(self.intervals.offsets).await;
+                self.wait_for_takeover().await;
+            }
 
-            // Without an answer, a change of these settings only warns that it cannot be undone
-            // exactly.
-            if error.is_none()
-                && let Ok(Reply::BrokerSettings(settings)) = self
-                    .probe(broker, Purpose::LogDirs, Request::BrokerSettings)
-                    .await
-            {
-                self.network
-                    .report(Fact::BrokerSettings {
-                        broker,
-                        settings: Arc::new(settings),
-                    })
-                    .await;
+            let mut error = self.read_log_dirs(broker).await;
+            if error.is_none_or(ProbeError::is_refusal) {
+                error = self.read_broker_settings(broker).await;
             }
 
             self.network
-                .sleep(self.intervals.next_log_dirs(error))
+                .sleep(self.intervals.next_background(error))
                 .await;
         }
+    }
+
+    /// Returns why there are no settings, if there are none.
+    async fn read_broker_settings(&self, broker: BrokerId) -> Option<ProbeError> {
+        let reply = self
+            .probe(broker, Purpose::LogDirs, Request::BrokerSettings)
+            .await;
+        let Ok(Reply::BrokerSettings(settings)) = reply else {
+            return Some(error_of(reply));
+        };
+
+        let settings = Arc::new(settings);
+        self.network
+            .report(Fact::BrokerSettings { broker, settings })
+            .await;
+        None
     }
 
     /// Returns the error that it has reported, if any.

@@ -218,7 +218,8 @@ impl<N: Network> Client<N> {
     /// Reads reassignments and the settings of topics regularly. Reads missing settings again soon,
     /// and the reassignments as soon as a partition has other replicas.
     pub(super) async fn watch_reassignments_and_settings(self: Arc<Self>) {
-        let mut all_read_at = None;
+        let mut list_due_at = self.network.now();
+        let mut settings_due_at = list_due_at;
         let mut listed_for = Arc::<Topology>::default();
         for offset in 1.. {
             let began = self.network.now();
@@ -230,31 +231,35 @@ impl<N: Network> Client<N> {
                     .copied()
                 && self.known.takeover_remaining(began).is_zero()
             {
-                let is_due =
-                    all_read_at.is_none_or(|at| began.since(at) >= self.intervals.background);
+                let is_list_due = began >= list_due_at;
                 let may_differ = !self.known.reassigning().is_empty()
                     || has_other_replicas(&listed_for, &topology);
-                let is_list_current = if is_due || may_differ {
-                    self.read_reassignments(broker).await
+                if is_list_due || may_differ {
+                    let error = self.read_reassignments(broker).await;
+                    if error.is_none() {
+                        listed_for = Arc::clone(&topology);
+                    }
+                    if is_list_due {
+                        list_due_at = began.plus(self.intervals.next_background(error));
+                    }
                 } else {
-                    true
-                };
-                if is_list_current {
                     listed_for = Arc::clone(&topology);
                 }
 
+                let are_all_due = began >= settings_due_at;
                 let min_isr = self.known.min_isr();
                 let wanted: BTreeSet<_> = topology
                     .topics
                     .keys()
-                    .filter(|id| is_due || !min_isr.contains_key(id))
+                    .filter(|id| are_all_due || !min_isr.contains_key(id))
                     .copied()
                     .collect();
-                if !wanted.is_empty() && self.known.may_ask(broker, self.network.now()) {
-                    self.read_topic_settings(broker, wanted, &topology).await;
-                }
-                if is_due {
-                    all_read_at = Some(began);
+                let now = self.network.now();
+                if !wanted.is_empty() && self.known.may_ask(broker, settings_due_at, now) {
+                    let error = self.read_topic_settings(broker, wanted, &topology).await;
+                    if are_all_due {
+                        settings_due_at = began.plus(self.intervals.next_background(error));
+                    }
                 }
             }
 
@@ -271,15 +276,16 @@ impl<N: Network> Client<N> {
             .map(|broker| self.read_reassignments(broker))
             .collect();
 
-        while let Some(has_answered) = answers.next().await {
-            if has_answered {
+        while let Some(error) = answers.next().await {
+            if error.is_none() {
                 break;
             }
         }
     }
 
-    /// Reads the reassignments in progress from one broker. Returns whether it has answered.
-    async fn read_reassignments(&self, broker: BrokerId) -> bool {
+    /// Reads the reassignments in progress from one broker. Returns the error that it has
+    /// reported, if any.
+    async fn read_reassignments(&self, broker: BrokerId) -> Option<ProbeError> {
         let sent_at = self.network.now();
         self.known.count_request(broker, sent_at);
 
@@ -295,12 +301,13 @@ impl<N: Network> Client<N> {
                         partitions,
                     })
                     .await;
-                true
+                None
             }
             other => {
-                self.report_error(Some(broker), ProbeKind::Reassignments, error_of(other))
+                let error = error_of(other);
+                self.report_error(Some(broker), ProbeKind::Reassignments, error)
                     .await;
-                false
+                Some(error)
             }
         }
     }
