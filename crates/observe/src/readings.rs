@@ -1,5 +1,6 @@
 //! The newest readings of the whole cluster that one node has.
 
+mod answer_times;
 mod daily_traffic;
 mod disks;
 mod last_isrs;
@@ -38,6 +39,7 @@ use tanist_model::kafka::throttle::THROTTLED_REPLICAS;
 use tanist_model::kafka::timeouts::{BrokerTimeout, DEFAULT_SESSION_TIMEOUT};
 use tanist_model::kafka::topology::{OngoingReassignment, Topology};
 
+pub use self::answer_times::AnswerTimes;
 pub use self::daily_traffic::DailyTraffic;
 pub use self::disks::{Disks, Volume};
 pub use self::last_isrs::LastIsrs;
@@ -103,6 +105,7 @@ pub struct Readings {
     /// Cluster-wide probes without a result, and since when.
     pub probe_errors: BTreeMap<ProbeKind, (Timestamp, ProbeError)>,
     pub broker_probe_errors: BTreeMap<(ProbeKind, BrokerId), ProbeError>,
+    pub answer_times: AnswerTimes,
     /// For each broker, the bytes on its disks and the incoming bytes per second of the partitions
     /// that it leads.
     pub disk_usage: BTreeMap<BrokerId, (u64, Option<u64>)>,
@@ -226,6 +229,7 @@ impl Readings {
             _ => BTreeSet::new(),
         };
 
+        self.answer_times.note(observation);
         self.store(observation);
         if !throttled.is_empty() && !throttled.is_subset(&self.tightly_throttled_topics()) {
             self.throttle_eased_at = observation.at;

@@ -829,7 +829,7 @@ pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<AlertProbl
 }
 
 /// Returns the brokers that have no alert of their own and are not in maintenance.
-fn brokers_without_incident(snapshot: &Snapshot) -> impl Iterator<Item = BrokerId> {
+pub(super) fn brokers_without_incident(snapshot: &Snapshot) -> impl Iterator<Item = BrokerId> {
     let maintenance = &snapshot.constraints.maintenance;
     snapshot
         .topology

@@ -1,15 +1,15 @@
 //! Alerts about Tanist itself: what would keep it from handling the next failure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::brokers::controller_problem;
+use super::brokers::{brokers_without_incident, controller_problem};
 use super::problem::{AlertProblem, END_AFTER, KAFKA_CONTROLLERS, LOGIN, Situation};
 use crate::node_records::settings_differences;
 use tanist_failover::policy::Mode;
 use tanist_failover::timing::PERSISTENT_AFTER;
 use tanist_model::audit::record::ChangesDenied;
-use tanist_model::basics::ids::NodeId;
+use tanist_model::basics::ids::{BrokerId, NodeId};
 use tanist_model::failover::observation::{ProbeError, ProbeKind, Reachability, Report};
 use tanist_model::failover::snapshot::MissingData;
 use tanist_model::kafka::login::LoginProblems;
@@ -17,8 +17,8 @@ use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::alerts::{
     AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost,
     broken_certificate_files, certificate_expired, certificate_expires, changes_denied,
-    controller_unreachable, duplicate_node, faulted_node, login_failed, over, paused_for_long,
-    silent_node, slow_commits, two_trios,
+    controller_unreachable, duplicate_node, faulted_node, login_failed, missing_readings, over,
+    paused_for_long, silent_node, slow_commits, two_trios,
 };
 use tanist_text::render::audit::access::settings_differ;
 
@@ -29,6 +29,10 @@ const CONTROLLER_ELECTION_TIME: Duration = Duration::from_secs(5);
 const SLOW_CONTROLLER_MAX: Duration = Duration::from_secs(30);
 
 const SILENT_NODE_MAX: Duration = Duration::from_mins(10);
+
+/// How long regular readings may be missing. A node or a broker that has just started has none, and
+/// an overload often passes by itself.
+const MISSING_READINGS_MAX: Duration = Duration::from_mins(4);
 
 /// A refused node tries again every 2 s. After this time, it counts as stopped.
 const REFUSED_NODE_GONE_AFTER: Duration = Duration::from_secs(10);
@@ -133,11 +137,53 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
         ));
     }
 
+    problems.extend(missing_readings_problem(situation));
     problems.extend(raft_log_problems(situation));
     problems.extend(other_trio_problem(situation));
     problems.extend(duplicate_node_problems(situation));
     problems.extend(audit_problems(situation));
     problems
+}
+
+/// Describes the regular readings that this node lacks, unless another alert names the cause.
+fn missing_readings_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+    let Situation {
+        snapshot,
+        readings,
+        now,
+        ..
+    } = situation;
+    if snapshot.missing.contains(&MissingData::Topology) {
+        return None;
+    }
+
+    let mut expected = Vec::new();
+    if snapshot.controller.is_some() {
+        expected.push((ProbeKind::Reassignments, None));
+    }
+    if !snapshot.topology.topics.is_empty() {
+        expected.push((ProbeKind::TopicSettings, None));
+    }
+    for broker in brokers_without_incident(snapshot) {
+        if snapshot.topology.is_active(broker) {
+            expected.push((ProbeKind::Offsets, Some(broker)));
+            expected.push((ProbeKind::LogDirs, Some(broker)));
+            expected.push((ProbeKind::BrokerSettings, Some(broker)));
+        }
+    }
+
+    let mut missing: BTreeMap<ProbeKind, BTreeSet<BrokerId>> = BTreeMap::new();
+    for (probe, broker) in expected {
+        if readings.answer_times.is_missing(probe, broker, now) {
+            missing.entry(probe).or_default().extend(broker);
+        }
+    }
+    if missing.is_empty() {
+        return None;
+    }
+
+    let text = missing_readings(snapshot.taken_by, &missing);
+    Some(AlertProblem::ticket("readings", text, MISSING_READINGS_MAX))
 }
 
 /// Returns a page for each node that has stopped with a faulty Raft log, until it reports again.

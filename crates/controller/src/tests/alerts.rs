@@ -43,6 +43,29 @@ fn history(world: &World) -> Vec<String> {
 }
 
 #[test]
+fn reading_without_an_answer_raises_a_ticket() {
+    let mut world = auto();
+    let refused = world.refused_readings.clone();
+    world
+        .refused_readings
+        .retain(|probe| *probe != ProbeKind::TopicSettings);
+    world.late_ends.insert(BrokerId(2));
+    world.commit_for_seconds(260);
+    assert_eq!(active(&world), [""; 0]);
+
+    world.commit_for_seconds(45);
+    let alert = format!("{:?}", world.controller.state().alerts["readings"]);
+    let expected = "n1 cannot read the log end offsets of b2; the log directories of b2; the \
+                    topic settings; the broker settings of b2.";
+    assert!(alert.contains(expected), "{alert}");
+
+    world.refused_readings = refused;
+    world.late_ends.clear();
+    world.commit_for_seconds(95);
+    assert_eq!(active(&world), [""; 0]);
+}
+
+#[test]
 fn problem_raises_an_alert_if_it_lasts() {
     let check = |peers: &'static str, early: u64, late: u64, expected: &str| {
         let mut world = auto();
@@ -230,6 +253,7 @@ fn fill_disk(world: &mut World, percent: u64) {
     let dirs = vec![log_dir("/data", Some((100, 100 - percent)))];
     let reading = log_dirs_reading(VICTIM.0, world.now().at, dirs, [].into());
     world.fact(Fact::LogDirs(reading));
+    world.log_dirs_due.insert(VICTIM, u64::MAX);
 }
 
 #[test]

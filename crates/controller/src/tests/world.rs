@@ -24,7 +24,8 @@ use tanist_model::basics::ids::{
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
     ConnectionEvent, Fact, FreshLogEndsReading, LogDirState, LogDirsReading, LogEnd, Observation,
-    OffsetsReading, PingOutcome, ProbeRequest, QuorumReading, TopologyReading,
+    OffsetsReading, PingOutcome, ProbeError, ProbeKind, ProbeRequest, QuorumReading,
+    TopologyReading,
 };
 use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::plan::{Action, PlanDigest, Step};
@@ -93,9 +94,11 @@ pub(super) struct World {
     pub(super) stopped: Option<String>,
     /// The brokers that do not answer this node.
     down: BTreeSet<BrokerId>,
-    /// Brokers whose log directories were read. Each has one.
-    log_dirs_read: BTreeSet<BrokerId>,
+    /// When the log directories of each broker are read again. Each has one.
+    pub(super) log_dirs_due: BTreeMap<BrokerId, u64>,
     pub(super) late_ends: BTreeSet<BrokerId>,
+    /// The rare readings that Kafka refuses. The others get no answer.
+    pub(super) refused_readings: Vec<ProbeKind>,
     /// The brokers whose logs get new records.
     pub(super) growing: BTreeSet<BrokerId>,
     /// How many of the sent steps are answered.
@@ -176,8 +179,13 @@ impl World {
             warned: Vec::new(),
             stopped: None,
             down: BTreeSet::new(),
-            log_dirs_read: BTreeSet::new(),
+            log_dirs_due: BTreeMap::new(),
             late_ends: BTreeSet::new(),
+            refused_readings: vec![
+                ProbeKind::Reassignments,
+                ProbeKind::TopicSettings,
+                ProbeKind::BrokerSettings,
+            ],
             growing: BTreeSet::new(),
             answered: 0,
             peers: "",
@@ -442,7 +450,17 @@ impl World {
                 withheld: [].into(),
             }));
 
-            if self.log_dirs_read.insert(broker) {
+            for probe in self.refused_readings.clone() {
+                self.fact(Fact::Unavailable {
+                    broker: Some(broker),
+                    probe,
+                    error: ProbeError::Denied,
+                });
+            }
+
+            let due = self.log_dirs_due.entry(broker).or_default();
+            if *due <= self.ms {
+                *due = self.ms + 30_000;
                 let dir = LogDirState {
                     path: "/data".into(),
                     offline: false,

@@ -208,13 +208,16 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Returns why there are no settings, if there are none.
+    /// Returns the error that it has reported, if any.
     async fn read_broker_settings(&self, broker: BrokerId) -> Option<ProbeError> {
         let reply = self
             .probe(broker, Purpose::LogDirs, Request::BrokerSettings)
             .await;
         let Ok(Reply::BrokerSettings(settings)) = reply else {
-            return Some(error_of(reply));
+            let error = error_of(reply);
+            self.report_error(Some(broker), ProbeKind::BrokerSettings, error)
+                .await;
+            return Some(error);
         };
 
         let settings = Arc::new(settings);

@@ -324,7 +324,10 @@ impl<N: Network> Client<N> {
             .probe(broker, Purpose::Background, Request::TopicSettings(topics))
             .await;
         let Ok(Reply::TopicSettings(settings)) = reply else {
-            return Some(error_of(reply));
+            let error = error_of(reply);
+            self.report_error(Some(broker), ProbeKind::TopicSettings, error)
+                .await;
+            return Some(error);
         };
 
         let mut min_isr = (*self.known.min_isr()).clone();

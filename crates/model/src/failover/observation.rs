@@ -159,6 +159,10 @@ pub enum ProbeKind {
     LogDirs,
     /// `ListPartitionReassignments`
     Reassignments,
+    /// `DescribeConfigs` for topics
+    TopicSettings,
+    /// `DescribeConfigs` for a broker
+    BrokerSettings,
 }
 
 /// An extra probe outside the normal polling, for example after a connection has closed.

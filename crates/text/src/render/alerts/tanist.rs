@@ -1,13 +1,14 @@
 //! The texts of the alerts about Tanist itself: its nodes, its access to Kafka and its audit log.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tanist_model::audit::gap::AuditGap;
-use tanist_model::basics::ids::NodeId;
-use tanist_model::failover::observation::COMMIT_TIME_MAX;
+use tanist_model::basics::ids::{BrokerId, NodeId};
+use tanist_model::failover::observation::{COMMIT_TIME_MAX, ProbeKind};
 
 use super::AlertText;
 use crate::render::formatting::{duration_text, join_and};
+use crate::render::kafka::probe_errors::probe_subject;
 use crate::{Text, actions, text};
 
 /// Warns that forwarded requests get no answer. Tanist talks only to brokers, so it cannot tell
@@ -25,6 +26,33 @@ pub fn controller_unreachable() -> AlertText {
              get a new leader. Start the Kafka controllers that are down, and check the network \
              to them. A majority must run."
                 .into(),
+        ],
+    )
+}
+
+/// Describes the regular readings that a node lacks, each with the brokers that it is about.
+pub fn missing_readings(
+    node: NodeId,
+    missing: &BTreeMap<ProbeKind, BTreeSet<BrokerId>>,
+) -> AlertText {
+    let mut subjects = Vec::new();
+    for (probe, brokers) in missing {
+        let subject = probe_subject(*probe);
+        if brokers.is_empty() {
+            subjects.push(subject.to_owned());
+        } else {
+            subjects.push(format!("{subject} of {}", join_and(brokers)));
+        }
+    }
+
+    AlertText::new(
+        format!("Kafka has not answered some requests of the Tanist node {node} for minutes"),
+        vec![
+            text!("{node} cannot read {}.", subjects.join("; ")),
+            "A failover may overlook a new throttle, a reassignment or a lagging replica.".into(),
+            text!(
+                "Check the load and the disks of the brokers, and the network from {node} to them."
+            ),
         ],
     )
 }

@@ -94,6 +94,8 @@ pub(crate) fn probe_subject(probe: ProbeKind) -> &'static str {
         ProbeKind::Offsets => "the log end offsets",
         ProbeKind::LogDirs => "the log directories",
         ProbeKind::Reassignments => "the reassignments in progress",
+        ProbeKind::TopicSettings => "the topic settings",
+        ProbeKind::BrokerSettings => "the broker settings",
     }
 }
 

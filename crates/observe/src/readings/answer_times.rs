@@ -1,0 +1,47 @@
+//! When Kafka last answered each regular reading, so that people learn of one that is missing.
+//!
+//! The metadata and the metadata lag are left out, because they have alerts of their own.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{Fact, Observation, ProbeKind};
+
+/// A reading is missing after this time. The rarest ones are due every 30 s.
+const ANSWER_GAP_MAX: Duration = Duration::from_mins(1);
+
+/// The time of the last answer to each reading. The broker is `None` if any broker can answer.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct AnswerTimes(BTreeMap<(ProbeKind, Option<BrokerId>), Timestamp>);
+
+impl AnswerTimes {
+    pub(super) fn note(&mut self, observation: &Observation) {
+        let reading = match &observation.fact {
+            Fact::Offsets(reading) => (ProbeKind::Offsets, Some(reading.broker)),
+            Fact::LogDirs(reading) => (ProbeKind::LogDirs, Some(reading.broker)),
+            Fact::BrokerSettings { broker, .. } => (ProbeKind::BrokerSettings, Some(*broker)),
+            Fact::Reassignments { .. } => (ProbeKind::Reassignments, None),
+            Fact::TopicSettings { .. } => (ProbeKind::TopicSettings, None),
+            // A refusal is an answer too. Operators may withhold a right on purpose.
+            Fact::Unavailable {
+                broker,
+                probe,
+                error,
+            } if error.is_refusal() => match probe {
+                ProbeKind::Reassignments | ProbeKind::TopicSettings => (*probe, None),
+                _ => (*probe, *broker),
+            },
+            _ => return,
+        };
+        self.0.insert(reading, observation.at);
+    }
+
+    /// Returns whether a reading has had no answer for too long, or none at all.
+    pub fn is_missing(&self, probe: ProbeKind, broker: Option<BrokerId>, now: Timestamp) -> bool {
+        self.0
+            .get(&(probe, broker))
+            .is_none_or(|at| now.since(*at) > ANSWER_GAP_MAX)
+    }
+}
