@@ -417,13 +417,13 @@ fn ten_thousand_partitions_are_spread_over_all_brokers() {
         choices.map(|choice| choice.partitions.len()).sum()
     };
 
-    // b4 is in the same rack as the failed broker, so all others are better.
+    // b4 is in the failed broker's rack, and still gets its share. Scores are rounded to 5 % of that.
     assert_eq!([2, 3, 4, 5].map(leads).iter().sum::<usize>(), 10_000);
     assert!(
-        [2, 3]
+        [2, 3, 4, 5]
             .map(leads)
             .iter()
-            .all(|leads| (2400..=2600).contains(leads)),
+            .all(|leads| (2375..=2625).contains(leads)),
         "{:?}",
         [2, 3, 4, 5].map(leads)
     );

@@ -296,7 +296,7 @@ fn prompt_shows_the_candidates_of_a_real_plan() {
         S5 This is the only known outage of b1 in the last 24 h.
         S6 Cost of waiting: clients need b1 as the leader of 1 partition (no known traffic). Kafka alone elects only if the broker's heartbeats stop, by default 9 s later.
         S7 The nodes get answers from the 3 other brokers, and see no failure there.
-        S8 For 1 partition, the plan chooses b3; Kafka's first choice is b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b2: in sync, up to 5000 records behind, in the same rack as b1, leads 0 partitions, no earlier outage, score 200. b4: not in sync, in another rack, leads 0 partitions, no earlier outage, not eligible because it was not in the ISR.
+        S8 For 1 partition, the plan chooses b3; Kafka's first choice is b2. b3: in sync, 0 records behind, in another rack, leads 0 partitions, no earlier outage, score 0. b2: in sync, up to 5000 records behind, in the same rack as b1, leads 0 partitions, no earlier outage, score 40. b4: not in sync, in another rack, leads 0 partitions, no earlier outage, not eligible because it was not in the ISR.
         S9 The logs of 1 partition were read up to 5 s apart, so the traffic of 5 s can look like lag.
         S10 Afterwards, the weakest ISR has 3 replicas that can store new records. That is enough for min.insync.replicas=2.
         S11 It is not known how many records only the old leaders have. Any election loses the acks=1 records that are not copied by then."#]].assert_eq(&prompt(Some(&evaluated.finding), plan, &snapshot));
