@@ -5,6 +5,7 @@ mod command;
 mod comparison;
 mod parse;
 mod parse_commands;
+mod placement;
 mod play;
 mod settings;
 #[cfg(test)]

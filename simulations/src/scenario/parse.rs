@@ -114,6 +114,14 @@ pub(super) fn parse_error(line: usize, word: &str, expected: impl Into<String>) 
     }
 }
 
+/// Returns the `key=value` with this key, or an empty string if there is none.
+fn word_with_key<'a>(words: &[&'a str], key: &str) -> &'a str {
+    let found = words
+        .iter()
+        .find(|word| word.split('=').next() == Some(key));
+    found.copied().unwrap_or_default()
+}
+
 impl CommandParser {
     /// Returns a parser for the commands of a world that already exists.
     pub fn for_world(setting: &WorldSettings) -> Self {
@@ -206,6 +214,15 @@ impl CommandParser {
                 &word,
                 format!("at most as many replicas as brokers ({})", setting.brokers),
             ));
+        }
+
+        if setting.racks.len() > usize::from(setting.brokers) {
+            let expected = format!(
+                "at most one rack for each of the {} brokers, or brokers={}",
+                setting.brokers,
+                setting.racks.len()
+            );
+            return Err(parse_error(at, word_with_key(rest, "racks"), expected));
         }
 
         setting

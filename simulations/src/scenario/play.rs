@@ -193,11 +193,8 @@ impl Player {
             self.start = world.now();
             self.record_command(command, &mut world);
             self.world = Some(world);
-            let racks = setting.brokers.min(3);
-            return vec![format!(
-                "{} brokers in {racks} racks, {} partitions, all in sync; three nodes start",
-                setting.brokers, setting.partitions
-            )];
+            let cluster = setting.describe_cluster();
+            return vec![format!("{cluster}, all in sync; three nodes start")];
         }
 
         if self.violation.is_some()

@@ -12,13 +12,18 @@ use crate::kafka::spec::{ClusterSpec, Settings, Version, WriteRate, isolated_con
 use crate::reviewer::{EXAMPLE_RULES, SimulatedReviewer};
 use crate::world::WorldSetup;
 use tanist_failover::policy::{Mode, Policy};
-use tanist_model::basics::ids::{BrokerId, ControllerId};
+use tanist_model::basics::ids::{BrokerId, ControllerId, Rack};
 use tanist_model::failover::fast_failover::FastFailover;
 use tanist_model::failover::review::HouseRule;
+use tanist_text::render::formatting::count_text;
 
 use super::command::Span;
+use super::placement::Placement;
 
 pub(crate) const TOPIC: &str = "orders";
+
+/// Stands for a broker without a rack.
+const NO_RACK: &str = "none";
 
 const BROKERS_MAX: u16 = 400;
 const PARTITIONS_MAX: u32 = 400_000;
@@ -27,8 +32,10 @@ const PARTITIONS_MAX: u32 = 400_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorldSettings {
     pub seed: u64,
-    /// Brokers b1 to bN, spread over the racks a, b and c.
+    /// Brokers b1 to bN.
     pub brokers: u16,
+    /// The brokers get these racks in turn, and `None` is no rack. An empty list means a, b and c.
+    pub racks: Vec<Option<Rack>>,
     pub partitions: u32,
     pub replication: u16,
     /// `min.insync.replicas` of the topic. `None` means the default, which is 2.
@@ -75,6 +82,7 @@ impl Default for WorldSettings {
         Self {
             seed: 1,
             brokers: 3,
+            racks: Vec::new(),
             partitions: 6,
             replication: 3,
             min_isr: None,
@@ -102,9 +110,10 @@ impl Default for WorldSettings {
     }
 }
 
-pub(super) const KEYS: &str = "seed, brokers, partitions, replication, min-isr, mode, version, \
-    tuned, recommended, combined, elr, fast-failover, reviewer, rules, failback-after, cool-down, \
-    writes, writes-one, busy, consumers, isolate, leader, operator, failover-waits, injected-bug";
+pub(super) const KEYS: &str = "seed, brokers, racks, partitions, replication, min-isr, mode, \
+    version, tuned, recommended, combined, elr, fast-failover, reviewer, rules, failback-after, \
+    cool-down, writes, writes-one, busy, consumers, isolate, leader, operator, failover-waits, \
+    injected-bug";
 
 impl WorldSettings {
     /// Translates the settings into a Kafka cluster with one topic, and a policy for Tanist.
@@ -126,8 +135,16 @@ impl WorldSettings {
             kafka = kafka.with_combined_nodes();
         }
 
+        for (broker, rack) in kafka.brokers.iter_mut().zip(self.racks.iter().cycle()) {
+            broker.rack.clone_from(rack);
+        }
+
+        let mut placement = Placement::new(&kafka.brokers, self.leader);
         for topic in &mut kafka.topics {
-            if let Some(leader) = self.leader {
+            if !self.racks.is_empty() {
+                let replicas = placement.place_topic(self.partitions, self.replication);
+                topic.assignment = ReplicaAssignment::Explicit(replicas);
+            } else if let Some(leader) = self.leader {
                 topic.assignment = ReplicaAssignment::Explicit(self.replicas_led_by(leader));
             }
             topic.min_isr = self.min_isr;
@@ -151,6 +168,25 @@ impl WorldSettings {
         plan.bug = self.bug;
         plan.operator_interval = self.operator_interval;
         plan
+    }
+
+    /// Describes the cluster, as in `4 brokers in 3 racks, 6 partitions`.
+    pub(super) fn describe_cluster(&self) -> String {
+        let named: BTreeSet<&Rack> = self.racks.iter().flatten().collect();
+        let racks = if self.racks.is_empty() {
+            format!("in {} racks", self.brokers.min(3))
+        } else if named.is_empty() {
+            "without racks".to_owned()
+        } else if self.racks.contains(&None) {
+            format!("in {} or in none", count_text(named.len(), "rack"))
+        } else {
+            format!("in {}", count_text(named.len(), "rack"))
+        };
+
+        format!(
+            "{} brokers {racks}, {} partitions",
+            self.brokers, self.partitions
+        )
     }
 
     pub(crate) fn house_rules(&self) -> Vec<HouseRule> {
@@ -240,6 +276,7 @@ impl WorldSettings {
         match key {
             "seed" => self.seed = value.parse().map_err(|_| "a number".to_owned())?,
             "brokers" => self.brokers = within(value, 1, BROKERS_MAX.into())?,
+            "racks" => self.racks = racks(value)?,
             "partitions" => self.partitions = within(value, 1, PARTITIONS_MAX.into())?,
             "replication" => self.replication = within(value, 1, 9)?,
             "min-isr" => self.min_isr = Some(within(value, 1, 9)?),
@@ -299,6 +336,17 @@ impl WorldSettings {
     }
 }
 
+fn racks(value: &str) -> Result<Vec<Option<Rack>>, String> {
+    value
+        .split(',')
+        .map(|name| match name {
+            "" => Err("names with commas between them, such as a,a,b, or none".to_owned()),
+            NO_RACK => Ok(None),
+            _ => Ok(Some(Rack(name.to_owned()))),
+        })
+        .collect()
+}
+
 fn switch(value: &str) -> Result<bool, String> {
     match value {
         "on" => Ok(true),
@@ -333,6 +381,15 @@ impl fmt::Display for WorldSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let usual = Self::default();
         write!(f, "seed={} brokers={}", self.seed, self.brokers)?;
+        if !self.racks.is_empty() {
+            let names: Vec<&str> = self
+                .racks
+                .iter()
+                .map(|rack| rack.as_ref().map_or(NO_RACK, |rack| rack.0.as_str()))
+                .collect();
+            write!(f, " racks={}", names.join(","))?;
+        }
+
         write!(
             f,
             " partitions={} replication={}",

@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use super::parse::parse;
-use super::{Player, commands_of, replay, text_of};
+use super::{Command, Player, commands_of, replay, text_of};
 use crate::injected_bug::InjectedBug;
+use crate::kafka::Kafka;
 use crate::random::{Episode, RandomWorld};
 
 fn error(text: &str) -> String {
@@ -533,4 +534,44 @@ fn start_after_a_slow_shutdown_is_no_false_alarm() {
     let (_, after_unfencing) = output.split_once("b4 is active").unwrap();
     assert!(after_unfencing.contains("b4 BrokerRecovering"), "{output}");
     assert_eq!(player.world().unwrap().detection_stats().false_alarms, 0);
+}
+
+/// Returns the replicas of all partitions at the start, such as `12 23` for b1,b2 and b2,b3.
+fn placed(world: &str) -> String {
+    let commands = commands_of(world).unwrap();
+    let [Command::World(settings)] = commands.as_slice() else {
+        panic!("{commands:?}");
+    };
+
+    let kafka = Kafka::new(&settings.world_setup().kafka, 1);
+    let truth = kafka.truth();
+    let lists: Vec<String> = truth
+        .partitions()
+        .map(|id| truth.replicas(id).unwrap())
+        .map(|replicas| replicas.iter().map(|id| id.0.to_string()).collect())
+        .collect();
+    lists.join(" ")
+}
+
+#[test]
+fn replicas_are_spread_over_the_named_racks() {
+    for (world, replicas) in [
+        ("racks=a,a,b partitions=4 replication=2", "13 23 31 13"),
+        ("racks=a,a,b partitions=2 replication=2 leader=b3", "31 32"),
+        ("brokers=6 racks=a,a,b,b,c,c partitions=2", "135 246"),
+        ("brokers=4 racks=a,b partitions=2 replication=2", "12 23"),
+        ("racks=none partitions=3 replication=2", "12 23 31"),
+    ] {
+        assert_eq!(placed(&format!("world {world}")), replicas, "{world}");
+    }
+}
+
+#[test]
+fn wrong_racks_are_explained() {
+    assert_eq!(
+        error("world racks=a,a,b,b"),
+        "line 1: \"racks=a,a,b,b\": expected at most one rack for each of the 3 brokers, or \
+         brokers=4"
+    );
+    assert!(error("world racks=a,").starts_with("line 1: \"racks=a,\": expected names"));
 }
