@@ -8,7 +8,6 @@ mod consumed_log;
 mod tests;
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -45,7 +44,7 @@ pub(crate) struct Consumers {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ConsumerLoss {
-    partition: PartitionId,
+    pub(crate) partition: PartitionId,
     loss: RecordLoss,
 }
 
@@ -317,27 +316,22 @@ impl ConsumerLoss {
     }
 }
 
-impl fmt::Display for ConsumerLoss {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let number = self.partition.number;
+impl ConsumerLoss {
+    /// Describes the loss. `partition` is the name of its partition.
+    pub(crate) fn describe(&self, partition: &str) -> String {
         match self.loss {
             RecordLoss::Acknowledged { at, epoch: by } => {
-                write!(
-                    f,
-                    "a consumer of p{number} misses the record at {at}, acknowledged with \
+                format!(
+                    "a consumer of {partition} misses the record at {at}, acknowledged with \
                      acks=all in {by}"
                 )
             }
             RecordLoss::Read { at, epoch: by } => {
-                write!(
-                    f,
-                    "the record of p{number} at {at} that a consumer got in {by} is gone"
-                )
+                format!("the record of {partition} at {at} that a consumer got in {by} is gone")
             }
             RecordLoss::HighWatermarkWentBack { epoch: by, was, is } => {
-                write!(
-                    f,
-                    "a consumer of p{number} sees the high watermark of {by} go back from {was} \
+                format!(
+                    "a consumer of {partition} sees the high watermark of {by} go back from {was} \
                      to {is}"
                 )
             }

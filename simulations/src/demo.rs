@@ -22,10 +22,12 @@ use tanist_monitor::SharedMonitor;
 
 use super::kafka::fault::{Fault, FaultTarget};
 use super::kafka::protocol::Acks;
+use super::kafka::spec::WriteRate;
 use super::net::Cut;
 use super::reviewer::{OpenReview, SimulatedReviewer};
 use super::scenario::{
-    Command, CommandParser, ExternalChange, NodeAction, Player, ScenarioError, WorldSettings,
+    Command, CommandParser, ExternalChange, NodeAction, PartitionName, Player, ScenarioError,
+    TopicSettings, WorldSettings,
 };
 use super::world::World;
 use example::Example;
@@ -107,11 +109,16 @@ impl Demo {
         let setting = WorldSettings {
             seed,
             brokers: 4,
-            partitions,
+            default_topic: TopicSettings {
+                partitions,
+                write_rate: WriteRate {
+                    acks_all_per_s: 20,
+                    acks_one_per_s,
+                },
+                ..TopicSettings::default()
+            },
             failback_after: Duration::from_secs(20),
             cool_down: Duration::from_secs(10),
-            writes: 20,
-            writes_acks_one: acks_one_per_s,
             reviewer,
             rules: reviewer != SimulatedReviewer::Off,
             ..WorldSettings::default()
@@ -246,7 +253,7 @@ impl Demo {
             ["help" | "?"] => DemoReply::Lines(HELP.lines().map(str::to_owned).collect()),
             ["status"] => DemoReply::Lines(self.status()),
             ["heal", what] => self.heal(what),
-            ["world" | "run" | "until" | "expect" | "must", ..] => {
+            ["world" | "topic" | "run" | "until" | "expect" | "must", ..] => {
                 DemoReply::Invalid("this command is only for scenario files; type help".to_owned())
             }
             [verb @ ("pause" | "resume" | "approve" | "reject")] => {
@@ -312,7 +319,8 @@ impl Demo {
         let mut commands = Vec::new();
         for (number, replicas) in (0..).zip(wanted) {
             commands.push(Command::ExternalChange(ExternalChange::Reassign(
-                number, replicas,
+                PartitionName::of_only_topic(number),
+                replicas,
             )));
         }
         commands.extend([
@@ -437,7 +445,7 @@ impl Demo {
             .count();
         lines.push(format!(
             "{serving} of {} partitions accept writes",
-            self.settings.partitions
+            self.settings.default_topic.partitions
         ));
 
         let leader = world.leader();

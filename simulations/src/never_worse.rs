@@ -56,8 +56,8 @@ pub(crate) fn harm(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) -> 
         let (alone, _) = refused_time(kafka_alone.history.get(id)?, kafka_alone);
         (refused > alone + pauses + CLEAR_DIFFERENCE).then(|| {
             format!(
-                "p{} refused writes for {refused:?}, and for {alone:?} with Kafka alone",
-                id.number
+                "{} refused writes for {refused:?}, and for {alone:?} with Kafka alone",
+                own.partition_name(*id)
             )
         })
     })

@@ -23,9 +23,10 @@ use tanist_model::failover::outcome::OutcomeStatus;
 
 use super::checks::{DetectionStats, Violation};
 use super::injected_bug::InjectedBug;
-use super::kafka::spec::Version;
+use super::kafka::spec::{Version, WriteRate};
 use super::scenario::{
-    Command, ExternalChange, OperatorAction, Player, Span, WorldSettings, text_of,
+    Command, ExternalChange, OperatorAction, Player, Span, TopicChoice, TopicSettings,
+    WorldSettings, text_of,
 };
 use super::sim_rng::SimRng;
 use super::trace_hash::TraceHash;
@@ -85,9 +86,19 @@ impl RandomWorld {
         WorldSettings {
             seed: self.seed,
             brokers: self.brokers,
-            partitions: self.partitions,
-            replication: rare.replication,
-            min_isr: rare.min_isr,
+            default_topic: TopicSettings {
+                partitions: self.partitions,
+                replication: rare.replication,
+                min_isr: rare.min_isr,
+                write_rate: WriteRate {
+                    acks_all_per_s: changes::draw_writes(self),
+                    acks_one_per_s: rare.writes_acks_one,
+                },
+                busy: SimRng::for_purpose(self.seed, "idle partitions")
+                    .true_with_permille(200)
+                    .then_some(self.partitions.div_ceil(2)),
+                ..TopicSettings::default()
+            },
             version: if rare.is_untested && version == Version::V4_4 {
                 Version::Next
             } else {
@@ -99,11 +110,6 @@ impl RandomWorld {
                 .true_with_permille(500),
             // Short enough to see failbacks in a run of ten minutes.
             failback_after: Duration::from_secs(60),
-            writes: changes::draw_writes(self),
-            writes_acks_one: rare.writes_acks_one,
-            busy: SimRng::for_purpose(self.seed, "idle partitions")
-                .true_with_permille(200)
-                .then_some(self.partitions.div_ceil(2)),
             combined: rare.combined,
             elr: if version == Version::V3_9 {
                 usual.elr
@@ -278,9 +284,10 @@ impl RandomWorld {
         };
         let throttle = sets(|change| matches!(change, ExternalChange::Throttle(Some(_))))
             .then_some(ExternalChange::Throttle(None));
-        let counts = sets(|change| matches!(change, ExternalChange::MinIsr(_)))
-            && !sets(|change| *change == ExternalChange::Delete);
-        let min_isr = counts.then(|| ExternalChange::MinIsr(self.settings().initial_min_isr()));
+        let counts = sets(|change| matches!(change, ExternalChange::MinIsr(..)))
+            && !sets(|change| matches!(change, ExternalChange::Delete(_)));
+        let min_isr = counts
+            .then(|| ExternalChange::MinIsr(TopicChoice::Only, self.settings().initial_min_isr()));
         throttle
             .into_iter()
             .chain(min_isr)

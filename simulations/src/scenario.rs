@@ -11,6 +11,7 @@ mod settings;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod topic;
 mod validator;
 
 use std::time::Duration;
@@ -25,6 +26,7 @@ pub use comparison::{Comparison, RecordedRun};
 pub use parse::{CommandParser, ScenarioError};
 pub use play::Player;
 pub use settings::WorldSettings;
+pub use topic::{PartitionName, TopicChoice, TopicSettings};
 
 pub(crate) use command::{Moment, Span};
 

@@ -39,8 +39,9 @@ impl Checks {
                     let lost = truth.records_lacking(id, chosen, rival.broker);
                     if lost > noise {
                         let what = format!(
-                            "elects {chosen} for p{}, although {} has {lost} more records",
-                            id.number, rival.broker
+                            "elects {chosen} for {}, although {} has {lost} more records",
+                            truth.partition_name(id),
+                            rival.broker
                         );
                         scene.fail("S19", Some(record.written_by), what)?;
                     }

@@ -413,7 +413,8 @@ impl Checks {
         for loss in unread.iter().skip(self.consumer_losses_checked) {
             self.consumer_losses_checked += 1;
             if !self.recoveries.explain_consumer_loss(loss) {
-                scene.fail("S3", None, loss.to_string())?;
+                let what = loss.describe(&truth.partition_name(loss.partition));
+                scene.fail("S3", None, what)?;
             }
         }
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::{ConsumerLoss, Consumers};
+use super::Consumers;
 use crate::kafka::Kafka;
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint};
 use crate::kafka::spec::{ClusterSpec, Settings, Version};
@@ -92,7 +92,7 @@ impl TestCluster {
         self.readers
             .losses()
             .iter()
-            .map(ConsumerLoss::to_string)
+            .map(|loss| loss.describe("p0"))
             .collect()
     }
 }

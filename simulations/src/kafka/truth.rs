@@ -70,6 +70,16 @@ impl Truth<'_> {
         self.kafka.catalogue.partitions.keys().copied()
     }
 
+    /// Names a partition in the message of a check: `orders-3`, or `p3` if there is no other topic.
+    pub(crate) fn partition_name(&self, id: PartitionId) -> String {
+        let topics = &self.kafka.catalogue.topics;
+        match topics.get(&id.topic) {
+            Some(topic) if topics.len() > 1 => format!("{}-{}", topic.name, id.number),
+            None if !topics.is_empty() => format!("partition {} of a deleted topic", id.number),
+            _ => format!("p{}", id.number),
+        }
+    }
+
     /// Returns a copy of the partition's state, or `None` if it does not exist.
     pub fn partition(&self, id: PartitionId) -> Option<PartitionTruth> {
         let partition = self.find(id)?;

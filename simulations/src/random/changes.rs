@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::scenario::{ChangeAction, Command, ExternalChange, OperatorAction};
+use crate::scenario::{ChangeAction, Command, ExternalChange, OperatorAction, TopicChoice};
 use crate::sim_rng::SimRng;
 use tanist_model::basics::ids::{BrokerId, NodeId};
 use tanist_model::basics::time::truncate_to_ms;
@@ -161,8 +161,11 @@ fn draw_request(
         6 if more > 2 => ChangeAction::Demote(broker, Some(DEMOTION)),
         6 => ChangeAction::Balance(BalanceGoal::Leaders),
         7 => ChangeAction::Balance(BalanceGoal::Replicas),
-        8 => ChangeAction::Replicas(more.min(plan.brokers)),
-        9 => ChangeAction::Partitions(plan.partitions.saturating_add(more.into())),
-        _ => ChangeAction::MinIsr(more.min(3)),
+        8 => ChangeAction::Replicas(TopicChoice::Only, more.min(plan.brokers)),
+        9 => ChangeAction::Partitions(
+            TopicChoice::Only,
+            plan.partitions.saturating_add(more.into()),
+        ),
+        _ => ChangeAction::MinIsr(TopicChoice::Only, more.min(3)),
     }
 }

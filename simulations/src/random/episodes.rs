@@ -6,7 +6,9 @@ use crate::disk::DiskFault;
 use crate::kafka::fault::{AffectedListeners, Direction, Fault, FaultKind, FaultTarget, Listener};
 use crate::kafka::protocol::ElectionKind;
 use crate::net::{Cut, LinkFault};
-use crate::scenario::{Command, ExternalChange, NodeAction, OperatorAction, WorldSettings};
+use crate::scenario::{
+    Command, ExternalChange, NodeAction, OperatorAction, PartitionName, TopicChoice, WorldSettings,
+};
 use crate::sim_rng::SimRng;
 use tanist_controller::event::PauseFile;
 use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId};
@@ -84,7 +86,7 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
         episodes.retain(|episode| !episode.changes_topic() || episode.ends_at() < at);
         episodes.push(Episode {
             at,
-            begin: Command::ExternalChange(ExternalChange::Delete),
+            begin: Command::ExternalChange(ExternalChange::Delete(TopicChoice::Only)),
             end: None,
         });
     }
@@ -220,7 +222,7 @@ impl Episode {
     fn changes_topic(&self) -> bool {
         matches!(
             self.begin,
-            Command::ExternalChange(ExternalChange::Reassign(..) | ExternalChange::MinIsr(_))
+            Command::ExternalChange(ExternalChange::Reassign(..) | ExternalChange::MinIsr(..))
         )
     }
 
@@ -492,7 +494,8 @@ fn operator_action(rng: &mut SimRng, plan: &RandomWorld, at: Duration, lasts: Du
         6 => {
             let least = rng.below(3).saturating_add(1);
             let usual = plan.settings().initial_min_isr();
-            let min_isr = |least| Command::ExternalChange(ExternalChange::MinIsr(least));
+            let min_isr =
+                |least| Command::ExternalChange(ExternalChange::MinIsr(TopicChoice::Only, least));
             pair(
                 min_isr(u16::try_from(least).unwrap_or(usual)),
                 min_isr(usual),
@@ -542,11 +545,14 @@ fn reassignment(rng: &mut SimRng, plan: &RandomWorld) -> ExternalChange {
     };
 
     // Sometimes with one replica fewer.
-    let all = u64::from(plan.settings().replication);
+    let all = u64::from(plan.settings().default_topic.replication);
     let count = if rng.true_with_permille(200) {
         all.saturating_sub(1).max(1)
     } else {
         all
     };
-    ExternalChange::Reassign(partition, (0..count).map(broker).collect())
+    ExternalChange::Reassign(
+        PartitionName::of_only_topic(partition),
+        (0..count).map(broker).collect(),
+    )
 }

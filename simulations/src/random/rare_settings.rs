@@ -170,9 +170,9 @@ mod tests {
             }),
             count(|world| world.fast_failover == FastFailover::Never),
             count(|world| world.version == crate::kafka::spec::Version::Next),
-            count(|world| world.replication == 2),
-            count(|world| world.min_isr == Some(1)),
-            count(|world| world.writes_acks_one > 0),
+            count(|world| world.default_topic.replication == 2),
+            count(|world| world.default_topic.min_isr == Some(1)),
+            count(|world| world.default_topic.write_rate.acks_one_per_s > 0),
         ];
 
         assert!(

@@ -15,6 +15,7 @@ use tanist_model::settings::alert_level::AlertLevel;
 use tanist_model::settings::mode::Mode;
 
 use super::settings::WorldSettings;
+use super::topic::{PartitionName, TopicChoice};
 
 /// What a scenario can wait for, to start a fault in the middle of a plan. A fixed time would miss
 /// that moment as soon as Tanist becomes a little faster or slower.
@@ -94,11 +95,11 @@ pub enum OperatorAction {
     Change(ChangeAction),
 }
 
-/// A request about the only topic, or about the newest change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A request for a change, or about the newest change.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChangeAction {
-    Replicas(u16),
-    Partitions(u32),
+    Replicas(TopicChoice, u16),
+    Partitions(TopicChoice, u32),
     Drain(BrokerId),
     Return(BrokerId),
     /// With a time, the demotion ends by itself.
@@ -106,7 +107,7 @@ pub enum ChangeAction {
     Promote(BrokerId),
     Balance(BalanceGoal),
     /// Changes `min.insync.replicas`.
-    MinIsr(u16),
+    MinIsr(TopicChoice, u16),
     /// Changes `act.mode`.
     Mode(Mode),
     /// Recovers the partitions without a leader: all, or those with a replica on this broker.
@@ -123,8 +124,8 @@ pub enum ChangeAction {
 impl fmt::Display for ChangeAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Replicas(count) => write!(f, "replicas {count}"),
-            Self::Partitions(total) => write!(f, "partitions {total}"),
+            Self::Replicas(topic, count) => write!(f, "replicas{topic} {count}"),
+            Self::Partitions(topic, total) => write!(f, "partitions{topic} {total}"),
             Self::Drain(broker) => write!(f, "drain {broker}"),
             Self::Return(broker) => write!(f, "return {broker}"),
             Self::Demote(broker, None) => write!(f, "demote {broker}"),
@@ -132,7 +133,7 @@ impl fmt::Display for ChangeAction {
             Self::Promote(broker) => write!(f, "promote {broker}"),
             Self::Balance(BalanceGoal::Leaders) => f.write_str("balance leaders"),
             Self::Balance(BalanceGoal::Replicas) => f.write_str("balance replicas"),
-            Self::MinIsr(least) => write!(f, "min-isr {least}"),
+            Self::MinIsr(topic, least) => write!(f, "min-isr{topic} {least}"),
             Self::Mode(mode) => write!(f, "mode {mode}"),
             Self::Recover(None) => f.write_str("recover all"),
             Self::Recover(Some(broker)) => write!(f, "recover {broker}"),
@@ -149,12 +150,12 @@ impl fmt::Display for ChangeAction {
 /// A change that another tool or person makes in Kafka, without Tanist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExternalChange {
-    Reassign(u32, Vec<BrokerId>),
+    Reassign(PartitionName, Vec<BrokerId>),
     Elect(ElectionKind),
-    Delete,
-    /// Limits replication per broker, in bytes per second. `None` removes the limit.
+    Delete(TopicChoice),
+    /// Limits replication of all topics per broker, in bytes per second. `None` removes the limit.
     Throttle(Option<u64>),
-    MinIsr(u16),
+    MinIsr(TopicChoice, u16),
     Unregister(BrokerId),
 }
 
@@ -162,13 +163,13 @@ pub enum ExternalChange {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Expectation {
     LeadsNothing(BrokerId),
-    LedBy(u32, BrokerId),
+    LedBy(PartitionName, BrokerId),
     /// All partitions accept acks=all writes.
     AllServe,
     /// The same for the partitions that clients write to.
     BusyServe,
     /// The partition does not accept acks=all writes.
-    Blocked(u32),
+    Blocked(PartitionName),
     /// No acks=all record is lost, and no record that a consumer has read.
     NothingLost,
     /// Tanist has not changed Kafka so far.
@@ -225,7 +226,7 @@ impl fmt::Display for Command {
             Self::Ask(question) => write!(f, "ask {}", question.text),
             Self::ExternalChange(ExternalChange::Reassign(partition, brokers)) => {
                 let list: Vec<String> = brokers.iter().map(ToString::to_string).collect();
-                write!(f, "reassign p{partition} to {}", list.join(","))
+                write!(f, "reassign {partition} to {}", list.join(","))
             }
             Self::ExternalChange(ExternalChange::Elect(ElectionKind::Preferred)) => {
                 f.write_str("elect all")
@@ -233,12 +234,14 @@ impl fmt::Display for Command {
             Self::ExternalChange(ExternalChange::Elect(ElectionKind::Unclean)) => {
                 f.write_str("elect all unclean")
             }
-            Self::ExternalChange(ExternalChange::Delete) => f.write_str("delete-topic"),
+            Self::ExternalChange(ExternalChange::Delete(topic)) => write!(f, "delete-topic{topic}"),
             Self::ExternalChange(ExternalChange::Throttle(Some(per_s))) => {
                 write!(f, "throttle {per_s}")
             }
             Self::ExternalChange(ExternalChange::Throttle(None)) => f.write_str("throttle none"),
-            Self::ExternalChange(ExternalChange::MinIsr(least)) => write!(f, "min-isr {least}"),
+            Self::ExternalChange(ExternalChange::MinIsr(topic, least)) => {
+                write!(f, "min-isr{topic} {least}")
+            }
             Self::ExternalChange(ExternalChange::Unregister(broker)) => {
                 write!(f, "unregister {broker}")
             }
@@ -278,10 +281,10 @@ impl fmt::Display for Expectation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::LeadsNothing(broker) => write!(f, "{broker} leads nothing"),
-            Self::LedBy(partition, broker) => write!(f, "p{partition} led by {broker}"),
+            Self::LedBy(partition, broker) => write!(f, "{partition} led by {broker}"),
             Self::AllServe => f.write_str("all serve"),
             Self::BusyServe => f.write_str("busy serve"),
-            Self::Blocked(partition) => write!(f, "p{partition} blocked"),
+            Self::Blocked(partition) => write!(f, "{partition} blocked"),
             Self::NothingLost => f.write_str("nothing lost"),
             Self::NothingSent => f.write_str("nothing sent"),
             Self::NeverWorse => f.write_str("never worse"),

@@ -3,6 +3,7 @@
 //! "Kafka alone" is the same simulation without any Tanist node.
 
 use crate::claims::RunDetails;
+use crate::kafka::spec::WriteRate;
 use crate::outage_meter::OutageSummary;
 
 use tanist_model::basics::time::Timestamp;
@@ -25,6 +26,8 @@ pub struct RecordedRun {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Comparison {
     pub settings: WorldSettings,
+    /// The highest rates at which clients write to a partition.
+    pub write_rate_max: WriteRate,
     /// Number of operator requests to Tanist. The run with Kafka alone has none.
     pub operator_requests: u64,
     /// The scenario as it was played.
@@ -57,12 +60,22 @@ impl RecordedRun {
     pub fn compare(self) -> Option<Comparison> {
         let kafka_alone = self.replay_kafka_alone().world()?.outage_summary()?;
         Some(Comparison {
+            write_rate_max: self.write_rate_max(),
             settings: self.settings,
             operator_requests: self.operator_requests,
             with_tanist: self.outage_summary,
             kafka_alone,
             details: self.details,
         })
+    }
+
+    fn write_rate_max(&self) -> WriteRate {
+        let mut most = WriteRate::default();
+        for rate in self.settings.topics().iter().map(|topic| topic.write_rate) {
+            most.acks_all_per_s = most.acks_all_per_s.max(rate.acks_all_per_s);
+            most.acks_one_per_s = most.acks_one_per_s.max(rate.acks_one_per_s);
+        }
+        most
     }
 
     /// Returns a player after a run in which Tanist does not act.

@@ -8,7 +8,9 @@ use std::time::Duration;
 use crate::kafka::fault::{Fault, FaultKind, FaultParseError, FaultTarget};
 use crate::kafka::protocol::ElectionKind;
 use tanist_model::basics::ids::BrokerId;
+use tanist_model::basics::input::TopicName;
 use tanist_model::settings::alert_level::AlertLevel;
+use tanist_text::render::formatting::join_commas;
 
 use super::command::{Command, Expectation, ExternalChange, Question, Span};
 use super::parse_commands::{
@@ -16,10 +18,14 @@ use super::parse_commands::{
     parse_node_setting, parse_operator_action, parse_question,
 };
 use super::settings::WorldSettings;
+use super::topic::{PARTITIONS_MAX, PartitionName, TopicChoice, TopicSettings};
 use super::validator::Validator;
 
 /// Separates a command from its output.
 pub(super) const ANSWER_SEPARATOR: &str = "----";
+
+/// Each topic gets a number of one byte in its ID.
+const TOPICS_MAX: usize = 250;
 
 /// The place of a mistake in a scenario, and what should stand there.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -53,11 +59,13 @@ pub struct CommandParser {
     settings: Option<WorldSettings>,
     /// Simulated time. `None` after `must converge`, whose duration is unknown.
     now: Option<Duration>,
+    /// Whether there was a command after `world` and its `topic` lines.
+    has_begun: bool,
 }
 
 /// Parses a whole scenario without its output.
 pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
-    let mut blocks = Vec::new();
+    let mut blocks: Vec<Block> = Vec::new();
     let mut comments = String::new();
     let mut parser = CommandParser::default();
     let mut validator = Validator::default();
@@ -76,12 +84,19 @@ pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
         let command = parser.read(at, line)?;
         validator.check(at, line, &command)?;
         let text = line.trim_end().to_owned();
-        blocks.push(Block {
-            comments: std::mem::take(&mut comments),
-            line: at,
-            command,
-            text,
-        });
+        match (&command, blocks.last_mut()) {
+            // A `topic` line is a part of the `world` command, and shares its output.
+            (Command::World(_), Some(world)) => {
+                world.text = format!("{}\n{}{text}", world.text, std::mem::take(&mut comments));
+                world.command = command;
+            }
+            _ => blocks.push(Block {
+                comments: std::mem::take(&mut comments),
+                line: at,
+                command,
+                text,
+            }),
+        }
 
         if lines
             .next_if(|(_, next)| *next == ANSWER_SEPARATOR)
@@ -114,6 +129,36 @@ pub(super) fn parse_error(line: usize, word: &str, expected: impl Into<String>) 
     }
 }
 
+/// Passes each `key=value` to `set`, and returns the keys.
+fn parse_keys<'a>(
+    at: usize,
+    words: &[&'a str],
+    mut set: impl FnMut(&str, &str) -> Result<(), String>,
+) -> Result<BTreeSet<&'a str>, ScenarioError> {
+    let mut keys = BTreeSet::new();
+    for word in words {
+        let (key, value) = word
+            .split_once('=')
+            .ok_or_else(|| parse_error(at, word, "key=value"))?;
+        if !keys.insert(key) {
+            return Err(parse_error(at, word, "each key only once"));
+        }
+        set(key, value).map_err(|expected| parse_error(at, word, expected))?;
+    }
+
+    Ok(keys)
+}
+
+fn check_replication(at: usize, topic: &TopicSettings, brokers: u16) -> Result<(), ScenarioError> {
+    if topic.replication <= brokers {
+        return Ok(());
+    }
+
+    let word = format!("replication={}", topic.replication);
+    let expected = format!("at most as many replicas as brokers ({brokers})");
+    Err(parse_error(at, &word, expected))
+}
+
 /// Returns the `key=value` with this key, or an empty string if there is none.
 fn word_with_key<'a>(words: &[&'a str], key: &str) -> &'a str {
     let found = words
@@ -128,10 +173,12 @@ impl CommandParser {
         Self {
             settings: Some(setting.clone()),
             now: None,
+            has_begun: true,
         }
     }
 
-    /// Parses the command in line `at`.
+    /// Parses the command in line `at`. For a `topic` line, returns the `world` command again, with
+    /// this topic added.
     pub fn read(&mut self, at: usize, line: &str) -> Result<Command, ScenarioError> {
         let mut words = line.split_whitespace();
         let verb = words.next().unwrap_or_default();
@@ -148,6 +195,7 @@ impl CommandParser {
 
         let command = match verb {
             "world" => self.world(at, &rest)?,
+            "topic" => self.topic_line(at, &rest)?,
             "run" | "until" => self.time(at, verb, &rest)?,
             "crash"
             | "restart"
@@ -161,7 +209,7 @@ impl CommandParser {
             "disk" | "slow" | "clock" => parse_node_setting(at, verb, &rest)?,
             "link" => parse_link(at, &rest)?,
             "approve" | "reject" | "pause" | "resume" | "undo" | "maintenance"
-            | "end-maintenance" | "change" => parse_operator_action(at, verb, &rest)?,
+            | "end-maintenance" | "change" => parse_operator_action(self, at, verb, &rest)?,
             "reassign" | "elect" | "delete-topic" | "throttle" | "min-isr" | "unregister" => {
                 self.external_change(at, verb, &rest)?
             }
@@ -189,32 +237,18 @@ impl CommandParser {
             _ => Command::Inflict(self.fault(at, line.trim())?),
         };
 
+        self.has_begun |= !matches!(command, Command::World(_));
         Ok(command)
     }
 
     fn world(&mut self, at: usize, rest: &[&str]) -> Result<Command, ScenarioError> {
         let mut setting = WorldSettings::default();
-        let mut keys = BTreeSet::new();
-        for word in rest {
-            let (key, value) = word
-                .split_once('=')
-                .ok_or_else(|| parse_error(at, word, "key=value"))?;
-            if !keys.insert(key) {
-                return Err(parse_error(at, word, "each key only once"));
-            }
-            setting
-                .set(key, value)
-                .map_err(|expected| parse_error(at, word, expected))?;
+        let keys = parse_keys(at, rest, |key, value| setting.set(key, value))?;
+        if !keys.contains("replication") {
+            setting.default_topic.replication =
+                setting.default_topic.replication.min(setting.brokers);
         }
-
-        if setting.brokers < setting.replication {
-            let word = format!("replication={}", setting.replication);
-            return Err(parse_error(
-                at,
-                &word,
-                format!("at most as many replicas as brokers ({})", setting.brokers),
-            ));
-        }
+        check_replication(at, &setting.default_topic, setting.brokers)?;
 
         if setting.racks.len() > usize::from(setting.brokers) {
             let expected = format!(
@@ -238,6 +272,50 @@ impl CommandParser {
 
         self.now = Some(Duration::ZERO);
         Ok(Command::World(Box::new(setting)))
+    }
+
+    fn topic_line(&mut self, at: usize, rest: &[&str]) -> Result<Command, ScenarioError> {
+        let (Some(world), false) = (&mut self.settings, self.has_begun) else {
+            let expected = "all `topic` lines right after `world`, before the other commands";
+            return Err(parse_error(at, "topic", expected));
+        };
+
+        let (name, keys) = rest.split_first().unwrap_or((&"", &[]));
+        if name.parse::<TopicName>().is_err() {
+            let expected = "the name of a topic, as in `topic orders partitions=12`";
+            return Err(parse_error(at, name, expected));
+        }
+        if world.named_topics.iter().any(|known| known.name == *name) {
+            return Err(parse_error(at, name, "each topic only once"));
+        }
+        if world.named_topics.len() >= TOPICS_MAX {
+            return Err(parse_error(
+                at,
+                name,
+                format!("at most {TOPICS_MAX} topics"),
+            ));
+        }
+
+        let mut topic = TopicSettings {
+            name: (*name).to_owned(),
+            ..world.default_topic.clone()
+        };
+        parse_keys(at, keys, |key, value| topic.set(key, value))?;
+        check_replication(at, &topic, world.brokers)?;
+
+        let earlier: u32 = world
+            .named_topics
+            .iter()
+            .map(|known| known.partitions)
+            .sum();
+        if earlier + topic.partitions > PARTITIONS_MAX {
+            let word = format!("partitions={}", topic.partitions);
+            let expected = format!("at most {PARTITIONS_MAX} partitions in all topics together");
+            return Err(parse_error(at, &word, expected));
+        }
+
+        world.named_topics.push(topic);
+        Ok(Command::World(Box::new(world.clone())))
     }
 
     fn time(&mut self, at: usize, verb: &str, rest: &[&str]) -> Result<Command, ScenarioError> {
@@ -280,7 +358,8 @@ impl CommandParser {
     fn fault(&self, at: usize, text: &str) -> Result<Fault, ScenarioError> {
         let fault: Fault = text.parse().map_err(|FaultParseError { word, expected }| {
             // Every unknown command is parsed as a fault.
-            let commands = "a command (world, run, until, crash, ..., expect, must) or a fault:";
+            let commands =
+                "a command (world, topic, run, until, crash, ..., expect, must) or a fault:";
             parse_error(at, &word, expected.replace("a fault:", commands))
         })?;
         if let FaultKind::ClientLimit(..) = fault.kind {
@@ -323,24 +402,71 @@ impl CommandParser {
             .ok_or_else(|| parse_error(at, word, format!("a broker of this world: b1 to b{last}")))
     }
 
-    fn partition(&self, at: usize, word: &str) -> Result<u32, ScenarioError> {
-        let last = self
-            .settings
-            .as_ref()
-            .map_or(0, |setting| setting.partitions);
-        let number = word
-            .strip_prefix('p')
-            .and_then(|digits| digits.parse().ok());
-        number.filter(|number| *number < last).ok_or_else(|| {
+    fn topics(&self) -> &[TopicSettings] {
+        self.settings.as_ref().map_or(&[], WorldSettings::topics)
+    }
+
+    /// Parses the name of a topic. `None` means that the command has none, and `next` is the word
+    /// in its place.
+    pub(super) fn topic(
+        &self,
+        at: usize,
+        name: Option<&str>,
+        next: &str,
+    ) -> Result<TopicChoice, ScenarioError> {
+        let topics = self.topics();
+        let choice = match name {
+            None if topics.len() == 1 => Some(TopicChoice::Only),
+            Some(name) if topics.iter().any(|topic| topic.name == name) => {
+                name.parse().ok().map(TopicChoice::Named)
+            }
+            _ => None,
+        };
+
+        choice.ok_or_else(|| {
+            let names = join_commas(topics.iter().map(|topic| &topic.name));
             parse_error(
                 at,
-                word,
-                format!(
-                    "a partition of this world: p0 to p{}",
-                    last.saturating_sub(1)
-                ),
+                name.unwrap_or(next),
+                format!("a topic of this world: {names}"),
             )
         })
+    }
+
+    fn partition(&self, at: usize, word: &str) -> Result<PartitionName, ScenarioError> {
+        let has_names = self
+            .settings
+            .as_ref()
+            .is_some_and(|world| !world.named_topics.is_empty());
+
+        let mut ranges = Vec::new();
+        for topic in self.topics() {
+            let (choice, prefix) = if has_names {
+                (
+                    self.topic(at, Some(&topic.name), word)?,
+                    format!("{}-", topic.name),
+                )
+            } else {
+                (TopicChoice::Only, "p".to_owned())
+            };
+
+            let number = word
+                .strip_prefix(&prefix)
+                .and_then(|digits| digits.parse().ok());
+            if let Some(number) = number.filter(|number| *number < topic.partitions) {
+                return Ok(PartitionName {
+                    topic: choice,
+                    number,
+                });
+            }
+            ranges.push(format!(
+                "{prefix}0 to {prefix}{}",
+                topic.partitions.saturating_sub(1)
+            ));
+        }
+
+        let expected = format!("a partition of this world: {}", ranges.join(", "));
+        Err(parse_error(at, word, expected))
     }
 
     fn external_change(
@@ -363,7 +489,9 @@ impl CommandParser {
             }
             ("elect", ["all"]) => ExternalChange::Elect(ElectionKind::Preferred),
             ("elect", ["all", "unclean"]) => ExternalChange::Elect(ElectionKind::Unclean),
-            ("delete-topic", []) => ExternalChange::Delete,
+            ("delete-topic", [] | [_]) => {
+                ExternalChange::Delete(self.topic(at, rest.first().copied(), "")?)
+            }
             ("throttle", ["none"]) => ExternalChange::Throttle(None),
             ("throttle", [word]) => {
                 let rate = word.parse().map_err(|_not| {
@@ -372,20 +500,20 @@ impl CommandParser {
                 ExternalChange::Throttle(Some(rate))
             }
             ("unregister", [broker]) => ExternalChange::Unregister(self.broker(at, broker)?),
-            ("min-isr", [word]) => {
+            ("min-isr", [name @ .., word]) if name.len() <= 1 => {
                 let least = word.parse().ok().filter(|least| (1..=9).contains(least));
-                ExternalChange::MinIsr(
-                    least.ok_or_else(|| parse_error(at, word, "in-sync replicas: 1 to 9"))?,
-                )
+                let least =
+                    least.ok_or_else(|| parse_error(at, word, "in-sync replicas: 1 to 9"))?;
+                ExternalChange::MinIsr(self.topic(at, name.first().copied(), word)?, least)
             }
             _ => {
                 let form = match verb {
-                    "reassign" => "p3 to BROKERS",
+                    "reassign" => "PARTITION to BROKERS",
                     "elect" => "all",
                     "throttle" => "RATE",
-                    "min-isr" => "LEAST",
+                    "min-isr" => "TOPIC LEAST",
                     "unregister" => "BROKER",
-                    _ => "",
+                    _ => "TOPIC",
                 };
                 let expected = "`reassign p3 to b1,b2`, `elect all`, `elect all unclean`, \
                     `throttle 100000`, `min-isr 1`, `unregister b1` or `delete-topic`";
@@ -422,11 +550,13 @@ impl CommandParser {
                     .iter()
                     .map(|form| format!("`{form}`"))
                     .collect();
-                return Err(parse_error(
-                    at,
-                    first_mismatch(other, &EXPECTATIONS),
-                    forms.join(", "),
-                ));
+                let word = match other {
+                    [partition, after @ ..] if self.partition(at, partition).is_ok() => {
+                        first_mismatch(after, &["led by b2", "blocked"])
+                    }
+                    _ => first_mismatch(other, &EXPECTATIONS),
+                };
+                return Err(parse_error(at, word, forms.join(", ")));
             }
         }))
     }

@@ -19,7 +19,7 @@ use tanist_model::operator::request::RequestBody;
 use tanist_text::chat::{Context, Names, understand};
 
 use super::command::{ChangeAction, Command, NodeAction, OperatorAction};
-use super::parse::{ScenarioError, parse_error};
+use super::parse::{CommandParser, ScenarioError, parse_error};
 
 /// Examples of all conditions for `expect`.
 pub(super) const EXPECTATIONS: [&str; 15] = [
@@ -219,6 +219,7 @@ pub(super) fn parse_link(at: usize, rest: &[&str]) -> Result<Command, ScenarioEr
 }
 
 fn parse_change<'a>(
+    parser: &CommandParser,
     at: usize,
     rest: &'a [&'a str],
 ) -> Result<(ChangeAction, &'a [&'a str]), ScenarioError> {
@@ -226,14 +227,28 @@ fn parse_change<'a>(
         `change approve` or similar";
     let error = |word: &str| parse_error(at, word, WANTED);
     Ok(match rest {
-        ["replicas", count, rest @ ..] => (
-            ChangeAction::Replicas(count.parse().map_err(|_| error(count))?),
-            rest,
-        ),
-        ["partitions", total, rest @ ..] => (
-            ChangeAction::Partitions(total.parse().map_err(|_| error(total))?),
-            rest,
-        ),
+        [what @ ("replicas" | "partitions" | "min-isr"), rest @ ..] => {
+            let (name, number, rest) = match rest {
+                [name, number, rest @ ..] if *number != "by" => (Some(*name), *number, rest),
+                [number, rest @ ..] => (None, *number, rest),
+                [] => return Err(error("")),
+            };
+
+            number.parse::<u32>().map_err(|_| error(number))?;
+            let topic = parser.topic(at, name, number)?;
+            let action = match *what {
+                "replicas" => number
+                    .parse()
+                    .map(|count| ChangeAction::Replicas(topic, count)),
+                "partitions" => number
+                    .parse()
+                    .map(|total| ChangeAction::Partitions(topic, total)),
+                _ => number
+                    .parse()
+                    .map(|least| ChangeAction::MinIsr(topic, least)),
+            };
+            (action.map_err(|_| error(number))?, rest)
+        }
         ["drain", id, rest @ ..] => (
             ChangeAction::Drain(id.parse().map_err(|_| error(id))?),
             rest,
@@ -259,10 +274,6 @@ fn parse_change<'a>(
         ),
         ["balance", "leaders", rest @ ..] => (ChangeAction::Balance(BalanceGoal::Leaders), rest),
         ["balance", "replicas", rest @ ..] => (ChangeAction::Balance(BalanceGoal::Replicas), rest),
-        ["min-isr", least, rest @ ..] => (
-            ChangeAction::MinIsr(least.parse().map_err(|_| error(least))?),
-            rest,
-        ),
         ["mode", mode, rest @ ..] => (
             ChangeAction::Mode(mode.parse().map_err(|_| error(mode))?),
             rest,
@@ -283,6 +294,7 @@ fn parse_change<'a>(
 }
 
 pub(super) fn parse_operator_action(
+    parser: &CommandParser,
     at: usize,
     verb: &str,
     rest: &[&str],
@@ -309,7 +321,7 @@ pub(super) fn parse_operator_action(
             ));
         }
         ("change", rest) => {
-            let (action, rest) = parse_change(at, rest)?;
+            let (action, rest) = parse_change(parser, at, rest)?;
             (OperatorAction::Change(action), rest)
         }
         (_, [incident, rest @ ..]) => (

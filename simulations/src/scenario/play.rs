@@ -31,6 +31,7 @@ use super::command::{
 };
 use super::settings::WorldSettings;
 use super::timeline::Timeline;
+use super::topic::{PartitionName, TopicChoice};
 
 /// How often `must converge` checks whether all incidents have ended.
 const CONVERGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -191,6 +192,7 @@ impl Player {
             world.add_cluster_changes_to_timeline();
             world.allow_questions();
             self.start = world.now();
+            self.timeline = Timeline::new(setting, world.kafka());
             self.record_command(command, &mut world);
             self.world = Some(world);
             let cluster = setting.describe_cluster();
@@ -485,7 +487,7 @@ impl Player {
             OperatorAction::Undo(incident) => RequestBody::Undo {
                 incident: *incident,
             },
-            OperatorAction::Change(action) => match change_command(world, *action, reason) {
+            OperatorAction::Change(action) => match change_command(world, action, reason) {
                 Some(command) => RequestBody::Change(command),
                 None => return Some(self.note_failure("there is no change".to_owned())),
             },
@@ -550,16 +552,9 @@ impl Player {
     }
 
     fn external_change(&mut self, world: &mut World, what: &ExternalChange) -> Option<String> {
-        let topic = world
-            .kafka()
-            .truth()
-            .topics()
-            .next()
-            .map(|(id, _)| id)
-            .unwrap_or_default();
         let requests = match what {
             ExternalChange::Reassign(partition, brokers) => {
-                let partition = partition_of(topic, *partition);
+                let partition = partition_id(world, partition);
                 let reassignments = vec![Reassignment {
                     partition,
                     replicas: Some(brokers.clone()),
@@ -582,11 +577,13 @@ impl Player {
                     .into(),
                 ]
             }
-            ExternalChange::Delete => vec![ClusterRequest::DeleteTopic(topic)],
-            ExternalChange::Throttle(per_s) => throttle_requests(world, topic, *per_s),
+            ExternalChange::Delete(topic) => {
+                vec![ClusterRequest::DeleteTopic(topic_id(world, topic))]
+            }
+            ExternalChange::Throttle(per_s) => throttle_requests(world, *per_s),
             ExternalChange::Unregister(broker) => vec![Request::UnregisterBroker(*broker).into()],
-            ExternalChange::MinIsr(min_isr) => vec![ClusterRequest::SetMinIsr {
-                topic,
+            ExternalChange::MinIsr(topic, min_isr) => vec![ClusterRequest::SetMinIsr {
+                topic: topic_id(world, topic),
                 min_isr: *min_isr,
             }],
         };
@@ -601,11 +598,10 @@ impl Player {
 
     fn check_expectation(&mut self, world: &World, what: &Expectation) -> Option<String> {
         let truth = world.kafka().truth();
-        let topic = truth.topics().next().map(|(id, _)| id).unwrap_or_default();
         let holds = match what {
             Expectation::LeadsNothing(broker) => !truth.leads(*broker),
             Expectation::LedBy(partition, broker) => {
-                truth.leader(partition_of(topic, *partition)) == Some(*broker)
+                truth.leader(partition_id(world, partition)) == Some(*broker)
             }
             Expectation::AllServe => truth
                 .partitions()
@@ -614,11 +610,9 @@ impl Player {
                 .partitions()
                 .filter(|id| truth.is_written(*id))
                 .all(|id| truth.accepts_writes(id, Acks::All, Listener::Clients)),
-            Expectation::Blocked(partition) => !truth.accepts_writes(
-                partition_of(topic, *partition),
-                Acks::All,
-                Listener::Clients,
-            ),
+            Expectation::Blocked(partition) => {
+                !truth.accepts_writes(partition_id(world, partition), Acks::All, Listener::Clients)
+            }
             Expectation::NothingLost => world.nothing_lost(),
             Expectation::NothingSent => world.statistics().change_requests == 0,
             Expectation::NeverWorse => return self.compare_with_kafka_alone(world),
@@ -681,19 +675,8 @@ fn is_moment(moment: Moment, event: &TimelineEvent) -> bool {
     }
 }
 
-/// Returns the request for an action that concerns the only topic, or the newest change.
-fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option<ChangeCommand> {
-    let topic = || {
-        world
-            .kafka()
-            .truth()
-            .topics()
-            .next()?
-            .1
-            .parse::<TopicName>()
-            .ok()
-    };
-
+/// Returns the request for an action, or `None` if its topic or the newest change does not exist.
+fn change_command(world: &World, action: &ChangeAction, reason: Reason) -> Option<ChangeCommand> {
     let newest = || {
         world
             .state_of(world.leader()?)?
@@ -701,14 +684,14 @@ fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option
             .last_key_value()
             .map(|(id, _)| *id)
     };
-    let request = match action {
-        ChangeAction::Replicas(count) => ChangeRequest::Replicas {
-            topic: topic()?,
+    let request = match action.clone() {
+        ChangeAction::Replicas(topic, count) => ChangeRequest::Replicas {
+            topic: find_topic(world, &topic)?.1,
             count,
             internal: false,
         },
-        ChangeAction::Partitions(total) => ChangeRequest::Partitions {
-            topic: topic()?,
+        ChangeAction::Partitions(topic, total) => ChangeRequest::Partitions {
+            topic: find_topic(world, &topic)?.1,
             count: PartitionCount::To(total),
         },
         ChangeAction::Drain(broker) => ChangeRequest::Drain { broker },
@@ -727,8 +710,8 @@ fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option
             what,
             bytes_max: None,
         },
-        ChangeAction::MinIsr(least) => ChangeRequest::Setting {
-            topic: topic()?,
+        ChangeAction::MinIsr(topic, least) => ChangeRequest::Setting {
+            topic: find_topic(world, &topic)?.1,
             name: "min.insync.replicas".to_owned(),
             value: Some(least.to_string()),
             internal: false,
@@ -835,7 +818,7 @@ fn newest_pending_approval(world: &World) -> Option<DigestPrefix> {
 }
 
 /// Returns the requests that `kafka-configs` would send to limit replication.
-fn throttle_requests(world: &World, topic: TopicId, per_s: Option<u64>) -> Vec<ClusterRequest> {
+fn throttle_requests(world: &World, per_s: Option<u64>) -> Vec<ClusterRequest> {
     let copies = || {
         if per_s.is_some() {
             ReplicaSelection::All
@@ -854,7 +837,13 @@ fn throttle_requests(world: &World, topic: TopicId, per_s: Option<u64>) -> Vec<C
         leader: copies(),
         follower: copies(),
     };
-    std::iter::once(ClusterRequest::SetThrottledReplicas { topic, throttled })
+    let truth = world.kafka().truth();
+    truth
+        .topics()
+        .map(|(topic, _)| ClusterRequest::SetThrottledReplicas {
+            topic,
+            throttled: throttled.clone(),
+        })
         .chain(rates)
         .collect()
 }
@@ -868,9 +857,23 @@ fn shown(response: &OperatorResponse) -> String {
         .join("\n")
 }
 
-fn partition_of(topic: TopicId, number: u32) -> PartitionId {
+/// Returns the ID and the name of a topic, or `None` if it was deleted.
+fn find_topic(world: &World, topic: &TopicChoice) -> Option<(TopicId, TopicName)> {
+    let truth = world.kafka().truth();
+    let (id, name) = truth.topics().find(|(_, name)| topic.matches(name))?;
+    Some((id, name.parse().ok()?))
+}
+
+/// Returns the ID of a topic. For a deleted topic, returns one that Kafka does not know.
+fn topic_id(world: &World, topic: &TopicChoice) -> TopicId {
+    find_topic(world, topic)
+        .map(|(id, _)| id)
+        .unwrap_or_default()
+}
+
+fn partition_id(world: &World, partition: &PartitionName) -> PartitionId {
     PartitionId {
-        topic,
-        number: i32::try_from(number).unwrap_or(i32::MAX),
+        topic: topic_id(world, &partition.topic),
+        number: i32::try_from(partition.number).unwrap_or(i32::MAX),
     }
 }

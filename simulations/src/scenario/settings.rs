@@ -8,27 +8,25 @@ use std::time::Duration;
 
 use crate::injected_bug::InjectedBug;
 use crate::kafka::protocol::ReplicaAssignment;
-use crate::kafka::spec::{ClusterSpec, Settings, Version, WriteRate, isolated_controllers};
+use crate::kafka::spec::{ClusterSpec, Settings, Version, isolated_controllers};
 use crate::reviewer::{EXAMPLE_RULES, SimulatedReviewer};
 use crate::world::WorldSetup;
 use tanist_failover::policy::{Mode, Policy};
 use tanist_model::basics::ids::{BrokerId, ControllerId, Rack};
 use tanist_model::failover::fast_failover::FastFailover;
 use tanist_model::failover::review::HouseRule;
-use tanist_text::render::formatting::count_text;
+use tanist_text::render::formatting::{count_text, join_and};
 
 use super::command::Span;
 use super::placement::Placement;
-
-pub(crate) const TOPIC: &str = "orders";
+use super::topic::{TOPIC_KEYS, TopicSettings};
 
 /// Stands for a broker without a rack.
 const NO_RACK: &str = "none";
 
 const BROKERS_MAX: u16 = 400;
-const PARTITIONS_MAX: u32 = 400_000;
 
-/// The arguments of a scenario's `world` command.
+/// The arguments of a scenario's `world` command, with its `topic` lines.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorldSettings {
     pub seed: u64,
@@ -36,10 +34,10 @@ pub struct WorldSettings {
     pub brokers: u16,
     /// The brokers get these racks in turn, and `None` is no rack. An empty list means a, b and c.
     pub racks: Vec<Option<Rack>>,
-    pub partitions: u32,
-    pub replication: u16,
-    /// `min.insync.replicas` of the topic. `None` means the default, which is 2.
-    pub min_isr: Option<u16>,
+    /// The only topic if there are no `topic` lines, and otherwise their defaults.
+    pub default_topic: TopicSettings,
+    /// The `topic` lines.
+    pub named_topics: Vec<TopicSettings>,
     pub mode: Mode,
     pub fast_failover: FastFailover,
     pub version: Version,
@@ -60,12 +58,6 @@ pub struct WorldSettings {
     pub failback_after: Duration,
     /// How long a broker is the last choice as a new leader after a failover.
     pub cool_down: Duration,
-    /// acks=all records per second for each partition.
-    pub writes: u32,
-    /// acks=1 records per second for each partition.
-    pub writes_acks_one: u32,
-    /// How many partitions get these records, the last ones. `None` means all.
-    pub busy: Option<u32>,
     pub consumers: bool,
     pub isolates: bool,
     /// The leader of all partitions. `None` spreads them.
@@ -83,9 +75,8 @@ impl Default for WorldSettings {
             seed: 1,
             brokers: 3,
             racks: Vec::new(),
-            partitions: 6,
-            replication: 3,
-            min_isr: None,
+            default_topic: TopicSettings::default(),
+            named_topics: Vec::new(),
             mode: Mode::Auto,
             fast_failover: policy.act.fast_failover,
             version: Version::V4_3,
@@ -98,9 +89,6 @@ impl Default for WorldSettings {
             failover_waits: policy.llm.failover_waits,
             failback_after: policy.act.failback_after,
             cool_down: policy.cool_down(),
-            writes: 0,
-            writes_acks_one: 0,
-            busy: None,
             consumers: false,
             isolates: false,
             leader: None,
@@ -116,13 +104,22 @@ pub(super) const KEYS: &str = "seed, brokers, racks, partitions, replication, mi
     injected-bug";
 
 impl WorldSettings {
-    /// Translates the settings into a Kafka cluster with one topic, and a policy for Tanist.
+    /// Returns the topics of the world. There is at least one.
+    pub fn topics(&self) -> &[TopicSettings] {
+        if self.named_topics.is_empty() {
+            std::slice::from_ref(&self.default_topic)
+        } else {
+            &self.named_topics
+        }
+    }
+
+    /// Translates the settings into a Kafka cluster, and a policy for Tanist.
     pub fn world_setup(&self) -> WorldSetup {
-        let mut kafka = ClusterSpec::usual(self.version, self.brokers).with_topic(
-            TOPIC,
-            self.partitions,
-            self.replication,
-        );
+        let mut kafka = ClusterSpec::usual(self.version, self.brokers);
+        for topic in self.topics() {
+            kafka = kafka.with_topic(&topic.name, topic.partitions, topic.replication);
+        }
+
         if self.tuned {
             kafka.settings = Settings::tuned(self.version);
         }
@@ -140,19 +137,16 @@ impl WorldSettings {
         }
 
         let mut placement = Placement::new(&kafka.brokers, self.leader);
-        for topic in &mut kafka.topics {
-            if !self.racks.is_empty() {
-                let replicas = placement.place_topic(self.partitions, self.replication);
-                topic.assignment = ReplicaAssignment::Explicit(replicas);
+        for (spec, topic) in kafka.topics.iter_mut().zip(self.topics()) {
+            if !self.racks.is_empty() || !self.named_topics.is_empty() {
+                let replicas = placement.place_topic(topic.partitions, topic.replication);
+                spec.assignment = ReplicaAssignment::Explicit(replicas);
             } else if let Some(leader) = self.leader {
-                topic.assignment = ReplicaAssignment::Explicit(self.replicas_led_by(leader));
+                spec.assignment = ReplicaAssignment::Explicit(self.replicas_led_by(leader));
             }
-            topic.min_isr = self.min_isr;
-            topic.written_partitions = self.busy;
-            topic.write_rate = WriteRate {
-                acks_all_per_s: self.writes,
-                acks_one_per_s: self.writes_acks_one,
-            };
+            spec.min_isr = topic.min_isr;
+            spec.written_partitions = topic.busy;
+            spec.write_rate = topic.write_rate;
         }
 
         let mut plan = WorldSetup::new(self.seed, kafka);
@@ -183,10 +177,19 @@ impl WorldSettings {
             format!("in {}", count_text(named.len(), "rack"))
         };
 
-        format!(
-            "{} brokers {racks}, {} partitions",
-            self.brokers, self.partitions
-        )
+        let partitions = if self.named_topics.is_empty() {
+            format!("{} partitions", self.default_topic.partitions)
+        } else {
+            join_and(self.named_topics.iter().map(|topic| {
+                format!(
+                    "{} of {}",
+                    count_text(topic.partitions, "partition"),
+                    topic.name
+                )
+            }))
+        };
+
+        format!("{} brokers {racks}, {partitions}", self.brokers)
     }
 
     pub(crate) fn house_rules(&self) -> Vec<HouseRule> {
@@ -200,9 +203,10 @@ impl WorldSettings {
         }
     }
 
-    /// Returns `min.insync.replicas` at the start.
+    /// Returns `min.insync.replicas` of the default topic at the start.
     pub(crate) fn initial_min_isr(&self) -> u16 {
-        self.min_isr
+        self.default_topic
+            .min_isr
             .unwrap_or(Settings::stock(self.version).min_isr)
     }
 
@@ -256,7 +260,7 @@ impl WorldSettings {
             .filter(|id| *id != leader)
             .collect();
         let followers = |first: usize| {
-            let more = usize::from(self.replication.saturating_sub(1));
+            let more = usize::from(self.default_topic.replication.saturating_sub(1));
             others
                 .iter()
                 .cycle()
@@ -265,7 +269,7 @@ impl WorldSettings {
                 .copied()
         };
 
-        let partitions = usize::try_from(self.partitions).unwrap_or(usize::MAX);
+        let partitions = usize::try_from(self.default_topic.partitions).unwrap_or(usize::MAX);
         (0..partitions)
             .map(|first| std::iter::once(leader).chain(followers(first)).collect())
             .collect()
@@ -277,12 +281,7 @@ impl WorldSettings {
             "seed" => self.seed = value.parse().map_err(|_| "a number".to_owned())?,
             "brokers" => self.brokers = within(value, 1, BROKERS_MAX.into())?,
             "racks" => self.racks = racks(value)?,
-            "partitions" => self.partitions = within(value, 1, PARTITIONS_MAX.into())?,
-            "replication" => self.replication = within(value, 1, 9)?,
-            "min-isr" => self.min_isr = Some(within(value, 1, 9)?),
-            "writes" => self.writes = within(value, 0, 1_000_000)?,
-            "busy" => self.busy = Some(within(value, 1, 1_000_000)?),
-            "writes-one" => self.writes_acks_one = within(value, 0, 1_000_000)?,
+            _ if TOPIC_KEYS.contains(&key) => self.default_topic.set(key, value)?,
             "rules" => self.rules = switch(value)?,
             "isolate" => self.isolates = switch(value)?,
             "consumers" => self.consumers = switch(value)?,
@@ -368,7 +367,7 @@ fn broker(value: &str) -> Result<BrokerId, String> {
         .ok_or_else(|| "a broker such as b1".to_owned())
 }
 
-fn within<T: TryFrom<u64>>(value: &str, least: u64, most: u64) -> Result<T, String> {
+pub(super) fn within<T: TryFrom<u64>>(value: &str, least: u64, most: u64) -> Result<T, String> {
     let wanted = || format!("a number from {least} to {most}");
     let number: u64 = value.parse().map_err(|_| wanted())?;
     if !(least..=most).contains(&number) {
@@ -390,14 +389,7 @@ impl fmt::Display for WorldSettings {
             write!(f, " racks={}", names.join(","))?;
         }
 
-        write!(
-            f,
-            " partitions={} replication={}",
-            self.partitions, self.replication
-        )?;
-        if let Some(least) = self.min_isr {
-            write!(f, " min-isr={least}")?;
-        }
+        self.default_topic.write_layout(f)?;
 
         let on = |is_on: bool| if is_on { "on" } else { "off" };
         match self.mode {
@@ -444,18 +436,8 @@ impl fmt::Display for WorldSettings {
             write!(f, " cool-down={}", Span(self.cool_down))?;
         }
 
-        for (key, per_s) in [
-            ("writes", self.writes),
-            ("writes-one", self.writes_acks_one),
-        ] {
-            if per_s != 0 {
-                write!(f, " {key}={per_s}")?;
-            }
-        }
-
-        if let Some(busy) = self.busy {
-            write!(f, " busy={busy}")?;
-        }
+        self.default_topic
+            .write_traffic(f, &TopicSettings::default())?;
         if self.rules {
             write!(f, " rules=on")?;
         }
@@ -475,6 +457,12 @@ impl fmt::Display for WorldSettings {
             write!(f, " injected-bug={}", self.bug)?;
         }
 
+        for topic in &self.named_topics {
+            write!(f, "\ntopic {}", topic.name)?;
+            topic.write_layout(f)?;
+            topic.write_traffic(f, &self.default_topic)?;
+        }
+
         Ok(())
     }
 }
@@ -482,6 +470,7 @@ impl fmt::Display for WorldSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kafka::spec::WriteRate;
 
     #[test]
     fn settings_can_be_parsed_and_printed() {

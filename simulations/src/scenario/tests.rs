@@ -575,3 +575,97 @@ fn wrong_racks_are_explained() {
     );
     assert!(error("world racks=a,").starts_with("line 1: \"racks=a,\": expected names"));
 }
+
+const TWO_TOPICS: &str = "world seed=1 brokers=4 partitions=6 replication=3 writes=20\n\
+                          topic orders partitions=3 replication=3\n\
+                          topic web-clicks partitions=2 replication=2 min-isr=1 writes=0";
+
+#[test]
+fn topics_have_their_own_replicas_and_lead_in_turn() {
+    assert_eq!(placed(TWO_TOPICS), "123 243 312 42 13");
+    assert_eq!(placed("world brokers=2\ntopic a partitions=2"), "12 21");
+}
+
+#[test]
+fn printed_commands_with_topics_can_be_parsed() {
+    let lines = [
+        TWO_TOPICS,
+        "reassign web-clicks-1 to b2,b1",
+        "min-isr orders 1",
+        "change replicas orders 2 by alice via n1",
+        "change partitions web-clicks 4 by alice via n1",
+        "change min-isr orders 1 by alice via n1",
+        "expect orders-2 led by b3",
+        "expect web-clicks-0 blocked",
+        "delete-topic orders",
+        "delete-topic web-clicks",
+    ];
+
+    let commands = commands_of(&lines.join("\n\n")).unwrap();
+    let printed: Vec<String> = commands.iter().map(ToString::to_string).collect();
+    assert_eq!(printed, lines);
+}
+
+#[test]
+fn mistakes_with_topics_are_explained() {
+    let topics = "a topic of this world: orders, web-clicks";
+    let partitions =
+        "a partition of this world: orders-0 to orders-2, web-clicks-0 to web-clicks-1";
+    for (commands, line, word, expected) in [
+        ("topic orders", 5, "orders", "each topic only once"),
+        (
+            "topic partitions=3",
+            5,
+            "partitions=3",
+            "the name of a topic",
+        ),
+        ("topic logs brokers=3", 5, "brokers=3", "one of partitions,"),
+        (
+            "topic logs replication=5",
+            5,
+            "replication=5",
+            "at most as many",
+        ),
+        (
+            "topic logs partitions=400000",
+            5,
+            "partitions=400000",
+            "at most",
+        ),
+        (
+            "run 1s; topic logs",
+            7,
+            "topic",
+            "all `topic` lines right after",
+        ),
+        ("expect p0 blocked", 5, "p0", partitions),
+        ("expect orders-0 led to b1", 5, "to", "`b1 leads nothing`"),
+        ("reassign orders-3 to b1", 5, "orders-3", partitions),
+        ("min-isr 1", 5, "1", topics),
+        ("delete-topic", 5, "", topics),
+        ("change replicas 2 by alice", 5, "2", topics),
+        ("change replicas order 2 by alice", 5, "order", topics),
+        (
+            "delete-topic orders; min-isr web-clicks 2; min-isr orders 1",
+            9,
+            "min-isr",
+            "no further change of the topic orders, which was deleted in line 5",
+        ),
+    ] {
+        let error = answer_in(TWO_TOPICS, commands);
+        let begins = format!("line {line}: {word:?}: expected {expected}");
+        assert!(error.starts_with(&begins), "{commands}: {error}");
+    }
+}
+
+#[test]
+fn topic_lines_share_the_output_of_the_world() {
+    let once = replay("world racks=none\n\n# Busy.\ntopic a partitions=1\ntopic b\n").unwrap();
+    assert_eq!(
+        once.text,
+        "world racks=none\n\n# Busy.\ntopic a partitions=1\ntopic b\n----\n\
+         3 brokers without racks, 1 partition of a and 6 partitions of b, all in sync; three \
+         nodes start\n"
+    );
+    assert_eq!(replay(&once.text).unwrap().text, once.text);
+}

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster_watcher::ClusterChange;
 use crate::inbox::AlertMessage;
+use crate::kafka::Kafka;
 use crate::kafka::protocol::{ElectionKind, ReplicationFactorChange, Request};
 use crate::world::TimelineEvent;
 use tanist_kafka::NewSettings;
 use tanist_model::audit::change::ChangeRecord;
 use tanist_model::audit::record::{Body, Record, Withdrawal};
-use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, PartitionId};
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::SettingOwner;
 use tanist_model::failover::decision::{DecidedAction, Decision};
@@ -26,17 +27,44 @@ use tanist_text::render::{
     write_outage_text,
 };
 
+use super::settings::WorldSettings;
+
 /// Longer values, such as lists of replicas, are left out.
 const SETTING_CHARS_MAX: usize = 40;
 
-/// The changes that people have requested so far. Their records have the same kind of ID as those
-/// of incidents.
+/// What the lines of a timeline need to know besides their event.
 #[derive(Debug, Default)]
 pub(super) struct Timeline {
+    /// The changes that people have requested so far. Their records have the same kind of ID as
+    /// those of incidents.
     changes: BTreeSet<IncidentId>,
+    /// The topics at the start, so that a deleted one keeps its name.
+    topics: BTreeMap<TopicId, String>,
+    /// Names partitions as the commands of the scenario do.
+    names: TopicNames,
 }
 
 impl Timeline {
+    /// Returns the timeline of a world that has just started.
+    pub(super) fn new(settings: &WorldSettings, kafka: &Kafka) -> Self {
+        let truth = kafka.truth();
+        let topics = truth
+            .topics()
+            .map(|(id, name)| (id, name.to_owned()))
+            .collect();
+        let names = if settings.named_topics.is_empty() {
+            TopicNames::number_only()
+        } else {
+            TopicNames::from_map(&topics)
+        };
+
+        Self {
+            changes: BTreeSet::new(),
+            topics,
+            names,
+        }
+    }
+
     /// Returns the line for an event, or `None` if the timeline does not show it.
     pub(super) fn format_event(&mut self, at: Timestamp, event: &TimelineEvent) -> Option<String> {
         if let TimelineEvent::RecordCommitted(_, record) = event
@@ -46,21 +74,27 @@ impl Timeline {
         }
 
         let (kind, text) = match event {
-            TimelineEvent::RecordCommitted(_, record) => record_text(record, &self.changes)?,
+            TimelineEvent::RecordCommitted(_, record) => {
+                record_text(record, &self.changes, &self.names)?
+            }
             TimelineEvent::BecameLeader(node, term) => {
                 ("trio", format!("{node} leads term {term}"))
             }
             TimelineEvent::ProcessExited(node, reason) => {
                 ("trio", format!("{node} exits: {reason}"))
             }
-            TimelineEvent::ChangeRequestSent(node, request) => {
-                ("sent", format!("{node}: {}", request_text(request)))
-            }
+            TimelineEvent::ChangeRequestSent(node, request) => (
+                "sent",
+                format!(
+                    "{node}: {}",
+                    request_text(request, &self.topics, &self.names)
+                ),
+            ),
             TimelineEvent::OperatorAnswered(_, answer) if is_about_the_cluster(answer) => {
                 return None;
             }
             TimelineEvent::OperatorAnswered(_, answer) => ("answer", answer_text(answer)),
-            TimelineEvent::ClusterChanged(change) => ("kafka", change_text(change)),
+            TimelineEvent::ClusterChanged(change) => ("kafka", change_text(change, &self.names)),
             TimelineEvent::Alert(message) => alert_text(message)?,
             TimelineEvent::Warning(..) => return None,
         };
@@ -74,7 +108,11 @@ impl Timeline {
     }
 }
 
-fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'static str, String)> {
+fn record_text(
+    record: &Record,
+    changes: &BTreeSet<IncidentId>,
+    names: &TopicNames,
+) -> Option<(&'static str, String)> {
     let name = |id| {
         if changes.contains(&id) {
             format!("{} ", ChangeId(id))
@@ -93,7 +131,7 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
             "finding",
             format!("{incident}{} {} ({})", to.broker, to.kind, votes_text(to)),
         ),
-        Body::Decided(decision) => decision_text(&incident, decision),
+        Body::Decided(decision) => decision_text(&incident, decision, names),
         Body::Outcome(outcome) => ("outcome", format!("{incident}{}", outcome_text(outcome))),
         Body::BrokerChanged { broker, transition } => (
             "broker",
@@ -212,7 +250,11 @@ fn votes_text(finding: &Finding) -> String {
     votes.join(", ")
 }
 
-fn decision_text(incident: &str, decision: &Decision) -> (&'static str, String) {
+fn decision_text(
+    incident: &str,
+    decision: &Decision,
+    names: &TopicNames,
+) -> (&'static str, String) {
     match &decision.verdict {
         DecidedAction::Act { .. } => (
             "plan",
@@ -236,10 +278,7 @@ fn decision_text(incident: &str, decision: &Decision) -> (&'static str, String) 
         }
         DecidedAction::DoNothing(reason) => (
             "no-action",
-            format!(
-                "{incident}{}",
-                sentences::inaction(reason, &TopicNames::number_only()).plain()
-            ),
+            format!("{incident}{}", sentences::inaction(reason, names).plain()),
         ),
     }
 }
@@ -394,7 +433,11 @@ fn level_text(level: AlertLevel) -> &'static str {
     }
 }
 
-fn request_text(request: &Request) -> String {
+fn request_text(
+    request: &Request,
+    topics: &BTreeMap<TopicId, String>,
+    names: &TopicNames,
+) -> String {
     match request {
         Request::Reassign {
             reassignments,
@@ -413,23 +456,23 @@ fn request_text(request: &Request) -> String {
                 ReplicationFactorChange::Allowed => "reassign",
             };
 
-            format!("{verb} {}", partitions_text(&ids))
+            format!("{verb} {}", partitions_text(&ids, names))
         }
         Request::ElectLeaders {
             kind: ElectionKind::Unclean,
             partitions,
-        } => format!("elect {} (unclean)", partitions_text(partitions)),
+        } => format!("elect {} (unclean)", partitions_text(partitions, names)),
         Request::ElectLeaders { partitions, .. } => {
-            format!("elect {}", partitions_text(partitions))
+            format!("elect {}", partitions_text(partitions, names))
         }
         Request::UnregisterBroker(broker) => format!("unregister {broker}"),
-        Request::AlterSettings(settings) => settings_text(settings),
+        Request::AlterSettings(settings) => settings_text(settings, topics),
         other => format!("{other:?}"),
     }
 }
 
 /// Returns the new settings. Owners with the same settings share one part.
-fn settings_text(settings: &NewSettings) -> String {
+fn settings_text(settings: &NewSettings, topics: &BTreeMap<TopicId, String>) -> String {
     let mut owners: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (owner, values) in settings {
         let value = |value: &Option<String>| match value {
@@ -444,7 +487,7 @@ fn settings_text(settings: &NewSettings) -> String {
         );
 
         owners.entry(values).or_default().push(match owner {
-            SettingOwner::Topic(_) => super::settings::TOPIC.to_owned(),
+            SettingOwner::Topic(id) => topics.get(id).cloned().unwrap_or_default(),
             SettingOwner::Broker(broker) => broker.to_string(),
             SettingOwner::AllBrokers => "all brokers".to_owned(),
         });
@@ -494,7 +537,7 @@ fn answer_text(response: &tanist_model::answer::response::OperatorResponse) -> S
     }
 }
 
-fn change_text(change: &ClusterChange) -> String {
+fn change_text(change: &ClusterChange, names: &TopicNames) -> String {
     match change {
         ClusterChange::LeaderChanged {
             from,
@@ -504,7 +547,7 @@ fn change_text(change: &ClusterChange) -> String {
             let from = from
                 .map(|from| format!(" instead of {from}"))
                 .unwrap_or_default();
-            format!("{to} leads {}{from}", partitions_text(partitions))
+            format!("{to} leads {}{from}", partitions_text(partitions, names))
         }
         ClusterChange::LeaderChanged {
             from,
@@ -514,7 +557,7 @@ fn change_text(change: &ClusterChange) -> String {
             let from = from
                 .map(|from| format!(" (was {from})"))
                 .unwrap_or_default();
-            format!("no leader for {}{from}", partitions_text(partitions))
+            format!("no leader for {}{from}", partitions_text(partitions, names))
         }
         ClusterChange::AcksOneRecordsLost { records, copied } => {
             let records = count_text(*records, "acks=1 record");
@@ -540,16 +583,17 @@ fn change_text(change: &ClusterChange) -> String {
     }
 }
 
-/// Returns the partitions as `p0,p4`, or their number if there are more than six.
-fn partitions_text(ids: &[PartitionId]) -> String {
+/// Returns the partitions as `p0,p4` or `orders-0,orders-4`, or their number if there are more
+/// than six.
+fn partitions_text(ids: &[PartitionId], names: &TopicNames) -> String {
     if ids.len() > 6 {
         return format!("{} partitions", ids.len());
     }
-    let mut sorted: Vec<i32> = ids.iter().map(|id| id.number).collect();
+    let mut sorted = ids.to_vec();
     sorted.sort_unstable();
     sorted
         .iter()
-        .map(|number| format!("p{number}"))
+        .map(|id| names.partition(id))
         .collect::<Vec<_>>()
         .join(",")
 }

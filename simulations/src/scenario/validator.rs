@@ -15,6 +15,7 @@ use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};
 
 use super::command::{Command, ExternalChange, NodeAction, Span};
 use super::parse::{ScenarioError, parse_error};
+use super::topic::TopicChoice;
 
 /// Longest simulated time of a scenario: 1,000 days. A longer time is a typing error, and its
 /// simulation would take too long.
@@ -30,7 +31,13 @@ pub(super) struct Validator {
     /// By process. A combined process is named after its broker.
     faults: BTreeMap<(FaultKind, FaultTarget), FaultStage>,
     machines: BTreeMap<NodeId, NodeState>,
-    deleted: Option<usize>,
+    topics: Vec<TopicState>,
+}
+
+#[derive(Debug, Clone)]
+struct TopicState {
+    name: String,
+    deleted_at_line: Option<usize>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,6 +77,11 @@ impl Validator {
         match command {
             Command::World(setting) => {
                 self.bug = setting.bug;
+                let topics = setting.topics().iter().map(|topic| TopicState {
+                    name: topic.name.clone(),
+                    deleted_at_line: None,
+                });
+                self.topics = topics.collect();
                 if setting.combined {
                     self.combined.extend(setting.controllers());
                 }
@@ -115,24 +127,39 @@ impl Validator {
         line: &str,
         what: &ExternalChange,
     ) -> Result<(), ScenarioError> {
-        let deletes = match what {
+        match what {
             ExternalChange::Elect(_)
             | ExternalChange::Throttle(_)
-            | ExternalChange::Unregister(_) => return Ok(()),
-            ExternalChange::Reassign(..) | ExternalChange::MinIsr(_) => false,
-            ExternalChange::Delete => true,
-        };
-        if let Some(since) = self.deleted {
-            let verb = line.split_whitespace().next().unwrap_or_default();
-            return Err(parse_error(
-                at,
-                verb,
-                format!("no further change of the topic, which was deleted in line {since}"),
-            ));
+            | ExternalChange::Unregister(_) => Ok(()),
+            ExternalChange::Reassign(partition, _) => self.check_topic(at, line, &partition.topic),
+            ExternalChange::MinIsr(topic, _) => self.check_topic(at, line, topic),
+            ExternalChange::Delete(topic) => {
+                self.check_topic(at, line, topic)?;
+                if let Some(state) = self
+                    .topics
+                    .iter_mut()
+                    .find(|state| topic.matches(&state.name))
+                {
+                    state.deleted_at_line = Some(at);
+                }
+                Ok(())
+            }
         }
+    }
 
-        self.deleted = deletes.then_some(at);
-        Ok(())
+    /// Checks that the topic has not been deleted.
+    fn check_topic(&self, at: usize, line: &str, topic: &TopicChoice) -> Result<(), ScenarioError> {
+        let state = self.topics.iter().find(|state| topic.matches(&state.name));
+        let Some(since) = state.and_then(|state| state.deleted_at_line) else {
+            return Ok(());
+        };
+
+        let verb = line.split_whitespace().next().unwrap_or_default();
+        Err(parse_error(
+            at,
+            verb,
+            format!("no further change of the topic{topic}, which was deleted in line {since}"),
+        ))
     }
 
     fn start_fault(&mut self, at: usize, fault: &Fault) -> Result<(), ScenarioError> {

@@ -8,6 +8,7 @@ use comfy_table::{CellAlignment, Table};
 use serde_json::{Value, json};
 
 use tanist_failover::policy::Mode;
+use tanist_sim::kafka::spec::WriteRate;
 use tanist_sim::outage_meter::{Outage, OutageSummary};
 use tanist_sim::scenario::Comparison;
 
@@ -32,10 +33,10 @@ pub(super) fn text(compared: &Comparison) -> String {
         &with.acks_all_unavailable,
         &alone.acks_all_unavailable,
     ));
-    if compared.settings.writes != 0 {
+    if compared.write_rate_max.acks_all_per_s != 0 {
         table.add_rows(record_rows(with, alone));
     }
-    if compared.settings.writes_acks_one != 0 {
+    if compared.write_rate_max.acks_one_per_s != 0 {
         table.add_row(count_row(
             "lost acks=1 records",
             with.lost_acks_one_records,
@@ -159,7 +160,7 @@ fn result(compared: &Comparison) -> String {
 }
 
 fn has_writes(compared: &Comparison) -> bool {
-    compared.settings.writes != 0 || compared.settings.writes_acks_one != 0
+    compared.write_rate_max != WriteRate::default()
 }
 
 fn notes(compared: &Comparison) -> Vec<String> {
@@ -199,7 +200,7 @@ fn notes(compared: &Comparison) -> Vec<String> {
 pub(super) fn json(compared: &Comparison) -> Value {
     let with = &compared.with_tanist;
     let alone = &compared.kafka_alone;
-    let writes = compared.settings.writes;
+    let writes = compared.write_rate_max.acks_all_per_s;
     json!({
         "resolution_ms": millis(with.resolution),
         "writes_per_s": writes,
@@ -286,7 +287,7 @@ mod tests {
         }
     }
 
-    fn compared(setting: WorldSettings) -> Comparison {
+    fn compared(acks_all_per_s: u32, acks_one_per_s: u32) -> Comparison {
         let resolution = Duration::from_millis(1);
         let with_tanist = OutageSummary {
             leaderless: outage_of(2, 105, 210, 0),
@@ -306,7 +307,11 @@ mod tests {
         };
 
         Comparison {
-            settings: setting,
+            settings: WorldSettings::default(),
+            write_rate_max: WriteRate {
+                acks_all_per_s,
+                acks_one_per_s,
+            },
             operator_requests: 0,
             with_tanist,
             kafka_alone,
@@ -323,10 +328,7 @@ mod tests {
 
     #[test]
     fn summary_compares_tanist_with_kafka_alone() {
-        let text = text(&compared(WorldSettings {
-            writes: 20,
-            ..WorldSettings::default()
-        }));
+        let text = text(&compared(20, 0));
         let expected = [
             "A partition had no leader for at most 0.105 s (Kafka alone: 9.381 s), and refused \
              acks=all writes for at most 9.400 s (Kafka alone: 9.390 s). No acknowledged record \
@@ -356,13 +358,13 @@ mod tests {
     fn note_mentions_operators_only_if_there_were_requests() {
         let mentions_operator = |operator_requests, operator_interval| {
             let settings = WorldSettings {
-                writes: 20,
                 operator_interval,
                 ..WorldSettings::default()
             };
             text(&Comparison {
                 operator_requests,
-                ..compared(settings)
+                settings,
+                ..compared(20, 0)
             })
             .contains("but no Tanist and no operator.")
         };
@@ -374,12 +376,12 @@ mod tests {
 
     #[test]
     fn summary_without_writes_does_not_count_lost_records() {
-        let text = text(&compared(WorldSettings::default()));
+        let text = text(&compared(0, 0));
         assert!(
             text.contains("add writes=20") && !text.contains("was lost"),
             "{text}"
         );
-        let value = json(&compared(WorldSettings::default()));
+        let value = json(&compared(0, 0));
         assert_eq!(
             (
                 &value["with_tanist"]["lost_records"],
@@ -391,10 +393,7 @@ mod tests {
 
     #[test]
     fn summary_counts_lost_acks_one_records() {
-        let mut compared = compared(WorldSettings {
-            writes_acks_one: 500,
-            ..WorldSettings::default()
-        });
+        let mut compared = compared(0, 500);
         compared.with_tanist.lost_acks_one_records = 4;
 
         let text = words(&text(&compared)).join("\n");
@@ -405,10 +404,7 @@ mod tests {
 
     #[test]
     fn json_summary_contains_outages_and_record_counts() {
-        let value = json(&compared(WorldSettings {
-            writes: 20,
-            ..WorldSettings::default()
-        }));
+        let value = json(&compared(20, 0));
         assert_eq!(value["kafka_alone"]["without_leader"]["longest_ms"], 9_381);
         assert_eq!(value["saved"]["without_leader"]["longest_ms"], 9_276);
         assert_eq!(value["saved"]["without_acks_all"]["longest_ms"], -10);

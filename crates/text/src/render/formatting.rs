@@ -243,8 +243,8 @@ enum Naming {
 }
 
 impl TopicNames {
-    /// Leaves out the topic, as in `p7`. Scenarios name partitions like this, because they have
-    /// only one topic.
+    /// Leaves out the topic, as in `p7`. Scenarios without `topic` lines name partitions like
+    /// this.
     pub fn number_only() -> Self {
         Self {
             names: BTreeMap::new(),
@@ -266,7 +266,7 @@ impl TopicNames {
     }
 
     /// Returns these topic names.
-    pub(super) fn from_map(names: &BTreeMap<TopicId, String>) -> Self {
+    pub fn from_map(names: &BTreeMap<TopicId, String>) -> Self {
         Self {
             names: names.clone(),
             naming: Naming::WithTopic,
@@ -305,7 +305,7 @@ impl TopicNames {
     }
 
     /// Returns one partition as `orders-7`.
-    pub(super) fn partition(&self, partition: &PartitionId) -> String {
+    pub fn partition(&self, partition: &PartitionId) -> String {
         if self.naming == Naming::CountOnly {
             return "a partition".to_owned();
         }

@@ -1,0 +1,148 @@
+//! The topics of a scenario, and how its commands name them and their partitions.
+
+use std::fmt;
+
+use crate::kafka::spec::WriteRate;
+use tanist_model::basics::input::TopicName;
+
+use super::settings::within;
+
+/// The name of the only topic in a scenario without `topic` lines.
+const DEFAULT_NAME: &str = "orders";
+
+pub(super) const PARTITIONS_MAX: u32 = 400_000;
+
+pub(super) const TOPIC_KEYS: [&str; 6] = [
+    "partitions",
+    "replication",
+    "min-isr",
+    "writes",
+    "writes-one",
+    "busy",
+];
+
+/// The arguments of a `topic` line. `world` has the same keys.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicSettings {
+    pub name: String,
+    pub partitions: u32,
+    pub replication: u16,
+    /// `min.insync.replicas`. `None` means the default, which is 2.
+    pub min_isr: Option<u16>,
+    pub write_rate: WriteRate,
+    /// How many partitions get these records, the last ones. `None` means all.
+    pub busy: Option<u32>,
+}
+
+impl Default for TopicSettings {
+    fn default() -> Self {
+        Self {
+            name: DEFAULT_NAME.to_owned(),
+            partitions: 6,
+            replication: 3,
+            min_isr: None,
+            write_rate: WriteRate::default(),
+            busy: None,
+        }
+    }
+}
+
+impl TopicSettings {
+    /// Parses one `key=value`. Errors: what was expected instead.
+    pub(super) fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
+        match key {
+            "partitions" => self.partitions = within(value, 1, PARTITIONS_MAX.into())?,
+            "replication" => self.replication = within(value, 1, 9)?,
+            "min-isr" => self.min_isr = Some(within(value, 1, 9)?),
+            "writes" => self.write_rate.acks_all_per_s = within(value, 0, 1_000_000)?,
+            "writes-one" => self.write_rate.acks_one_per_s = within(value, 0, 1_000_000)?,
+            "busy" => self.busy = Some(within(value, 1, 1_000_000)?),
+            _ => return Err(format!("one of {}", TOPIC_KEYS.join(", "))),
+        }
+
+        Ok(())
+    }
+
+    /// Writes the keys for partitions and replicas, each after a space.
+    pub(super) fn write_layout(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            " partitions={} replication={}",
+            self.partitions, self.replication
+        )?;
+        if let Some(least) = self.min_isr {
+            write!(f, " min-isr={least}")?;
+        }
+
+        Ok(())
+    }
+
+    /// Writes the keys for traffic that differ from `default`, each after a space.
+    pub(super) fn write_traffic(&self, f: &mut fmt::Formatter<'_>, default: &Self) -> fmt::Result {
+        if self.write_rate.acks_all_per_s != default.write_rate.acks_all_per_s {
+            write!(f, " writes={}", self.write_rate.acks_all_per_s)?;
+        }
+        if self.write_rate.acks_one_per_s != default.write_rate.acks_one_per_s {
+            write!(f, " writes-one={}", self.write_rate.acks_one_per_s)?;
+        }
+        if let Some(busy) = self.busy {
+            write!(f, " busy={busy}")?;
+        }
+
+        Ok(())
+    }
+}
+
+/// The topic of a command.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TopicChoice {
+    /// The command names no topic, because the world has only one.
+    Only,
+    Named(TopicName),
+}
+
+impl TopicChoice {
+    /// Returns whether this is the topic with that name.
+    pub(super) fn matches(&self, name: &str) -> bool {
+        match self {
+            Self::Only => true,
+            Self::Named(own) => own.to_string() == name,
+        }
+    }
+}
+
+/// Writes a space and the name, or nothing if there is none.
+impl fmt::Display for TopicChoice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Only => Ok(()),
+            Self::Named(name) => write!(f, " {name}"),
+        }
+    }
+}
+
+/// A partition as a command names it: `orders-3`, or `p3` in a scenario without `topic` lines.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionName {
+    pub topic: TopicChoice,
+    pub number: u32,
+}
+
+impl PartitionName {
+    /// Returns a partition of a world with one topic.
+    pub fn of_only_topic(number: u32) -> Self {
+        Self {
+            topic: TopicChoice::Only,
+            number,
+        }
+    }
+}
+
+impl fmt::Display for PartitionName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.topic {
+            TopicChoice::Only => write!(f, "p{}", self.number),
+            TopicChoice::Named(name) => write!(f, "{name}-{}", self.number),
+        }
+    }
+}
