@@ -22,7 +22,7 @@ use tanist_monitor::SharedMonitor;
 
 use super::kafka::fault::{Fault, FaultTarget};
 use super::kafka::protocol::Acks;
-use super::kafka::spec::WriteRate;
+use super::kafka::spec::{Traffic, WriteRate};
 use super::net::Cut;
 use super::reviewer::{OpenReview, SimulatedReviewer};
 use super::scenario::{
@@ -111,9 +111,12 @@ impl Demo {
             brokers: 4,
             default_topic: TopicSettings {
                 partitions,
-                write_rate: WriteRate {
-                    acks_all_per_s: 20,
-                    acks_one_per_s,
+                traffic: Traffic {
+                    rate: WriteRate {
+                        acks_all_per_s: 20,
+                        acks_one_per_s,
+                    },
+                    ..Traffic::default()
                 },
                 ..TopicSettings::default()
             },
@@ -253,7 +256,10 @@ impl Demo {
             ["help" | "?"] => DemoReply::Lines(HELP.lines().map(str::to_owned).collect()),
             ["status"] => DemoReply::Lines(self.status()),
             ["heal", what] => self.heal(what),
-            ["world" | "topic" | "run" | "until" | "expect" | "must", ..] => {
+            [
+                "world" | "topic" | "traffic" | "run" | "until" | "expect" | "must",
+                ..,
+            ] => {
                 DemoReply::Invalid("this command is only for scenario files; type help".to_owned())
             }
             [verb @ ("pause" | "resume" | "approve" | "reject")] => {

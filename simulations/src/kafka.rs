@@ -33,6 +33,7 @@ mod state;
 mod tests;
 mod throttle;
 pub mod timing;
+mod traffic;
 pub mod truth;
 mod unreplicated;
 
@@ -220,6 +221,7 @@ impl Kafka {
             ModelEvent::BrokerTask(broker, incarnation, task) => {
                 self.run_broker_task(broker, incarnation, task)
             }
+            ModelEvent::BurstBeginsOrEnds(topic, since) => self.update_write_rates(topic, since),
             ModelEvent::ConnectArrived(socket) => self.accept_connection(socket),
             ModelEvent::RequestArrived(socket) => self.receive_request(socket),
             ModelEvent::AnswerReady(socket, answer) => self.finish_request(socket, answer),

@@ -23,7 +23,7 @@ use tanist_model::failover::outcome::OutcomeStatus;
 
 use super::checks::{DetectionStats, Violation};
 use super::injected_bug::InjectedBug;
-use super::kafka::spec::{Version, WriteRate};
+use super::kafka::spec::{Traffic, Version, WriteRate};
 use super::scenario::{
     Command, ExternalChange, OperatorAction, Player, Span, TopicChoice, TopicSettings,
     WorldSettings, text_of,
@@ -90,13 +90,16 @@ impl RandomWorld {
                 partitions: self.partitions,
                 replication: rare.replication,
                 min_isr: rare.min_isr,
-                write_rate: WriteRate {
-                    acks_all_per_s: changes::draw_writes(self),
-                    acks_one_per_s: rare.writes_acks_one,
+                traffic: Traffic {
+                    rate: WriteRate {
+                        acks_all_per_s: changes::draw_writes(self),
+                        acks_one_per_s: rare.writes_acks_one,
+                    },
+                    busy: SimRng::for_purpose(self.seed, "idle partitions")
+                        .true_with_permille(200)
+                        .then_some(self.partitions.div_ceil(2)),
+                    bursts: None,
                 },
-                busy: SimRng::for_purpose(self.seed, "idle partitions")
-                    .true_with_permille(200)
-                    .then_some(self.partitions.div_ceil(2)),
                 ..TopicSettings::default()
             },
             version: if rare.is_untested && version == Version::V4_4 {

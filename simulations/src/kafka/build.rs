@@ -9,7 +9,7 @@ use super::log::Log;
 use super::net::SeparateSockets;
 use super::partition_change::PartitionState;
 use super::protocol::ReplicaAssignment;
-use super::spec::{BrokerSpec, ClusterSpec, TopicSpec};
+use super::spec::{BrokerSpec, ClusterSpec, TopicSpec, Traffic};
 use super::state::{
     Broker, BrokerPhase, BrokerRegistration, Catalogue, Connectivity, ControlledShutdown,
     Controller, DiskState, FenceState, FetchState, IncarnationId, Partition, PartitionIndex,
@@ -185,19 +185,10 @@ impl Kafka {
             min_isr: spec.min_isr,
             ..Topic::default()
         };
-        let indexes = self.add_topic(spec.id, topic, &lists);
-        let written = spec
-            .written_partitions
-            .and_then(|count| usize::try_from(count).ok())
-            .unwrap_or(lists.len());
-
-        for (number, index) in indexes.into_iter().enumerate() {
-            let Some(partition) = self.partitions.get_mut(index.0) else {
+        for index in self.add_topic(spec.id, topic, &lists) {
+            let Some(partition) = self.partition(index) else {
                 continue;
             };
-            if lists.len().saturating_sub(written) <= number {
-                partition.write_rate = spec.write_rate;
-            }
 
             let state = Arc::clone(&partition.state);
             for id in &state.replicas {
@@ -209,6 +200,13 @@ impl Kafka {
 
             self.start_caught_up(index);
         }
+
+        let traffic = Traffic {
+            rate: spec.write_rate,
+            busy: spec.written_partitions,
+            bursts: spec.bursts,
+        };
+        self.start_traffic(spec.id, traffic);
     }
 
     /// Adds a topic with these replica lists.

@@ -3,7 +3,7 @@
 
 use super::protocol::{Answer, CallId, ClusterRequest};
 use super::state::{IncarnationId, PartitionIndex, Socket};
-use tanist_model::basics::ids::{BrokerId, ControllerId};
+use tanist_model::basics::ids::{BrokerId, ControllerId, TopicId};
 use tanist_model::basics::time::Timestamp;
 
 #[derive(Debug)]
@@ -14,6 +14,8 @@ pub(super) enum ModelEvent {
     /// A controller has started and follows the quorum.
     ControllerStarted(ControllerId, u64),
     BrokerTask(BrokerId, IncarnationId, BrokerTask),
+    /// Concerns the traffic that a topic has had since this time.
+    BurstBeginsOrEnds(TopicId, Timestamp),
     ConnectArrived(Socket),
     RequestArrived(Socket),
     AnswerReady(Socket, Box<Answer>),

@@ -42,6 +42,26 @@ pub struct TopicSpec {
     pub write_rate: WriteRate,
     /// Clients write only to this many partitions, the last ones. `None` means all.
     pub written_partitions: Option<u32>,
+    /// `None` means that clients write steadily.
+    pub bursts: Option<Bursts>,
+}
+
+/// What clients write to a topic. The default is nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Traffic {
+    pub rate: WriteRate,
+    /// How many partitions get these records, the last ones. `None` means all.
+    pub busy: Option<u32>,
+    /// `None` means that clients write steadily.
+    pub bursts: Option<Bursts>,
+}
+
+/// Clients write only at the beginning of each period.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Bursts {
+    /// Above zero, and shorter than `period`.
+    pub length: Duration,
+    pub period: Duration,
 }
 
 /// How many records clients write to each partition of a topic. They stop while the leader does not
@@ -228,6 +248,7 @@ impl ClusterSpec {
             min_isr: None,
             write_rate: WriteRate::default(),
             written_partitions: None,
+            bursts: None,
         });
         self
     }

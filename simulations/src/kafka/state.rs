@@ -9,7 +9,7 @@ use super::forwarding::ForwardingConnection;
 use super::log::Log;
 use super::partition_change::PartitionState;
 use super::protocol::{Answer, CallId, ClusterRequest, RecordId, ThrottledReplicas};
-use super::spec::WriteRate;
+use super::spec::{Traffic, WriteRate};
 use super::throttle::Quotas;
 use tanist_model::basics::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, Rack, TopicId};
 use tanist_model::basics::time::Timestamp;
@@ -211,6 +211,8 @@ pub(super) struct Topic {
     pub(super) min_isr: Option<u16>,
     pub(super) throttled_replicas: ThrottledReplicas,
     pub(super) partitions: Vec<PartitionIndex>,
+    pub(super) traffic: Traffic,
+    pub(super) traffic_since: Timestamp,
 }
 
 #[derive(Debug)]
@@ -229,6 +231,7 @@ pub(super) struct Partition {
     pub(super) lost_although_copied: u64,
     /// Single records from clients, by offset and leader epoch.
     pub(super) records: BTreeMap<(u64, LeaderEpoch), RecordId>,
+    /// The rate at this moment. It is zero between two bursts.
     pub(super) write_rate: WriteRate,
     pub(super) written_until: Timestamp,
     /// Fractions of steadily written records, in millionths: `acks=all`, then `acks=1`.

@@ -328,6 +328,17 @@ impl Truth<'_> {
             .is_some_and(|partition| partition.write_rate.acks_all_per_s > 1)
     }
 
+    /// Returns whether the partition has had the same traffic, without bursts, for this long.
+    pub(crate) fn has_steady_traffic(&self, id: PartitionId, span: Duration) -> bool {
+        self.kafka
+            .catalogue
+            .topics
+            .get(&id.topic)
+            .is_some_and(|topic| {
+                topic.traffic.bursts.is_none() && self.kafka.now.since(topic.traffic_since) >= span
+            })
+    }
+
     /// Returns how many records clients try to write to the partition in each second.
     pub(crate) fn records_per_s(&self, id: PartitionId) -> u64 {
         self.find(id).map_or(0, |partition| {

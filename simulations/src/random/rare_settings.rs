@@ -172,7 +172,7 @@ mod tests {
             count(|world| world.version == crate::kafka::spec::Version::Next),
             count(|world| world.default_topic.replication == 2),
             count(|world| world.default_topic.min_isr == Some(1)),
-            count(|world| world.default_topic.write_rate.acks_one_per_s > 0),
+            count(|world| world.default_topic.traffic.rate.acks_one_per_s > 0),
         ];
 
         assert!(

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::disk::DiskFault;
 use crate::kafka::fault::Fault;
 use crate::kafka::protocol::ElectionKind;
+use crate::kafka::spec::Traffic;
 use crate::net::{Cut, LinkFault};
 use tanist_controller::event::PauseFile;
 use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId};
@@ -15,7 +16,7 @@ use tanist_model::settings::alert_level::AlertLevel;
 use tanist_model::settings::mode::Mode;
 
 use super::settings::WorldSettings;
-use super::topic::{PartitionName, TopicChoice};
+use super::topic::{PartitionName, TopicChoice, write_traffic};
 
 /// What a scenario can wait for, to start a fault in the middle of a plan. A fixed time would miss
 /// that moment as soon as Tanist becomes a little faster or slower.
@@ -38,6 +39,8 @@ pub enum Command {
     UntilNext(Moment),
     Inflict(Fault),
     Heal(Fault),
+    /// Replaces the traffic of a topic. `None` means all topics.
+    Traffic(Option<TopicChoice>, Traffic),
     Node(NodeId, NodeAction),
     Link(NodeId, NodeId, LinkFault),
     Operator {
@@ -194,6 +197,18 @@ impl fmt::Display for Command {
             Self::UntilNext(moment) => write!(f, "until {moment}"),
             Self::Inflict(fault) => fault.fmt(f),
             Self::Heal(fault) => write!(f, "heal {fault}"),
+            Self::Traffic(topic, traffic) => {
+                f.write_str("traffic")?;
+                if let Some(topic) = topic {
+                    topic.fmt(f)?;
+                }
+
+                if *traffic == Traffic::default() {
+                    f.write_str(" stop")
+                } else {
+                    write_traffic(f, *traffic, Traffic::default())
+                }
+            }
             Self::Node(node, what) => write_node_action(f, *node, *what),
             Self::Link(from, to, fault) => {
                 let cut = if fault.cut == Cut::Yes { " cut" } else { "" };

@@ -3,7 +3,7 @@
 //! "Kafka alone" is the same simulation without any Tanist node.
 
 use crate::claims::RunDetails;
-use crate::kafka::spec::WriteRate;
+use crate::kafka::spec::{Traffic, WriteRate};
 use crate::outage_meter::OutageSummary;
 
 use tanist_model::basics::time::Timestamp;
@@ -70,8 +70,17 @@ impl RecordedRun {
     }
 
     fn write_rate_max(&self) -> WriteRate {
+        let first = self.settings.topics().iter().map(|topic| topic.traffic);
+        let later = self
+            .commands
+            .iter()
+            .filter_map(|(command, _)| match command {
+                Command::Traffic(_, traffic) => Some(*traffic),
+                _ => None,
+            });
+
         let mut most = WriteRate::default();
-        for rate in self.settings.topics().iter().map(|topic| topic.write_rate) {
+        for Traffic { rate, .. } in first.chain(later) {
             most.acks_all_per_s = most.acks_all_per_s.max(rate.acks_all_per_s);
             most.acks_one_per_s = most.acks_one_per_s.max(rate.acks_one_per_s);
         }

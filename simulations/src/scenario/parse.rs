@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::kafka::fault::{Fault, FaultKind, FaultParseError, FaultTarget};
 use crate::kafka::protocol::ElectionKind;
+use crate::kafka::spec::{Traffic, WriteRate};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::input::TopicName;
 use tanist_model::settings::alert_level::AlertLevel;
@@ -18,7 +19,7 @@ use super::parse_commands::{
     parse_node_setting, parse_operator_action, parse_question,
 };
 use super::settings::WorldSettings;
-use super::topic::{PARTITIONS_MAX, PartitionName, TopicChoice, TopicSettings};
+use super::topic::{PARTITIONS_MAX, PartitionName, TopicChoice, TopicSettings, set_traffic_key};
 use super::validator::Validator;
 
 /// Separates a command from its output.
@@ -196,6 +197,7 @@ impl CommandParser {
         let command = match verb {
             "world" => self.world(at, &rest)?,
             "topic" => self.topic_line(at, &rest)?,
+            "traffic" => self.traffic(at, &rest)?,
             "run" | "until" => self.time(at, verb, &rest)?,
             "crash"
             | "restart"
@@ -316,6 +318,33 @@ impl CommandParser {
 
         world.named_topics.push(topic);
         Ok(Command::World(Box::new(world.clone())))
+    }
+
+    fn traffic(&self, at: usize, rest: &[&str]) -> Result<Command, ScenarioError> {
+        let (topic, words) = match rest {
+            [name, words @ ..] if !words.is_empty() && !name.contains('=') => {
+                (Some(self.topic(at, Some(name), name)?), words)
+            }
+            words => (None, words),
+        };
+
+        let mut traffic = Traffic::default();
+        if words == ["stop"] {
+            return Ok(Command::Traffic(topic, traffic));
+        }
+
+        let expected = "`stop`, or a rate such as writes=100 or writes-one=1000";
+        if let Some(word) = words.iter().find(|word| !word.contains('=')) {
+            return Err(parse_error(at, word, expected));
+        }
+        parse_keys(at, words, |key, value| {
+            set_traffic_key(&mut traffic, key, value)
+        })?;
+        if traffic.rate == WriteRate::default() {
+            return Err(parse_error(at, words.first().unwrap_or(&""), expected));
+        }
+
+        Ok(Command::Traffic(topic, traffic))
     }
 
     fn time(&mut self, at: usize, verb: &str, rest: &[&str]) -> Result<Command, ScenarioError> {

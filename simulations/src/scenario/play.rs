@@ -9,6 +9,7 @@ use crate::kafka::protocol::{
     Acks, ClusterRequest, Reassignment, ReplicaSelection, ReplicationFactorChange, Request,
     ThrottleRates, ThrottledReplicas,
 };
+use crate::kafka::spec::Traffic;
 use crate::never_worse::harm;
 use crate::world::{NodeFaultError, TimelineEvent, World};
 use tanist_controller::event::PauseFile;
@@ -24,6 +25,7 @@ use tanist_model::change::request::{ChangeCommand, ChangeRequest, PartitionCount
 use tanist_model::failover::decision::DecidedAction;
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::operator::request::RequestBody;
+use tanist_text::render::formatting::join_and;
 use tanist_text::render::{ReadFrom, Style, add_leadership, add_missing_leader, answer, why};
 
 use super::command::{
@@ -295,8 +297,8 @@ impl Player {
         events
     }
 
-    /// Plays faults and changes of other tools, and lets time pass until `until`. Skips operator
-    /// requests and expectations.
+    /// Plays faults, traffic and changes of other tools, and lets time pass until `until`. Skips
+    /// operator requests and expectations.
     fn replay_faults(&mut self, command: &Command, until: Timestamp) {
         if let Command::World(setting) = command {
             let mut world = self.start_world(&WorldSettings {
@@ -314,7 +316,11 @@ impl Player {
         let Some(mut world) = self.world.take() else {
             return;
         };
-        if let Command::Inflict(_) | Command::Heal(_) | Command::ExternalChange(_) = command {
+        if let Command::Inflict(_)
+        | Command::Heal(_)
+        | Command::Traffic(..)
+        | Command::ExternalChange(_) = command
+        {
             // Impossible commands were reported when the scenario was played first.
             let _ = self.execute(&mut world, command);
         }
@@ -377,6 +383,7 @@ impl Player {
                 Ok(()) => format!("ends: {fault}"),
                 Err(error) => self.note_failure(error.to_string()),
             }),
+            Command::Traffic(topic, traffic) => Some(set_traffic(world, topic.as_ref(), *traffic)),
             Command::Node(node, what) => self.node_action(world, *node, *what),
             Command::Link(from, to, fault) => {
                 world.set_link_fault(*from, *to, *fault);
@@ -659,6 +666,28 @@ impl Player {
             |violation| violation.description.clone(),
         );
         Some(self.note_failure(format!("not ended within {}s: {reason}", within.as_secs())))
+    }
+}
+
+/// Replaces the traffic of a topic, or of all topics for `None`, and returns the output.
+fn set_traffic(world: &mut World, topic: Option<&TopicChoice>, traffic: Traffic) -> String {
+    let truth = world.kafka().truth();
+    let (ids, names): (Vec<TopicId>, Vec<String>) = truth
+        .topics()
+        .filter(|(_, name)| topic.is_none_or(|topic| topic.matches(name)))
+        .map(|(id, name)| (id, name.to_owned()))
+        .unzip();
+    for id in ids {
+        world.set_traffic(id, traffic);
+    }
+
+    let names = join_and(names);
+    if traffic == Traffic::default() {
+        format!("clients stop writing to {names}")
+    } else if traffic.bursts.is_some() {
+        format!("clients write to {names} in bursts")
+    } else {
+        format!("clients write to {names} steadily")
     }
 }
 

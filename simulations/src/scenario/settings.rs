@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::injected_bug::InjectedBug;
 use crate::kafka::protocol::ReplicaAssignment;
-use crate::kafka::spec::{ClusterSpec, Settings, Version, isolated_controllers};
+use crate::kafka::spec::{ClusterSpec, Settings, Traffic, Version, isolated_controllers};
 use crate::reviewer::{EXAMPLE_RULES, SimulatedReviewer};
 use crate::world::WorldSetup;
 use tanist_failover::policy::{Mode, Policy};
@@ -19,7 +19,7 @@ use tanist_text::render::formatting::{count_text, join_and};
 
 use super::command::Span;
 use super::placement::Placement;
-use super::topic::{TOPIC_KEYS, TopicSettings};
+use super::topic::{TOPIC_KEYS, TopicSettings, write_traffic};
 
 /// Stands for a broker without a rack.
 const NO_RACK: &str = "none";
@@ -100,8 +100,8 @@ impl Default for WorldSettings {
 
 pub(super) const KEYS: &str = "seed, brokers, racks, partitions, replication, min-isr, mode, \
     version, tuned, recommended, combined, elr, fast-failover, reviewer, rules, failback-after, \
-    cool-down, writes, writes-one, busy, consumers, isolate, leader, operator, failover-waits, \
-    injected-bug";
+    cool-down, writes, writes-one, busy, bursts, consumers, isolate, leader, operator, \
+    failover-waits, injected-bug";
 
 impl WorldSettings {
     /// Returns the topics of the world. There is at least one.
@@ -145,8 +145,9 @@ impl WorldSettings {
                 spec.assignment = ReplicaAssignment::Explicit(self.replicas_led_by(leader));
             }
             spec.min_isr = topic.min_isr;
-            spec.written_partitions = topic.busy;
-            spec.write_rate = topic.write_rate;
+            spec.written_partitions = topic.traffic.busy;
+            spec.write_rate = topic.traffic.rate;
+            spec.bursts = topic.traffic.bursts;
         }
 
         let mut plan = WorldSetup::new(self.seed, kafka);
@@ -436,8 +437,7 @@ impl fmt::Display for WorldSettings {
             write!(f, " cool-down={}", Span(self.cool_down))?;
         }
 
-        self.default_topic
-            .write_traffic(f, &TopicSettings::default())?;
+        write_traffic(f, self.default_topic.traffic, Traffic::default())?;
         if self.rules {
             write!(f, " rules=on")?;
         }
@@ -460,7 +460,7 @@ impl fmt::Display for WorldSettings {
         for topic in &self.named_topics {
             write!(f, "\ntopic {}", topic.name)?;
             topic.write_layout(f)?;
-            topic.write_traffic(f, &self.default_topic)?;
+            write_traffic(f, topic.traffic, self.default_topic.traffic)?;
         }
 
         Ok(())

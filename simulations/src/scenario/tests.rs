@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::parse::parse;
-use super::{Command, Player, commands_of, replay, text_of};
+use super::{Command, Player, commands_of, replay, replay_measured, text_of};
 use crate::injected_bug::InjectedBug;
 use crate::kafka::Kafka;
 use crate::random::{Episode, RandomWorld};
@@ -597,6 +597,8 @@ fn printed_commands_with_topics_can_be_parsed() {
         "change min-isr orders 1 by alice via n1",
         "expect orders-2 led by b3",
         "expect web-clicks-0 blocked",
+        "traffic orders writes-one=500 busy=1 bursts=200ms/10s",
+        "traffic stop",
         "delete-topic orders",
         "delete-topic web-clicks",
     ];
@@ -641,6 +643,20 @@ fn mistakes_with_topics_are_explained() {
         ("expect p0 blocked", 5, "p0", partitions),
         ("expect orders-0 led to b1", 5, "to", "`b1 leads nothing`"),
         ("reassign orders-3 to b1", 5, "orders-3", partitions),
+        ("traffic order stop", 5, "order", topics),
+        ("traffic orders start", 5, "start", "`stop`, or a rate"),
+        (
+            "traffic bursts=1s/2s",
+            5,
+            "bursts=1s/2s",
+            "`stop`, or a rate",
+        ),
+        (
+            "traffic writes=5 bursts=2s/2s",
+            5,
+            "bursts=2s/2s",
+            "the length",
+        ),
         ("min-isr 1", 5, "1", topics),
         ("delete-topic", 5, "", topics),
         ("change replicas 2 by alice", 5, "2", topics),
@@ -668,4 +684,40 @@ fn topic_lines_share_the_output_of_the_world() {
          nodes start\n"
     );
     assert_eq!(replay(&once.text).unwrap().text, once.text);
+}
+
+/// Returns how many acks=all records were acknowledged with Tanist, and with Kafka alone.
+fn acknowledged(commands: &str) -> (u64, u64) {
+    let (played, run) = replay_measured(&commands.replace("; ", "\n")).unwrap();
+    assert!(played.failures.is_empty(), "{}", played.text);
+
+    let compared = run.unwrap().compare().unwrap();
+    assert!(compared.write_rate_max.acks_all_per_s > 0);
+    (
+        compared.with_tanist.acknowledged_records,
+        compared.kafka_alone.acknowledged_records,
+    )
+}
+
+#[test]
+fn traffic_starts_stops_and_comes_in_bursts() {
+    let world = "world partitions=1; topic a; topic b";
+    for (commands, records) in [
+        (
+            "run 1s; traffic writes=10; run 1s; traffic stop; run 1s",
+            20,
+        ),
+        ("traffic writes=10; run 1s; traffic a stop; run 1s", 30),
+        ("traffic a writes=10 bursts=1s/2s; run 3500ms", 20),
+        (
+            "traffic a writes=10 bursts=1s/2s; run 500ms; traffic a writes=10; run 2s",
+            25,
+        ),
+    ] {
+        let played = acknowledged(&format!("{world}; {commands}"));
+        assert_eq!(played, (records, records), "{commands}");
+    }
+
+    let bursts = "world partitions=2 writes=10 busy=1 bursts=1s/2s; run 3500ms";
+    assert_eq!(acknowledged(bursts), (20, 20));
 }

@@ -1,10 +1,12 @@
 //! The topics of a scenario, and how its commands name them and their partitions.
 
 use std::fmt;
+use std::time::Duration;
 
-use crate::kafka::spec::WriteRate;
+use crate::kafka::spec::{Bursts, Traffic};
 use tanist_model::basics::input::TopicName;
 
+use super::command::Span;
 use super::settings::within;
 
 /// The name of the only topic in a scenario without `topic` lines.
@@ -12,13 +14,14 @@ const DEFAULT_NAME: &str = "orders";
 
 pub(super) const PARTITIONS_MAX: u32 = 400_000;
 
-pub(super) const TOPIC_KEYS: [&str; 6] = [
+pub(super) const TOPIC_KEYS: [&str; 7] = [
     "partitions",
     "replication",
     "min-isr",
     "writes",
     "writes-one",
     "busy",
+    "bursts",
 ];
 
 /// The arguments of a `topic` line. `world` has the same keys.
@@ -29,9 +32,7 @@ pub struct TopicSettings {
     pub replication: u16,
     /// `min.insync.replicas`. `None` means the default, which is 2.
     pub min_isr: Option<u16>,
-    pub write_rate: WriteRate,
-    /// How many partitions get these records, the last ones. `None` means all.
-    pub busy: Option<u32>,
+    pub traffic: Traffic,
 }
 
 impl Default for TopicSettings {
@@ -41,8 +42,7 @@ impl Default for TopicSettings {
             partitions: 6,
             replication: 3,
             min_isr: None,
-            write_rate: WriteRate::default(),
-            busy: None,
+            traffic: Traffic::default(),
         }
     }
 }
@@ -54,9 +54,7 @@ impl TopicSettings {
             "partitions" => self.partitions = within(value, 1, PARTITIONS_MAX.into())?,
             "replication" => self.replication = within(value, 1, 9)?,
             "min-isr" => self.min_isr = Some(within(value, 1, 9)?),
-            "writes" => self.write_rate.acks_all_per_s = within(value, 0, 1_000_000)?,
-            "writes-one" => self.write_rate.acks_one_per_s = within(value, 0, 1_000_000)?,
-            "busy" => self.busy = Some(within(value, 1, 1_000_000)?),
+            _ if TOPIC_KEYS.contains(&key) => set_traffic_key(&mut self.traffic, key, value)?,
             _ => return Err(format!("one of {}", TOPIC_KEYS.join(", "))),
         }
 
@@ -76,21 +74,53 @@ impl TopicSettings {
 
         Ok(())
     }
+}
 
-    /// Writes the keys for traffic that differ from `default`, each after a space.
-    pub(super) fn write_traffic(&self, f: &mut fmt::Formatter<'_>, default: &Self) -> fmt::Result {
-        if self.write_rate.acks_all_per_s != default.write_rate.acks_all_per_s {
-            write!(f, " writes={}", self.write_rate.acks_all_per_s)?;
+/// Parses one `key=value` of traffic. Errors: what was expected instead.
+pub(super) fn set_traffic_key(traffic: &mut Traffic, key: &str, value: &str) -> Result<(), String> {
+    match key {
+        "writes" => traffic.rate.acks_all_per_s = within(value, 0, 1_000_000)?,
+        "writes-one" => traffic.rate.acks_one_per_s = within(value, 0, 1_000_000)?,
+        "busy" => traffic.busy = Some(within(value, 1, 1_000_000)?),
+        "bursts" => {
+            let expected = "the length of a burst and a longer period, such as bursts=2s/10s";
+            traffic.bursts = Some(parse_bursts(value).ok_or(expected)?);
         }
-        if self.write_rate.acks_one_per_s != default.write_rate.acks_one_per_s {
-            write!(f, " writes-one={}", self.write_rate.acks_one_per_s)?;
-        }
-        if let Some(busy) = self.busy {
-            write!(f, " busy={busy}")?;
-        }
-
-        Ok(())
+        _ => return Err("one of writes, writes-one, busy, bursts".to_owned()),
     }
+
+    Ok(())
+}
+
+fn parse_bursts(value: &str) -> Option<Bursts> {
+    let (length, period) = value.split_once('/')?;
+    let length = humantime::parse_duration(length).ok()?;
+    let period = humantime::parse_duration(period).ok()?;
+
+    let is_valid = length >= Duration::from_millis(1) && length < period;
+    is_valid.then_some(Bursts { length, period })
+}
+
+/// Writes the keys of `traffic` that differ from `default`, each after a space.
+pub(super) fn write_traffic(
+    f: &mut fmt::Formatter<'_>,
+    traffic: Traffic,
+    default: Traffic,
+) -> fmt::Result {
+    if traffic.rate.acks_all_per_s != default.rate.acks_all_per_s {
+        write!(f, " writes={}", traffic.rate.acks_all_per_s)?;
+    }
+    if traffic.rate.acks_one_per_s != default.rate.acks_one_per_s {
+        write!(f, " writes-one={}", traffic.rate.acks_one_per_s)?;
+    }
+    if let Some(busy) = traffic.busy {
+        write!(f, " busy={busy}")?;
+    }
+    if let Some(bursts) = traffic.bursts {
+        write!(f, " bursts={}/{}", Span(bursts.length), Span(bursts.period))?;
+    }
+
+    Ok(())
 }
 
 /// The topic of a command.

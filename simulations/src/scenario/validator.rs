@@ -95,7 +95,9 @@ impl Validator {
             Command::Heal(fault) => self.heal(at, fault),
             Command::Node(node, what) => self.node_action(at, *node, *what),
             Command::ExternalChange(what) => self.external_change(at, line, what),
+            Command::Traffic(Some(topic), _) => self.check_topic(at, line, topic),
             Command::UntilNext(_)
+            | Command::Traffic(None, _)
             | Command::Link(..)
             | Command::Operator { .. }
             | Command::Ask(_)

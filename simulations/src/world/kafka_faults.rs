@@ -9,9 +9,10 @@ use crate::checks::{
 use crate::injected_bug::InjectedBug;
 use crate::kafka::fault::{Fault, FaultKind, FaultTarget, ImpossibleFault};
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint, Request};
+use crate::kafka::spec::Traffic;
 use crate::node::Machine;
 use tanist_failover::policy::DetectPolicy;
-use tanist_model::basics::ids::{BrokerId, ControllerId};
+use tanist_model::basics::ids::{BrokerId, ControllerId, TopicId};
 use tanist_model::basics::time::Timestamp;
 
 use super::{World, scene};
@@ -107,6 +108,14 @@ impl World {
         }
 
         Ok(())
+    }
+
+    /// Replaces the traffic of a topic.
+    pub fn set_traffic(&mut self, topic: TopicId, traffic: Traffic) {
+        self.kafka.set_traffic(self.now, topic, traffic);
+        self.deliver_kafka_events();
+        // The deadlines for gray failures assume that the traffic goes on.
+        self.checks.clear_expected_findings();
     }
 
     /// Does what `isolate.command` does: it ends the broker's process.
@@ -245,6 +254,7 @@ impl World {
         let truth = self.kafka.truth();
         let is_usual = |id| {
             truth.is_written(id)
+                && truth.has_steady_traffic(id, STEADY_TRAFFIC_AFTER)
                 && truth.isr(id).is_some_and(|isr| {
                     isr.len() >= 3 && truth.min_isr(id).is_none_or(|min_isr| isr.len() >= min_isr)
                 })

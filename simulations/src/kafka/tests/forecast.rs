@@ -149,6 +149,7 @@ fn random_cluster(rng: &mut SimRng, brokers: u16) -> ClusterSpec {
             min_isr,
             write_rate,
             written_partitions: None,
+            bursts: None,
         });
     }
 
