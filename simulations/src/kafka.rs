@@ -15,6 +15,7 @@ mod fault_effects;
 mod follower_fetch;
 mod forwarding;
 mod isr;
+mod lag;
 mod log;
 mod metadata;
 mod net;
@@ -222,6 +223,7 @@ impl Kafka {
                 self.run_broker_task(broker, incarnation, task)
             }
             ModelEvent::BurstBeginsOrEnds(topic, since) => self.update_write_rates(topic, since),
+            ModelEvent::SendLateFetch(id) => self.send_late_fetch(id),
             ModelEvent::ConnectArrived(socket) => self.accept_connection(socket),
             ModelEvent::RequestArrived(socket) => self.receive_request(socket),
             ModelEvent::AnswerReady(socket, answer) => self.finish_request(socket, answer),
@@ -275,6 +277,7 @@ impl Kafka {
             BrokerTask::AnnounceCaughtUp => self.announce_caught_up(id),
             BrokerTask::CheckFollowerLag => self.check_follower_lag(id),
             BrokerTask::ReplicateRecords(index) => self.replicate_records(id, index),
+            BrokerTask::ReceiveLateFetch(fetched) => self.receive_late_fetch(id, &fetched),
             BrokerTask::ExpireProduce(index, call) => self.expire_produce(id, index, call),
             BrokerTask::BlockWrites => self.block_writes(id),
             BrokerTask::RequestShutdown => self.request_shutdown(id),

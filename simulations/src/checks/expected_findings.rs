@@ -202,6 +202,7 @@ pub(crate) fn finding_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
         | FaultKind::CutAtFailover
         | FaultKind::Cordon
         | FaultKind::FetchFreeze
+        | FaultKind::Lag(_)
         | FaultKind::ReplicationFreeze(_) => &[],
     }
 }
@@ -237,7 +238,9 @@ pub(super) fn can_cause(fault: FaultKind, finding: FindingKind) -> bool {
     match finding {
         K::DiskStalled => stalls_disk,
         K::FollowersCutOff => matches!(fault, FaultKind::ReplicationFreeze(_)),
-        K::SlowFollower => stalls_disk || fault == FaultKind::FetchFreeze,
+        K::SlowFollower => {
+            stalls_disk || matches!(fault, FaultKind::FetchFreeze | FaultKind::Lag(_))
+        }
         _ => false,
     }
 }

@@ -133,6 +133,7 @@ impl Kafka {
             disk: DiskState::Healthy,
             replication_frozen: None,
             is_fetching_frozen: false,
+            lag: Duration::ZERO,
             metadata_delay: Duration::ZERO,
             is_cordoned: false,
             fault_at_failover: None,

@@ -49,6 +49,7 @@ impl ControllerEffect {
             | FaultKind::CutAtFailover
             | FaultKind::Cordon
             | FaultKind::FetchFreeze
+            | FaultKind::Lag(_)
             | FaultKind::ReplicationFreeze(_) => None,
         }
     }

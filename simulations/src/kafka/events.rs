@@ -1,6 +1,7 @@
 //! The events of the simulated cluster. Each names the controller epoch or the broker process that
 //! it belongs to, so that it is dropped if that process ends first.
 
+use super::lag::FetchedRecords;
 use super::protocol::{Answer, CallId, ClusterRequest};
 use super::state::{IncarnationId, PartitionIndex, Socket};
 use tanist_model::basics::ids::{BrokerId, ControllerId, TopicId};
@@ -16,6 +17,8 @@ pub(super) enum ModelEvent {
     BrokerTask(BrokerId, IncarnationId, BrokerTask),
     /// Concerns the traffic that a topic has had since this time.
     BurstBeginsOrEnds(TopicId, Timestamp),
+    /// A broker with the fault `lag` fetches. The fault outlasts its process.
+    SendLateFetch(BrokerId),
     ConnectArrived(Socket),
     RequestArrived(Socket),
     AnswerReady(Socket, Box<Answer>),
@@ -53,6 +56,8 @@ pub(super) enum BrokerTask {
     CheckFollowerLag,
     /// The in-sync followers get the newest records.
     ReplicateRecords(PartitionIndex),
+    /// A broker with the fault `lag` gets the answer to a fetch.
+    ReceiveLateFetch(Vec<FetchedRecords>),
     ExpireProduce(PartitionIndex, CallId),
     BlockWrites,
     RequestShutdown,
@@ -75,6 +80,7 @@ impl BrokerTask {
             | Self::SendHeartbeat
             | Self::AnnounceCaughtUp
             | Self::CheckFollowerLag
+            | Self::ReceiveLateFetch(_)
             | Self::ExpireProduce(..)
             | Self::RequestShutdown => false,
         }

@@ -116,6 +116,9 @@ pub enum FaultKind {
     ReplicationFreeze(Direction),
     /// The target cannot fetch from other leaders, but they can fetch from it.
     FetchFreeze,
+    /// The target copies each record this much later, but stays in the ISR. Only simulated clusters
+    /// have this fault.
+    Lag(Duration),
     /// Packets between the target and all controllers do not arrive until the fault is healed.
     ControllerFreeze(Direction),
     /// The path from the target to all controllers resets connections and refuses new ones.
@@ -292,7 +295,7 @@ impl FaultKind {
                 direction: Some(direction),
                 ..none
             },
-            Self::MetadataDelay(span) => Parameters {
+            Self::MetadataDelay(span) | Self::Lag(span) => Parameters {
                 span: Some(span),
                 ..none
             },
@@ -538,6 +541,7 @@ mod tests {
             "replication-freeze b1 inbound",
             "controller-freeze b2",
             "controller-cut b1",
+            "lag b2 2000ms",
             "disk-freeze b1",
             "disk-stall b1",
             "disk-fail b1",

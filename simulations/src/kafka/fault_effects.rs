@@ -53,6 +53,10 @@ impl Kafka {
             (FaultTarget::Broker(id), FaultKind::FetchFreeze) => {
                 self.change_broker(id, |broker| broker.is_fetching_frozen = true)
             }
+            (FaultTarget::Broker(id), FaultKind::Lag(lag)) => {
+                self.change_broker(id, |broker| broker.lag = lag);
+                self.send_late_fetch(id);
+            }
             (FaultTarget::Broker(id), FaultKind::ReplicationFreeze(direction)) => {
                 self.change_broker(id, |broker| broker.replication_frozen = Some(direction));
             }
@@ -99,6 +103,9 @@ impl Kafka {
             }
             (FaultTarget::Broker(id), FaultKind::FetchFreeze) => {
                 self.change_broker(id, |broker| broker.is_fetching_frozen = false)
+            }
+            (FaultTarget::Broker(id), FaultKind::Lag(_)) => {
+                self.change_broker(id, |broker| broker.lag = Duration::ZERO)
             }
             (FaultTarget::Broker(id), FaultKind::ReplicationFreeze(_)) => {
                 self.change_broker(id, |broker| broker.replication_frozen = None);

@@ -95,6 +95,10 @@ impl Kafka {
     pub(super) fn replicate_records(&mut self, leader: BrokerId, index: PartitionIndex) {
         self.append_writes_until_now(index);
         self.throttle_outside_isr(index, leader);
+        let late = self
+            .partition(index)
+            .map(|partition| self.late_followers(partition, leader))
+            .unwrap_or_default();
         if let Some(partition) = self.partition_mut(index) {
             if let Some(leading) = partition
                 .replica_mut(leader)
@@ -102,7 +106,7 @@ impl Kafka {
             {
                 leading.replication_scheduled = false;
             }
-            partition.copy_to_followers(leader);
+            partition.copy_to_followers(leader, &late);
         }
         self.advance_high_watermark(index, leader);
     }
@@ -124,6 +128,9 @@ impl Kafka {
         let serving = self.writable_leader(partition);
         let accepts_acks_all =
             serving.is_some_and(|(leader, all)| all || self.accepts_acks_all(partition, leader));
+        let late = serving
+            .map(|(leader, _)| self.late_followers(partition, leader))
+            .unwrap_or_default();
         let Some(partition) = self.partition_mut(index) else {
             return;
         };
@@ -164,7 +171,7 @@ impl Kafka {
             );
         }
 
-        if !all {
+        if !all || !late.is_empty() {
             // The records with `acks=1`. The waiting `acks=all` record comes before them and is not
             // acknowledged.
             self.add_unreplicated(index, leader, acknowledged_by_leader);
@@ -175,18 +182,20 @@ impl Kafka {
             return;
         };
 
-        partition.copy_to_followers(leader);
+        partition.copy_to_followers(leader, &late);
         if all {
-            let Some(replica) = partition.replica_mut(leader) else {
+            let (Some(end), Some(replica)) =
+                (partition.in_sync_end(leader), partition.replica_mut(leader))
+            else {
                 return;
             };
-            replica.high_watermark = replica.log.end();
+            replica.high_watermark = end;
             partition.forget_replicated(leader);
             if committed > 0 {
                 let Some(log) = partition.replica(leader).map(|replica| replica.log.clone()) else {
                     return;
                 };
-                self.note_acknowledged(index, &log, log.end());
+                self.note_acknowledged(index, &log, end);
             }
         }
     }
@@ -208,7 +217,7 @@ impl Kafka {
         let log_end = partition
             .replica(leader)
             .map_or(0, |replica| replica.log.end());
-        if flowed == 0 {
+        if flowed == 0 || !self.late_followers(partition, leader).is_empty() {
             known
         } else {
             known.max(log_end.saturating_add(flowed))
@@ -500,8 +509,8 @@ impl Replica {
 }
 
 impl Partition {
-    /// Copies the leader's new records to the followers that have caught up.
-    fn copy_to_followers(&mut self, leader: BrokerId) {
+    /// Copies the leader's new records to the followers that have caught up, except the late ones.
+    fn copy_to_followers(&mut self, leader: BrokerId, late: &[BrokerId]) {
         let Some(at) = self
             .replicas
             .iter()
@@ -514,7 +523,7 @@ impl Partition {
         // changed.
         let own = self.replicas.swap_remove(at);
         for follower in &mut self.replicas {
-            if follower.is_caught_up_with(leader, &own) {
+            if follower.is_caught_up_with(leader, &own) && !late.contains(&follower.broker) {
                 follower.log.copy_from(&own.log);
                 follower.high_watermark = own.high_watermark;
             }

@@ -50,6 +50,8 @@ pub(super) struct Broker {
     pub(super) replication_frozen: Option<Direction>,
     /// Whether it cannot fetch from other leaders.
     pub(super) is_fetching_frozen: bool,
+    /// How much later than usual it copies the records of partitions in whose ISR it is.
+    pub(super) lag: Duration,
     pub(super) controller_link: Connectivity,
     /// The last heartbeat could not be sent, because the link was cut or no controller was active.
     pub(super) heartbeat_overdue: bool,

@@ -73,6 +73,9 @@ pub(super) const FIRST_FETCH: Range = millis(10, 60);
 /// From the repair of a connection, or SIGCONT, to the follower's next fetch. Measured: the broker
 /// is back in every ISR within 1 s. Kafka waits `replica.fetch.backoff.ms` (1 s) after an error.
 pub const FETCH_RETRY: Range = millis(50, 600);
+/// How often a follower with the fault `lag` fetches. Each fetch is an event, so this is longer
+/// than in Kafka, and adds to the lag.
+pub(super) const LATE_FETCH_INTERVAL: Duration = Duration::from_millis(50);
 /// How fast a follower catches up. Estimate: 20 MB/s with [`BYTES_PER_RECORD`]. Recorded: 14
 /// partitions that lack 1.8 MB each catch up within 1 s, which needs at least 19 MB/s.
 pub const CATCH_UP_RECORDS_PER_S: u64 = 200_000;

@@ -397,6 +397,19 @@ impl CommandParser {
             return Err(parse_error(at, "client-limit", expected));
         }
 
+        if let (FaultKind::Lag(lag), Some(world)) = (fault.kind, &self.settings) {
+            let lag_max = world.kafka_settings().replica_lag_max;
+            if lag >= lag_max {
+                let word = text.split_whitespace().next_back().unwrap_or_default();
+                let expected = format!(
+                    "less than replica.lag.time.max.ms ({}); for a follower that drops out of the \
+                     ISR, use `fetch-freeze`",
+                    Span(lag_max)
+                );
+                return Err(parse_error(at, word, expected));
+            }
+        }
+
         fault
             .targets
             .iter()

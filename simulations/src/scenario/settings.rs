@@ -120,14 +120,7 @@ impl WorldSettings {
             kafka = kafka.with_topic(&topic.name, topic.partitions, topic.replication);
         }
 
-        if self.tuned {
-            kafka.settings = Settings::tuned(self.version);
-        }
-        if self.recommended {
-            kafka.settings = kafka.settings.with_recommended_timeouts();
-        }
-
-        kafka.settings.elr &= self.elr;
+        kafka.settings = self.kafka_settings();
         if self.combined {
             kafka = kafka.with_combined_nodes();
         }
@@ -163,6 +156,21 @@ impl WorldSettings {
         plan.bug = self.bug;
         plan.operator_interval = self.operator_interval;
         plan
+    }
+
+    /// Returns the settings of the brokers and controllers.
+    pub(super) fn kafka_settings(&self) -> Settings {
+        let mut settings = if self.tuned {
+            Settings::tuned(self.version)
+        } else {
+            Settings::stock(self.version)
+        };
+        if self.recommended {
+            settings = settings.with_recommended_timeouts();
+        }
+
+        settings.elr &= self.elr;
+        settings
     }
 
     /// Describes the cluster, as in `4 brokers in 3 racks, 6 partitions`.

@@ -180,6 +180,11 @@ fn fault_with_a_wrong_target_is_rejected() {
             "\"client-limit\": expected another fault, because only the real clusters of \
              `tanist-lab` have this one",
         ),
+        (
+            "lag b2 30s",
+            "\"30s\": expected less than replica.lag.time.max.ms (30s); for a follower that drops \
+             out of the ISR, use `fetch-freeze`",
+        ),
         ("link n2 n2 cut", "\"n2\": expected another node than n2"),
     ];
 

@@ -171,6 +171,42 @@ fn killed_leader_loses_its_last_acks_one_records() {
 }
 
 #[test]
+fn elected_follower_loses_the_records_of_its_lag() {
+    // Kafka elects b2, the next replica. A fetch may add 50 records, and the kill adds 2.
+    for (fault, lost) in [("lag b2 2s", 2_000..=2_052), ("lag b3 2s", 2..=2)] {
+        let mut lab = cluster_with_writes(1, 0, 1_000);
+        lab.inject(fault);
+        lab.run(secs(45.0));
+        let found = lost_with_broker_one(&mut lab);
+        assert!(lost.contains(&found), "{fault}: {found}");
+    }
+}
+
+#[test]
+fn lagging_follower_delays_acks_all_writes_and_loses_none() {
+    let mut lab = cluster_with_writes(1, 100, 0);
+    let before = lab.kafka.truth().acknowledged_records();
+    lab.inject("lag b2 2s");
+    lab.run(secs(45.0));
+
+    let partition = lab.partitions()[0];
+    let truth = lab.kafka.truth();
+    assert_eq!(truth.isr(partition).unwrap().len(), 3);
+    assert!((4_290..=4_300).contains(&(truth.acknowledged_records() - before)));
+    assert_eq!(lost_with_broker_one(&mut lab), 0);
+}
+
+#[test]
+fn follower_catches_up_when_its_lag_ends() {
+    let mut lab = cluster_with_writes(1, 0, 1_000);
+    lab.inject("lag b2 2s");
+    lab.run(secs(5.0));
+    lab.heal("lag b2 2s");
+    lab.run(secs(0.1));
+    assert_eq!(lost_with_broker_one(&mut lab), 2);
+}
+
+#[test]
 fn acks_one_writes_are_lost_unless_replicated() {
     let mut lab = cluster_with_writes(1, 20, 1_000);
     lab.inject("replication-freeze b1");
