@@ -43,7 +43,7 @@ pub mod kafka;
 mod kafka_runner;
 pub mod net;
 mod network;
-mod never_worse;
+pub mod never_worse;
 mod node;
 pub mod outage_meter;
 mod process_io;

@@ -1,5 +1,5 @@
-//! Check S16: compares what producers experience in a world with Tanist, and in the same world with
-//! Kafka alone.
+//! Compares what producers experience in a world with Tanist, and in the same world with Kafka
+//! alone. The result is check S16, and the verdict in the summary of a scenario.
 //!
 //! It needs no list of mistakes. Each written partition is compared with itself, so a gain on one
 //! partition never excuses harm to another. Check S10 covers replicas, because Kafka alone never
@@ -10,7 +10,9 @@ use std::time::Duration;
 use crate::checks::BrokerFault;
 use crate::kafka::Kafka;
 use crate::kafka::fault::FaultKind;
-use crate::outage_meter::{PartitionHistory, PartitionService};
+use crate::kafka::protocol::Acks;
+use crate::outage_meter::{PartitionHistory, Producers};
+use tanist_model::basics::ids::PartitionId;
 use tanist_model::basics::time::Timestamp;
 
 /// A partition may refuse writes for this long after each new leader epoch. A follower that asks
@@ -20,55 +22,134 @@ const LEADER_CHANGE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Smaller differences are not clear. The two runs draw other random numbers, so a broker is fenced
 /// or started some seconds sooner or later.
-const CLEAR_DIFFERENCE: Duration = Duration::from_secs(5);
+pub const CLEAR_DIFFERENCE: Duration = Duration::from_secs(5);
 
 /// The guard lets a plan lose this many acks=1 records of a topic.
-const ACKS_ONE_LOSS_MAX: u64 = 10_000;
+const ACKS_ONE_LOSS_MAX: i64 = 10_000;
 
 /// What producers have experienced in one run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Experience<'a> {
     pub(crate) history: &'a PartitionHistory,
+    pub(crate) producers: &'a Producers,
     pub(crate) ended_at: Timestamp,
     pub(crate) faults: &'a [BrokerFault],
 
     pub(crate) kafka: &'a Kafka,
 }
 
-/// Describes the first way in which producers have fared clearly worse than with Kafka alone.
-pub(crate) fn harm(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) -> Option<String> {
-    let [own, other] = [with_tanist, kafka_alone].map(|run| run.kafka.truth());
-    if own.lost_records() > other.lost_records() {
-        return Some("more acks=all records are lost than with Kafka alone".to_owned());
+/// Whether producers have clearly gained or lost by Tanist. Any clear harm outweighs all gains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
+pub enum Verdict {
+    Better,
+    Equal,
+    Worse,
+}
+
+/// How a run with Tanist differs from the same run with Kafka alone.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Difference {
+    /// How many partitions were compared: the written ones, or all if no client writes.
+    pub partitions: usize,
+    /// How many of them have refused writes for a clearly shorter time.
+    pub better: usize,
+    pub worse: Vec<LongerOutage>,
+    /// How many more records were lost. It is negative if Kafka alone has lost more.
+    pub more_lost_acks_all: i64,
+    pub more_lost_acks_one: i64,
+}
+
+/// A partition that has refused writes for clearly longer than with Kafka alone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LongerOutage {
+    pub partition: String,
+    pub with_tanist: Duration,
+    pub kafka_alone: Duration,
+}
+
+impl Difference {
+    pub(crate) fn between(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) -> Self {
+        let [own, other] = [with_tanist, kafka_alone].map(|run| run.kafka.truth());
+        let mut difference = Self {
+            more_lost_acks_all: excess(own.lost_records(), other.lost_records()),
+            more_lost_acks_one: excess(own.lost_unreplicated(), other.lost_unreplicated()),
+            ..Self::default()
+        };
+
+        for id in with_tanist.history.keys() {
+            let acks = match with_tanist.producers.get(id) {
+                Some(acks) => *acks,
+                None if with_tanist.producers.is_empty() => Acks::All,
+                None => continue,
+            };
+            // Kafka alone lacks the partitions that a person has added through Tanist.
+            let (Some((refused, pauses)), Some((alone, pauses_alone))) = (
+                refused_time(with_tanist, *id, acks),
+                refused_time(kafka_alone, *id, acks),
+            ) else {
+                continue;
+            };
+
+            difference.partitions += 1;
+            if refused > alone + pauses + CLEAR_DIFFERENCE {
+                difference.worse.push(LongerOutage {
+                    partition: own.partition_name(*id),
+                    with_tanist: refused,
+                    kafka_alone: alone,
+                });
+            } else if alone > refused + pauses_alone + CLEAR_DIFFERENCE {
+                difference.better += 1;
+            }
+        }
+
+        difference
     }
 
-    let acks_one = own
-        .lost_unreplicated()
-        .saturating_sub(other.lost_unreplicated());
-    if acks_one > ACKS_ONE_LOSS_MAX {
-        return Some(format!(
-            "{acks_one} more acks=1 records are lost than with Kafka alone"
-        ));
+    /// Returns `Worse` exactly if check S16 fails. A gain must be as clear as a harm.
+    pub fn verdict(&self) -> Verdict {
+        let has_gain = self.better > 0
+            || self.more_lost_acks_all < 0
+            || self.more_lost_acks_one < -ACKS_ONE_LOSS_MAX;
+        if self.harm().is_some() {
+            Verdict::Worse
+        } else if has_gain {
+            Verdict::Better
+        } else {
+            Verdict::Equal
+        }
     }
 
-    with_tanist.history.iter().find_map(|(id, states)| {
-        let (refused, pauses) = refused_time(states, with_tanist);
-        let (alone, _) = refused_time(kafka_alone.history.get(id)?, kafka_alone);
-        (refused > alone + pauses + CLEAR_DIFFERENCE).then(|| {
-            format!(
-                "{} refused writes for {refused:?}, and for {alone:?} with Kafka alone",
-                own.partition_name(*id)
-            )
-        })
-    })
+    /// Describes the first way in which producers have fared clearly worse than with Kafka alone.
+    pub(crate) fn harm(&self) -> Option<String> {
+        if self.more_lost_acks_all > 0 {
+            return Some("more acks=all records are lost than with Kafka alone".to_owned());
+        }
+        if self.more_lost_acks_one > ACKS_ONE_LOSS_MAX {
+            return Some(format!(
+                "{} more acks=1 records are lost than with Kafka alone",
+                self.more_lost_acks_one
+            ));
+        }
+
+        let first = self.worse.first()?;
+        Some(format!(
+            "{} refused writes for {:?}, and for {:?} with Kafka alone",
+            first.partition, first.with_tanist, first.kafka_alone
+        ))
+    }
+}
+
+fn excess(own: u64, other: u64) -> i64 {
+    i64::try_from(own)
+        .unwrap_or(i64::MAX)
+        .saturating_sub_unsigned(other)
 }
 
 /// Returns for how long a partition has refused writes, and the part of that time which was the
-/// usual pause after a new leader epoch.
-fn refused_time(
-    states: &[(Timestamp, PartitionService)],
-    run: Experience<'_>,
-) -> (Duration, Duration) {
+/// usual pause after a new leader epoch. `None` if this run does not have the partition.
+fn refused_time(run: Experience<'_>, id: PartitionId, acks: Acks) -> Option<(Duration, Duration)> {
+    let states = run.history.get(&id)?;
     let mut refused = Duration::ZERO;
     let mut pauses = Duration::ZERO;
     let mut epoch = states.first().and_then(|(_, first)| first.leader_epoch);
@@ -84,12 +165,17 @@ fn refused_time(
             epoch = service.leader_epoch;
             may_pause_until = at.plus(LEADER_CHANGE_PAUSE + metadata_delay(run.faults, at));
         }
-        if service.refuses_writes {
+
+        let refuses = match acks {
+            Acks::All => service.refuses_acks_all,
+            Acks::Leader => service.refuses_acks_one,
+        };
+        if refuses {
             refused += until.since(at);
             pauses += may_pause_until.min(until).since(at);
         }
     }
-    (refused, pauses)
+    Some((refused, pauses))
 }
 
 fn metadata_delay(faults: &[BrokerFault], at: Timestamp) -> Duration {

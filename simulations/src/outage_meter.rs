@@ -11,6 +11,7 @@ use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
 use tanist_model::basics::time::Timestamp;
 
 use super::kafka::Kafka;
+use super::kafka::protocol::Acks;
 use super::kafka::truth::WriteOutage;
 
 /// The smallest step of simulated time.
@@ -54,6 +55,9 @@ pub(crate) struct OutageMeter {
     leaderless: OutageTimes,
     acks_all_unavailable: OutageTimes,
     history: PartitionHistory,
+    producers: Producers,
+    /// Whether any partition has had several `acks=all` writes a second.
+    has_busy_partitions: bool,
     refusals: Refusals,
     /// When the first partition began to refuse writes and the last one stopped, also idle ones.
     outages: Vec<(Timestamp, Option<Timestamp>)>,
@@ -78,14 +82,18 @@ pub(crate) struct Refusal {
     pub(crate) replicas: Vec<BrokerId>,
 }
 
-/// For each written partition, its states in the order of time.
+/// The partitions that clients have written to. `acks=all` counts if a partition has had both.
+pub(crate) type Producers = BTreeMap<PartitionId, Acks>;
+
+/// For each partition, its states in the order of time.
 pub(crate) type PartitionHistory = BTreeMap<PartitionId, Vec<(Timestamp, PartitionService)>>;
 
 /// How a partition serves its producers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PartitionService {
     pub(crate) leader_epoch: Option<LeaderEpoch>,
-    pub(crate) refuses_writes: bool,
+    pub(crate) refuses_acks_all: bool,
+    pub(crate) refuses_acks_one: bool,
 }
 
 /// Since when partitions are unavailable, and how long they were before.
@@ -107,6 +115,8 @@ impl OutageMeter {
             leaderless,
             acks_all_unavailable: refusing,
             history: PartitionHistory::new(),
+            producers: Producers::new(),
+            has_busy_partitions: false,
             refusals: Refusals::new(),
             outages: Vec::new(),
             first_isrs: BTreeMap::new(),
@@ -157,6 +167,10 @@ impl OutageMeter {
         &self.history
     }
 
+    pub(crate) fn producers(&self) -> &Producers {
+        &self.producers
+    }
+
     pub(crate) fn refusals(&self) -> &Refusals {
         &self.refusals
     }
@@ -184,7 +198,7 @@ impl OutageMeter {
             let id = outage.partition;
             let last = self.refusals.get(&id).and_then(|all| all.last());
             let continues = last.is_some_and(|last| last.until == Some(at));
-            if !continues && !self.history.is_empty() && !truth.is_written(id) {
+            if !continues && self.has_busy_partitions && !truth.is_written(id) {
                 continue;
             }
 
@@ -216,17 +230,32 @@ impl OutageMeter {
         }
     }
 
-    fn extend_history(&mut self, kafka: &Kafka, refusing: &BTreeSet<PartitionId>, at: Timestamp) {
+    fn extend_history(
+        &mut self,
+        kafka: &Kafka,
+        refusing: &BTreeSet<PartitionId>,
+        leaderless: &BTreeSet<PartitionId>,
+        at: Timestamp,
+    ) {
         let truth = kafka.truth();
-        for id in truth.partitions().filter(|id| truth.is_written(*id)) {
+        for id in truth.partitions() {
             self.history.entry(id).or_default();
+            self.has_busy_partitions = self.has_busy_partitions || truth.is_written(id);
+
+            let rate = truth.write_rate(id);
+            if rate.acks_all_per_s > 0 {
+                self.producers.insert(id, Acks::All);
+            } else if rate.acks_one_per_s > 0 {
+                self.producers.entry(id).or_insert(Acks::Leader);
+            }
         }
 
         for (id, states) in &mut self.history {
             let last = states.last().map(|(_, service)| *service);
             let service = PartitionService {
                 leader_epoch: truth.leader_epoch(*id),
-                refuses_writes: refusing.contains(id),
+                refuses_acks_all: refusing.contains(id),
+                refuses_acks_one: leaderless.contains(id),
             };
             if last != Some(service) {
                 states.push((at, service));
@@ -245,7 +274,7 @@ impl OutageMeter {
             .collect();
         self.leaderless.update(&leaderless, at);
         self.acks_all_unavailable.update(&refusing, at);
-        self.extend_history(kafka, &refusing, at);
+        self.extend_history(kafka, &refusing, &leaderless, at);
         self.extend_refusals(kafka, &found, at);
         self.first_isrs.retain(|id, _| refusing.contains(id));
         for id in &refusing {

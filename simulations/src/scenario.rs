@@ -58,7 +58,7 @@ pub fn replay(text: &str) -> Result<ScenarioResult, ScenarioError> {
 pub fn replay_measured(text: &str) -> Result<(ScenarioResult, Option<RecordedRun>), ScenarioError> {
     let mut player = Player::with_measurement();
     let played = play_script(&parse::parse(text)?, &mut player);
-    Ok((played, RecordedRun::from_player(&player)))
+    Ok((played, RecordedRun::from_player(player)))
 }
 
 fn play_script(script: &parse::Script, player: &mut Player) -> ScenarioResult {

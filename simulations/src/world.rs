@@ -428,6 +428,7 @@ impl World {
     pub(crate) fn experience(&self) -> Option<Experience<'_>> {
         Some(Experience {
             history: self.outage_meter.as_ref()?.history(),
+            producers: self.outage_meter.as_ref()?.producers(),
             ended_at: self.now,
             faults: self.broker_faults(),
 

@@ -9,7 +9,7 @@ use super::fault::{FaultKind, FaultTarget, Listener};
 use super::partition_change::PartitionState;
 use super::protocol::{Acks, CallId, Client, RecordId};
 use super::recent_state::KEPT_FOR;
-use super::spec::Version;
+use super::spec::{Version, WriteRate};
 use super::state::{BrokerRegistration, DiskState, FetchState, Partition, ProcessState};
 pub use super::state::{LostRange, RemovedReplica, UncleanElection};
 use tanist_model::basics::ids::{
@@ -339,12 +339,17 @@ impl Truth<'_> {
             })
     }
 
+    /// Returns what clients try to write to the partition at this moment.
+    pub(crate) fn write_rate(&self, id: PartitionId) -> WriteRate {
+        self.find(id)
+            .map(|partition| partition.write_rate)
+            .unwrap_or_default()
+    }
+
     /// Returns how many records clients try to write to the partition in each second.
     pub(crate) fn records_per_s(&self, id: PartitionId) -> u64 {
-        self.find(id).map_or(0, |partition| {
-            let rate = partition.write_rate;
-            u64::from(rate.acks_all_per_s) + u64::from(rate.acks_one_per_s)
-        })
+        let rate = self.write_rate(id);
+        u64::from(rate.acks_all_per_s) + u64::from(rate.acks_one_per_s)
     }
 
     /// Returns how many of the leader's records `other` has copied, and `replica` has not.

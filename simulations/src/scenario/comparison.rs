@@ -4,22 +4,17 @@
 
 use crate::claims::RunDetails;
 use crate::kafka::spec::{Traffic, WriteRate};
+use crate::never_worse::Difference;
 use crate::outage_meter::OutageSummary;
-
-use tanist_model::basics::time::Timestamp;
 
 use super::command::Command;
 use super::play::Player;
 use super::settings::WorldSettings;
 
-/// A scenario that was played and measured. Each command has the time at which it ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A scenario that was played and measured.
 pub struct RecordedRun {
     settings: WorldSettings,
-    commands: Vec<(Command, Timestamp)>,
-    operator_requests: u64,
-    outage_summary: OutageSummary,
-    details: RunDetails,
+    player: Player,
 }
 
 /// The outages of one scenario with Tanist, and with Kafka alone.
@@ -34,45 +29,43 @@ pub struct Comparison {
     pub with_tanist: OutageSummary,
     /// The same scenario without Tanist.
     pub kafka_alone: OutageSummary,
+    /// The comparison that `expect never worse` makes.
+    pub difference: Difference,
     /// Of the run with Tanist.
     pub details: RunDetails,
 }
 
 impl RecordedRun {
     /// Returns the recorded run, or `None` if the player does not measure or has no world yet.
-    pub(super) fn from_player(player: &Player) -> Option<Self> {
-        let commands = player.history();
-        let (Command::World(setting), _) = commands.first()? else {
+    pub(super) fn from_player(player: Player) -> Option<Self> {
+        let (Command::World(setting), _) = player.history().first()? else {
             return None;
         };
-        let setting = (**setting).clone();
-        let world = player.world()?;
-        Some(Self {
-            settings: setting,
-            commands: commands.to_vec(),
-            operator_requests: world.operator_requests(),
-            outage_summary: world.outage_summary()?,
-            details: world.claims().map(|(claims, real)| claims.details(real))?,
-        })
+        let settings = (**setting).clone();
+        Some(Self { settings, player })
     }
 
     /// Plays the run again without Tanist. Returns `None` if that gives no measurement.
     pub fn compare(self) -> Option<Comparison> {
-        let kafka_alone = self.replay_kafka_alone().world()?.outage_summary()?;
+        let world = self.player.world()?;
+        let second_run = self.replay_kafka_alone();
+        let alone = second_run.world()?;
         Some(Comparison {
             write_rate_max: self.write_rate_max(),
+            operator_requests: world.operator_requests(),
+            with_tanist: world.outage_summary()?,
+            kafka_alone: alone.outage_summary()?,
+            difference: Difference::between(world.experience()?, alone.experience()?),
+            details: world.claims().map(|(claims, real)| claims.details(real))?,
             settings: self.settings,
-            operator_requests: self.operator_requests,
-            with_tanist: self.outage_summary,
-            kafka_alone,
-            details: self.details,
         })
     }
 
     fn write_rate_max(&self) -> WriteRate {
         let first = self.settings.topics().iter().map(|topic| topic.traffic);
         let later = self
-            .commands
+            .player
+            .history()
             .iter()
             .filter_map(|(command, _)| match command {
                 Command::Traffic(_, traffic) => Some(*traffic),
@@ -89,7 +82,7 @@ impl RecordedRun {
 
     /// Returns a player after a run in which Tanist does not act.
     fn replay_kafka_alone(&self) -> Player {
-        Player::with_kafka_alone(&self.commands)
+        Player::with_kafka_alone(self.player.history())
     }
 }
 
@@ -99,6 +92,7 @@ mod tests {
 
     use super::super::{replay, replay_measured};
     use super::*;
+    use crate::never_worse::Verdict;
     use crate::outage_meter::Outage;
     use crate::world::World;
 
@@ -155,6 +149,30 @@ mod tests {
             summary.with_tanist.leaderless.longest < alone.longest,
             "{summary:?}"
         );
+    }
+
+    #[test]
+    fn verdict_counts_the_partitions_that_clients_write_to() {
+        // b1 leads a-0 and b-0, and follows in the others. acks=1 writes wait for no follower.
+        for (topics, verdict, better, partitions) in [
+            ("topic a writes=20\ntopic b", Verdict::Better, 3, 3),
+            ("topic a writes-one=20\ntopic b", Verdict::Better, 1, 3),
+            (
+                "topic a writes-one=20 busy=1\ntopic b",
+                Verdict::Equal,
+                0,
+                1,
+            ),
+            ("topic a\ntopic b", Verdict::Better, 6, 6),
+        ] {
+            let text = format!("world partitions=3\n{topics}\nrun 6s\nkill b1\nrun 7s");
+            let found = recorded(&text).compare().expect("a world").difference;
+            assert_eq!(
+                (found.verdict(), found.better, found.partitions),
+                (verdict, better, partitions),
+                "{topics}"
+            );
+        }
     }
 
     #[test]
@@ -219,7 +237,11 @@ mod tests {
         assert_eq!(world.statistics().change_requests, 0);
         assert_eq!(
             Some(world.now()),
-            recorded.commands.last().map(|(_, ended_at)| *ended_at)
+            recorded
+                .player
+                .history()
+                .last()
+                .map(|(_, ended_at)| *ended_at)
         );
         assert_eq!(
             recorded.compare().map(|summary| summary.operator_requests),

@@ -10,7 +10,7 @@ use crate::kafka::protocol::{
     ThrottleRates, ThrottledReplicas,
 };
 use crate::kafka::spec::Traffic;
-use crate::never_worse::harm;
+use crate::never_worse::Difference;
 use crate::world::{NodeFaultError, TimelineEvent, World};
 use tanist_controller::event::PauseFile;
 use tanist_model::answer::response::OperatorResponse;
@@ -103,7 +103,7 @@ impl Player {
             return Some(self.note_failure("outages are not measured in this run".to_owned()));
         };
 
-        match harm(with_tanist, kafka_alone) {
+        match Difference::between(with_tanist, kafka_alone).harm() {
             Some(description) if self.muted.as_deref() != Some("S16") => {
                 self.note_violation(Err(Violation {
                     invariant: "S16",

@@ -9,13 +9,15 @@ use serde_json::{Value, json};
 
 use tanist_failover::policy::Mode;
 use tanist_sim::kafka::spec::WriteRate;
+use tanist_sim::never_worse::{CLEAR_DIFFERENCE, Verdict};
 use tanist_sim::outage_meter::{Outage, OutageSummary};
 use tanist_sim::scenario::Comparison;
+use tanist_text::render::formatting::count_text;
 
 /// Name, value with Tanist, value with Kafka alone.
 type SummaryRow = [String; 3];
 
-/// Describes the comparison: a sentence with the result, then a table of the numbers, then notes.
+/// Describes the comparison: the verdict, the longest outages, a table of the numbers, and notes.
 pub(super) fn text(compared: &Comparison) -> String {
     let with = &compared.with_tanist;
     let alone = &compared.kafka_alone;
@@ -47,7 +49,7 @@ pub(super) fn text(compared: &Comparison) -> String {
         column.set_cell_alignment(CellAlignment::Right);
     }
 
-    let mut text = format!("{}\n\n", result(compared));
+    let mut text = format!("{}\n{}\n\n", verdict(compared), result(compared));
     for line in table.lines() {
         text.push_str(line.strip_prefix(' ').unwrap_or(&line).trim_end());
         text.push('\n');
@@ -104,6 +106,55 @@ fn count_row(what: &str, with: u64, alone: u64) -> SummaryRow {
 
 fn duration_row(what: &str, with: Duration, alone: Duration) -> SummaryRow {
     [what.to_owned(), seconds(with), seconds(alone)]
+}
+
+/// Says whether Tanist did better or worse than Kafka alone, and for how many partitions.
+fn verdict(compared: &Comparison) -> String {
+    let difference = &compared.difference;
+    let all = count_text(difference.partitions, "partition");
+    let better = difference.better;
+    let worse = difference.worse.len();
+
+    let mut text = match difference.verdict() {
+        Verdict::Worse if worse > 0 => format!("Worse than Kafka alone for {worse} of {all}"),
+        Verdict::Worse => "Worse than Kafka alone because of lost records".to_owned(),
+        Verdict::Better if better > 0 => format!("Better than Kafka alone for {better} of {all}"),
+        Verdict::Better => "Better than Kafka alone because fewer records were lost".to_owned(),
+        Verdict::Equal => format!(
+            "Equal to Kafka alone for {all}: no outage differs by much more than {} s",
+            CLEAR_DIFFERENCE.as_secs()
+        ),
+    };
+    if difference.verdict() == Verdict::Worse && better > 0 {
+        text.push_str(&format!(
+            ", and better for {}",
+            count_text(better, "partition")
+        ));
+    }
+    text.push('.');
+
+    let still_out = compared.with_tanist.acks_all_unavailable.ongoing;
+    let more_out = still_out.saturating_sub(compared.kafka_alone.acks_all_unavailable.ongoing);
+    if more_out > 0 {
+        let more = count_text(more_out, "more partition");
+        text.push_str(&format!(
+            " At the end, Tanist leaves {more} without acks=all writes."
+        ));
+    }
+
+    for (more_lost, noun) in [
+        (difference.more_lost_acks_all, "acks=all record"),
+        (difference.more_lost_acks_one, "acks=1 record"),
+    ] {
+        let records = count_text(more_lost.unsigned_abs(), noun);
+        if more_lost > 0 {
+            text.push_str(&format!(" Tanist lost {records} more than Kafka alone."));
+        } else if more_lost < 0 {
+            text.push_str(&format!(" Tanist kept {records} that Kafka alone lost."));
+        }
+    }
+
+    text
 }
 
 /// Says how long clients had to wait, and whether they lost records.
@@ -202,6 +253,12 @@ pub(super) fn json(compared: &Comparison) -> Value {
     let alone = &compared.kafka_alone;
     let writes = compared.write_rate_max.acks_all_per_s;
     json!({
+        "verdict": compared.difference.verdict().to_string(),
+        "partitions": {
+            "compared": compared.difference.partitions,
+            "better": compared.difference.better,
+            "worse": compared.difference.worse.len(),
+        },
         "resolution_ms": millis(with.resolution),
         "writes_per_s": writes,
         "with_tanist": summary_json(with, writes),
@@ -274,6 +331,7 @@ fn grouped(number: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tanist_sim::never_worse::{Difference, LongerOutage};
     use tanist_sim::scenario::WorldSettings;
 
     fn outage_of(partitions: u64, longest_ms: u64, together_ms: u64, lasting: u64) -> Outage {
@@ -315,6 +373,12 @@ mod tests {
             operator_requests: 0,
             with_tanist,
             kafka_alone,
+            difference: Difference {
+                partitions: 6,
+                better: 2,
+                more_lost_acks_all: -7,
+                ..Difference::default()
+            },
             details: Default::default(),
         }
     }
@@ -330,6 +394,8 @@ mod tests {
     fn summary_compares_tanist_with_kafka_alone() {
         let text = text(&compared(20, 0));
         let expected = [
+            "Better than Kafka alone for 2 of 6 partitions. Tanist kept 7 acks=all records that \
+             Kafka alone lost.",
             "A partition had no leader for at most 0.105 s (Kafka alone: 9.381 s), and refused \
              acks=all writes for at most 9.400 s (Kafka alone: 9.390 s). No acknowledged record \
              was lost.",
@@ -352,6 +418,53 @@ mod tests {
         ];
 
         assert_eq!(words(&text), expected, "{text}");
+    }
+
+    #[test]
+    fn harm_comes_first_and_outweighs_gains() {
+        let mut compared = compared(20, 20);
+        compared.with_tanist.acks_all_unavailable.ongoing = 2;
+        compared.difference.more_lost_acks_all = 0;
+        compared.difference.more_lost_acks_one = -600;
+        compared.difference.worse.push(LongerOutage {
+            partition: "p0".to_owned(),
+            with_tanist: Duration::from_secs(600),
+            kafka_alone: Duration::from_secs(9),
+        });
+
+        assert_eq!(
+            verdict(&compared),
+            "Worse than Kafka alone for 1 of 6 partitions, and better for 2 partitions. At the \
+             end, Tanist leaves 1 more partition without acks=all writes. Tanist kept 600 acks=1 \
+             records that Kafka alone lost."
+        );
+        assert_eq!(json(&compared)["verdict"], "worse");
+    }
+
+    #[test]
+    fn only_a_large_loss_of_acks_one_records_decides_the_verdict() {
+        for (more_lost_acks_one, begins) in [
+            (
+                10_001,
+                "Worse than Kafka alone because of lost records. Tanist lost",
+            ),
+            (10_000, "Equal to Kafka alone for 6 partitions"),
+            (
+                -10_001,
+                "Better than Kafka alone because fewer records were lost.",
+            ),
+        ] {
+            let difference = Difference {
+                partitions: 6,
+                more_lost_acks_one,
+                ..Difference::default()
+            };
+            let text = verdict(&Comparison {
+                difference,
+                ..compared(0, 500)
+            });
+            assert!(text.starts_with(begins), "{text}");
+        }
     }
 
     #[test]
