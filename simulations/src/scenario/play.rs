@@ -25,7 +25,7 @@ use tanist_model::change::request::{ChangeCommand, ChangeRequest, PartitionCount
 use tanist_model::failover::decision::DecidedAction;
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::operator::request::RequestBody;
-use tanist_text::render::formatting::join_and;
+use tanist_text::render::formatting::{count_text, join_and};
 use tanist_text::render::{ReadFrom, Style, add_leadership, add_missing_leader, answer, why};
 
 use super::command::{
@@ -632,11 +632,20 @@ impl Player {
                 .is_some_and(|violation| violation.invariant == number.as_str()),
         };
 
-        Some(if holds {
-            "yes".to_owned()
-        } else {
-            self.note_failure(format!("expected {what}"))
-        })
+        if !holds {
+            return Some(self.note_failure(format!("expected {what}")));
+        }
+
+        // Kafka allows this loss, but a plain yes would hide it.
+        let lost_acks_one = truth.lost_unreplicated();
+        if *what == Expectation::NothingLost && lost_acks_one > 0 {
+            return Some(format!(
+                "yes, except for {}",
+                count_text(lost_acks_one, "acks=1 record")
+            ));
+        }
+
+        Some("yes".to_owned())
     }
 
     fn converge(&mut self, world: &mut World, within: Duration) -> Option<String> {

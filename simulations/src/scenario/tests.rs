@@ -726,3 +726,16 @@ fn traffic_starts_stops_and_comes_in_bursts() {
     let bursts = "world partitions=2 writes=10 busy=1 bursts=1s/2s; run 3500ms";
     assert_eq!(acknowledged(bursts), (20, 20));
 }
+
+#[test]
+fn nothing_lost_names_the_lost_acks_one_records() {
+    let text = "world partitions=1 writes-one=2000\nrun 6s\nexpect nothing lost\n\
+                kill b1\nrun 1s\nexpect nothing lost\n";
+    let played = replay(text).unwrap();
+    let answers: Vec<&str> = played
+        .text
+        .lines()
+        .filter(|line| line.starts_with("yes"))
+        .collect();
+    assert_eq!(answers, ["yes", "yes, except for 5 acks=1 records"]);
+}
