@@ -55,7 +55,7 @@ impl Kafka {
             }
             (FaultTarget::Broker(id), FaultKind::Lag(lag)) => {
                 self.change_broker(id, |broker| broker.lag = lag);
-                self.send_late_fetch(id);
+                self.begin_lag(id);
             }
             (FaultTarget::Broker(id), FaultKind::ReplicationFreeze(direction)) => {
                 self.change_broker(id, |broker| broker.replication_frozen = Some(direction));

@@ -7,9 +7,10 @@
 //! the high watermark back until it has, so it never joins without all committed records.
 
 use super::events::{BrokerTask, ModelEvent};
-use super::state::{Partition, PartitionIndex, Replica};
+use super::state::{FetchState, Partition, PartitionIndex, Replica};
 use super::{Kafka, timing};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch};
+use tanist_model::basics::time::Timestamp;
 
 /// What the answer to a fetch contains of one partition.
 #[derive(Debug, Clone, Copy)]
@@ -43,6 +44,38 @@ impl Kafka {
             .map(|replica| replica.broker)
             .filter(|id| *id != leader && lags(*id) && partition.has_in_isr(leader, *id))
             .collect()
+    }
+
+    /// Returns until when a leader acknowledges no `acks=all` write, because a late follower has
+    /// just had all records and waits for its first late answer. `None` if that is over by `at`.
+    pub(super) fn stalled_by_lag_until(
+        &self,
+        partition: &Partition,
+        leader: BrokerId,
+        at: Timestamp,
+    ) -> Option<Timestamp> {
+        self.late_followers(partition, leader)
+            .into_iter()
+            .filter_map(|id| {
+                let caught_up_at = partition.replica(id)?.caught_up_at?;
+                Some(caught_up_at.plus(self.brokers.get(&id)?.lag))
+            })
+            .filter(|end| at <= *end)
+            .max()
+    }
+
+    /// Lets a broker whose fault has just begun fall behind from now on.
+    pub(super) fn begin_lag(&mut self, id: BrokerId) {
+        let now = self.now;
+        for index in self.hosted(id) {
+            if let Some(replica) = self.replica_mut(index, id)
+                && replica.fetch_state == FetchState::CaughtUp
+            {
+                replica.caught_up_at = Some(now);
+            }
+        }
+
+        self.send_late_fetch(id);
     }
 
     /// Lets a broker fetch what its leaders have now. The first fetch after the end of the fault is

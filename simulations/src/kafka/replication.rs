@@ -259,7 +259,9 @@ impl Kafka {
             return outage(None);
         }
 
-        let until = self.high_watermark_held_until(partition, leader, at)?;
+        let until = self
+            .high_watermark_held_until(partition, leader, at)
+            .or_else(|| self.stalled_by_lag_until(partition, leader, at))?;
         outage(Some(until))
     }
 

@@ -176,6 +176,20 @@ mod tests {
     }
 
     #[test]
+    fn writes_count_as_refused_while_a_lag_builds_up() {
+        let text = "world partitions=3 writes=100\nrun 10s\nlag b3 10s\nrun 25s";
+        let (played, run) = replay_measured(text).expect("a scenario");
+        assert!(played.failures.is_empty(), "{}", played.text);
+
+        let summary = run.and_then(RecordedRun::compare).expect("a world");
+        let alone = summary.kafka_alone.acks_all_unavailable;
+        assert_eq!(
+            (alone.partitions, alone.longest.as_secs(), alone.ongoing),
+            (2, 10, 0)
+        );
+    }
+
+    #[test]
     fn run_without_faults_has_no_outage() {
         let summary = recorded("world seed=3 writes=20\n\nrun 10s\n")
             .compare()
