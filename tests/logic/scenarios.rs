@@ -36,4 +36,6 @@ scenarios! {
     single_reset_moves_nothing: "client-network/connections-reset-once",
     pause_file_stops_the_failover: "pause-and-resume/pause-file",
     untested_release_gets_no_fast_failover: "fast-failover/untested-kafka-release",
+    scenario_of_the_guide_holds: "cluster-shapes/two-topics-and-a-lagging-follower",
+    commands_reach_the_named_topic: "cluster-shapes/commands-name-their-topic",
 }
