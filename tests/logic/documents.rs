@@ -4,6 +4,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use tanist_sim::scenario::commands_of;
+
 /// A new reader should get through the README in five minutes.
 const README_WORDS_MAX: usize = 1_000;
 
@@ -175,6 +177,18 @@ fn benchmark_tables_name_their_commit_and_date() {
         undated.is_empty(),
         "these tables name no commit and date; measure them again or remove them: {undated:#?}"
     );
+}
+
+/// `scenarios.rs` plays the file.
+#[test]
+fn guide_shows_the_commands_of_its_scenario() {
+    let file = "simulations/scenarios/cluster-shapes/two-topics-and-a-lagging-follower.scn";
+    let played = fs::read_to_string(root().join(file)).unwrap();
+    let guide = fs::read_to_string(root().join("docs/guides/dry-runs.md")).unwrap();
+    let (_, from_block) = guide.split_once("```text\n").unwrap();
+    let (shown, _) = from_block.split_once("```").unwrap();
+
+    assert_eq!(commands_of(shown).unwrap(), commands_of(&played).unwrap());
 }
 
 #[test]
