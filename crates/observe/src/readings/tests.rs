@@ -393,8 +393,10 @@ fn burst_counts_until_it_is_copied() {
     let mut logs = vec![[0; 3], [9000, 0, 0], [9000, 0, 0], [9000, 0, 0]];
     assert_eq!(acks_one_records(2, &logs), Some(9000));
 
-    logs.extend([[9000, 2000, 3000]; 2]);
+    logs.push([9000, 2000, 3000]);
     assert_eq!(acks_one_records(2, &logs), Some(6000));
+    logs.push([9000, 4000, 4000]);
+    assert_eq!(acks_one_records(2, &logs), Some(5000));
 
     logs.push([9000; 3]);
     assert_eq!(acks_one_records(2, &logs), None);
@@ -419,4 +421,54 @@ fn records_that_one_follower_copies_count_if_both_are_needed() {
     let logs = [[0; 3], [5000, 4900, 0], [10_000, 9900, 0]];
     assert_eq!(acks_one_records(2, &logs), None);
     assert_eq!(acks_one_records(3, &logs), Some(10_000));
+}
+
+#[test]
+fn followers_that_only_lag_cause_no_count() {
+    let logs = [5000, 10_000, 15_000, 20_000].map(|end| [end + 8000, end, end]);
+    assert_eq!(acks_one_records(2, &logs), None);
+}
+
+#[test]
+fn partitions_outside_of_a_sample_count_too() {
+    let mut readings = Readings::default();
+    readings.note_topology(&topology_reading(PLAIN, at(0)));
+
+    let end = LogEnd {
+        offset: Offset(9000),
+        leader_epoch: None,
+    };
+    let mut burst = offsets_reading(1, at(0), [(partition(1), end)].into());
+    burst.high_watermarks = [(partition(1), Offset(0))].into();
+    read_p0(&mut readings, 0, [10, 0, 0], Some(0));
+    readings.note_sample(&burst);
+    assert_eq!(readings.acks_one_records(), [].into());
+
+    for follower in [2, 3] {
+        let end = LogEnd {
+            offset: Offset(0),
+            ..end
+        };
+        let log_ends = [(partition(0), end)].into();
+        readings.note_sample(&offsets_reading(follower, at(2000), log_ends));
+    }
+    assert_eq!(readings.acks_one_records(), [(BrokerId(1), 9010)].into());
+}
+
+#[test]
+fn count_stays_if_the_leader_is_read_before_its_followers() {
+    let mut readings = Readings::default();
+    readings.note_topology(&topology_reading(PLAIN, at(0)));
+    for seconds in [0, 1, 2] {
+        read_p0(&mut readings, seconds, [9000, 0, 0], Some(0));
+    }
+
+    let end = LogEnd {
+        offset: Offset(9500),
+        leader_epoch: None,
+    };
+    let mut leader = offsets_reading(1, at(5000), [(partition(0), end)].into());
+    leader.high_watermarks = [(partition(0), Offset(0))].into();
+    readings.note_offsets(&leader);
+    assert_eq!(readings.acks_one_records(), [(BrokerId(1), 9500)].into());
 }

@@ -134,8 +134,7 @@ struct WaitingWrite {
     /// The leader's log end in the first and in the last reading with this high watermark.
     first_log_end: Offset,
     log_end: Offset,
-    /// How fast the log grew before the interval in which the high watermark stopped.
-    earlier_records_per_s: u64,
+    backlog: Backlog,
     /// When a reading last showed a longer log.
     grew_at: Timestamp,
     /// When the request was sent whose answer was the first with this high watermark.
@@ -154,6 +153,29 @@ struct WaitingWrite {
     isr: BTreeSet<BrokerId>,
 }
 
+/// What is known about the time in which followers have not kept up with a leader. Unlike the rest
+/// of a [`WaitingWrite`], this outlasts a high watermark that moves a little.
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct Backlog {
+    /// How fast the log grew before the interval in which the backlog began.
+    earlier_records_per_s: u64,
+    /// Whether the high watermark has stood still in this time.
+    has_stalled: bool,
+    /// Earlier log ends with the times of their requests, newest first, and about a second or more
+    /// apart. Brokers are read at different times, so a follower's last reading can be as old as
+    /// the first of them, and must then be compared with the second.
+    earlier_ends: [Option<(Offset, Timestamp)>; 2],
+}
+
+/// What the next leader of a partition would lack.
+enum Lack {
+    /// Enough followers keep up, and a failover would elect one of them.
+    Nothing,
+    /// No follower has been read since it had time to copy.
+    NotKnown,
+    Records(u64),
+}
+
 /// A partition with records after its high watermark. On a busy partition, that is normal for some
 /// milliseconds.
 #[derive(Debug, Clone, Copy)]
@@ -164,6 +186,7 @@ pub(crate) struct UncopiedRecords {
     /// For how long the readings have shown the same high watermark.
     pub(crate) still_for: Duration,
     pub(crate) is_regular: bool,
+    pub(crate) records: u64,
 }
 
 impl WaitingWrites {
@@ -201,7 +224,16 @@ impl WaitingWrites {
                 high_watermark,
                 first_log_end: log_end,
                 log_end,
-                earlier_records_per_s: logs.earlier_records_per_s(id),
+                backlog: match self.0.get(id) {
+                    Some(known) if high_watermark < known.log_end => {
+                        known.backlog_at(high_watermark, reading.sent_at)
+                    }
+                    _ => Backlog {
+                        earlier_records_per_s: logs.earlier_records_per_s(id),
+                        has_stalled: false,
+                        earlier_ends: [None; 2],
+                    },
+                },
                 grew_at: reading.sent_at,
                 since: reading.sent_at,
                 confirmed_at: reading.sent_at,
@@ -217,7 +249,6 @@ impl WaitingWrites {
                 && (is_below_min_isr || !known.is_below_min_isr)
             {
                 write.first_log_end = known.first_log_end;
-                write.earlier_records_per_s = known.earlier_records_per_s;
                 write.since = known.since;
                 write.is_regular = known.is_regular;
                 if write.metadata == known.metadata {
@@ -273,6 +304,7 @@ impl WaitingWrites {
             since: write.since,
             still_for: write.confirmed_at.since(write.since),
             is_regular: write.is_regular,
+            records: write.records_after_high_watermark(),
         })
     }
 
@@ -290,15 +322,24 @@ impl WaitingWrites {
     ) -> Option<u64> {
         let mut records: u64 = 0;
         let mut earlier_records_per_s: u64 = 0;
+        let mut is_any_lack_known = false;
         for (id, write) in &self.0 {
-            if let Some(lacked) = write.lacked_by_next_leader(id, topology, log_ends) {
-                records = records.saturating_add(lacked);
-                earlier_records_per_s =
-                    earlier_records_per_s.saturating_add(write.earlier_records_per_s);
-            }
+            let lacked = match write.lack_of_next_leader(id, topology, log_ends) {
+                Lack::Nothing => continue,
+                // Samples cover only some partitions of a leader, but its failover moves all.
+                Lack::NotKnown => write.records_after_high_watermark(),
+                Lack::Records(lacked) => {
+                    is_any_lack_known = true;
+                    lacked
+                }
+            };
+            records = records.saturating_add(lacked);
+            earlier_records_per_s =
+                earlier_records_per_s.saturating_add(write.backlog.earlier_records_per_s);
         }
 
-        (records > earlier_records_per_s.max(WAITING_RECORDS_MAX)).then_some(records)
+        let may_go = earlier_records_per_s.max(WAITING_RECORDS_MAX);
+        (is_any_lack_known && records > may_go).then_some(records)
     }
 
     /// Returns the partitions whose high watermark has not moved for seconds, although their log
@@ -353,47 +394,73 @@ impl WaitingWrites {
 }
 
 impl WaitingWrite {
-    /// Returns how many records the best of the followers that have stopped copying lacks. `None` if
-    /// a failover would elect none of them, because enough others copy.
-    fn lacked_by_next_leader(
+    fn records_after_high_watermark(&self) -> u64 {
+        self.log_end.0.saturating_sub(self.high_watermark.0)
+    }
+
+    /// Returns the backlog after a later reading, in which the followers still lack records of this
+    /// one.
+    fn backlog_at(&self, high_watermark: Offset, sent_at: Timestamp) -> Backlog {
+        let mut backlog = self.backlog;
+        backlog.has_stalled |=
+            high_watermark == self.high_watermark && sent_at.since(self.since) >= STILL_MIN;
+
+        let [newest, _] = backlog.earlier_ends;
+        if newest.is_none_or(|(_, at)| self.confirmed_at.since(at) >= STILL_MIN) {
+            backlog.earlier_ends = [Some((self.log_end, self.confirmed_at)), newest];
+        }
+        backlog
+    }
+
+    /// Returns the newest log end that a working follower has reached by this time.
+    fn due_end(&self, at: Timestamp) -> Option<Offset> {
+        [(self.log_end, self.confirmed_at)]
+            .into_iter()
+            .chain(self.backlog.earlier_ends.into_iter().flatten())
+            .find(|(_, read_at)| at.since(*read_at) >= STILL_MIN)
+            .map(|(end, _)| end)
+    }
+
+    /// Judges by the best of the followers that have stopped copying, or have not caught up since.
+    fn lack_of_next_leader(
         &self,
         id: &PartitionId,
         topology: &Topology,
         log_ends: &BTreeMap<BrokerId, BrokerLogEnds>,
-    ) -> Option<u64> {
-        let partition = topology.partitions.get(id)?;
+    ) -> Lack {
+        let Some(partition) = topology.partitions.get(id) else {
+            return Lack::Nothing;
+        };
+        if partition.isr.len() < 2 {
+            return Lack::Nothing;
+        }
 
-        let mut copying = 0;
-        let mut longest_stopped = None;
+        let mut keeping_up = 0;
+        let mut longest_behind = None;
         for follower in &partition.isr {
-            if Some(*follower) == partition.leader {
-                continue;
-            }
-            let Some(logs) = log_ends.get(follower) else {
-                continue;
-            };
-            let Some((end, read_at)) = logs.get(id) else {
-                continue;
-            };
-            // A follower without a later reading may have failed, and is then no candidate.
-            if read_at < self.since.plus(COPIED_WITHIN) {
-                continue;
-            }
-
-            if end.offset <= self.high_watermark || self.has_stopped_copying(id, logs) {
-                longest_stopped = longest_stopped.max(Some(end.offset));
-            } else {
-                copying += 1;
+            // A follower without a late enough reading may have failed, and is then no candidate.
+            if Some(*follower) != partition.leader
+                && let Some(logs) = log_ends.get(follower)
+                && let Some((end, read_at)) = logs.get(id)
+                && let Some(due_end) = self.due_end(read_at)
+            {
+                let stands_still = logs.still_for(id).is_some_and(|time| time >= STILL_MIN);
+                if end.offset < due_end && (stands_still || self.backlog.has_stalled) {
+                    longest_behind = longest_behind.max(Some(end.offset));
+                } else {
+                    keeping_up += 1;
+                }
             }
         }
 
         // A stuck partition gets a follower that does not copy as its leader, if it is needed.
         let min_isr = partition.min_isr(topology.topics.get(&id.topic));
-        if copying > 0 && min_isr.is_none_or(|min_isr| copying + 1 >= min_isr) {
-            return None;
+        let are_enough = keeping_up > 0 && min_isr.is_none_or(|min_isr| keeping_up + 1 >= min_isr);
+        match longest_behind {
+            Some(end) if !are_enough => Lack::Records(self.log_end.0.saturating_sub(end.0)),
+            None if keeping_up == 0 => Lack::NotKnown,
+            _ => Lack::Nothing,
         }
-
-        Some(self.log_end.0.saturating_sub(longest_stopped?.0))
     }
 
     fn is_lacked_at(&self, log_end: Option<(LogEnd, Timestamp)>) -> bool {

@@ -52,7 +52,8 @@ pub(super) fn of_high_watermarks(
         open.retain(|uncopied| uncopied.is_regular && now.since(uncopied.since) >= COPIED_WITHIN);
     }
 
-    open.sort_by_key(|uncopied| (uncopied.leader, uncopied.since));
+    // Where most records wait, a failover would delete most.
+    open.sort_by_key(|uncopied| (uncopied.leader, uncopied.since, Reverse(uncopied.records)));
     for of_leader in open.chunk_by(|one, next| one.leader == next.leader) {
         for uncopied in of_leader.iter().take(PARTITIONS_MAX) {
             sample
