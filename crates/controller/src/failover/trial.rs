@@ -123,7 +123,7 @@ fn judge_trial(
     // leader's fault, so its time counts only from when all followers know of it.
     let memory = round.memories.entry(incident).or_default();
     let mut since = *memory.trial_watched_since.get_or_insert(now);
-    if let Some(at) = last_seen_in_older_epoch(readings, &followers, id, partition)
+    if let Some(at) = last_wait_for_metadata(readings, broker, &followers, id, partition)
         && at > since
     {
         since = at;
@@ -218,21 +218,36 @@ fn grows_alone(
 }
 
 /// Returns the time of the newest reading in which a follower did not know the present leader epoch.
-fn last_seen_in_older_epoch(
+/// `None` if another follower knows it and still copies nothing, which does speak against the leader.
+fn last_wait_for_metadata(
     readings: &Readings,
+    leader: BrokerId,
     followers: &[BrokerId],
     id: PartitionId,
     partition: &Partition,
 ) -> Option<Timestamp> {
-    followers
-        .iter()
-        .filter_map(|follower| readings.log_ends.get(follower)?.get(&id))
-        .filter(|(end, _)| {
-            end.leader_epoch
-                .is_some_and(|epoch| epoch < partition.leader_epoch)
-        })
-        .map(|(_, at)| at)
-        .max()
+    let mut newest = None;
+    for &follower in followers {
+        let Some((end, at)) = readings
+            .log_ends
+            .get(&follower)
+            .and_then(|logs| logs.get(&id))
+        else {
+            continue;
+        };
+
+        if end
+            .leader_epoch
+            .is_some_and(|epoch| epoch < partition.leader_epoch)
+        {
+            newest = newest.max(Some(at));
+        } else if is_behind(readings, follower, leader, id)
+            && !has_copied(readings, follower, id, Timestamp(0))
+        {
+            return None;
+        }
+    }
+    newest
 }
 
 fn has_copied(readings: &Readings, follower: BrokerId, id: PartitionId, since: Timestamp) -> bool {
