@@ -55,6 +55,11 @@ impl VoteCount {
         2 * self.refused > self.unreachable
     }
 
+    /// Returns `true` if nothing but missing answers speaks against the broker, as during a pause.
+    pub(super) fn is_only_silent(&self) -> bool {
+        self.is_unreachable_for_majority() && !self.mostly_refused()
+    }
+
     /// Returns `true` if there is no majority without the nodes that see [`Reachability::Closed`].
     pub(super) fn needs_second_sign(&self) -> bool {
         self.closed > 0 && self.unreachable.minus(self.closed) < self.needed

@@ -202,10 +202,9 @@ fn followers_to_wait_out(
     }
 
     // Kafka drops a stalled follower by itself, so only a leader that may just pause is worth a wait.
-    let may_only_pause = failed.iter().all(|broker| {
-        let votes = count_votes(*broker, snapshot, policy);
-        votes.is_unreachable_for_majority() && !votes.mostly_refused()
-    });
+    let may_only_pause = failed
+        .iter()
+        .all(|broker| count_votes(*broker, snapshot, policy).is_only_silent());
     if !may_only_pause {
         return followers;
     }

@@ -79,7 +79,7 @@ pub(super) fn removals<'a>(
     let only_silent: BTreeSet<BrokerId> = failed
         .iter()
         .copied()
-        .filter(|broker| is_only_silent(*broker, snapshot, policy))
+        .filter(|broker| count_votes(*broker, snapshot, policy).is_only_silent())
         .collect();
 
     let copy_check = CopyCheck::new(snapshot, failed);
@@ -384,12 +384,6 @@ fn stays_under_throttle(
     } else {
         leader != Some(broker)
     }
-}
-
-/// Returns whether nothing but missing answers speaks against a broker, as during a pause.
-fn is_only_silent(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let votes = count_votes(broker, snapshot, policy);
-    votes.is_unreachable_for_majority() && !votes.mostly_refused()
 }
 
 /// Returns whether Kafka certainly accepts every list of these replicas.
