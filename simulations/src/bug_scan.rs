@@ -16,9 +16,6 @@ use super::random::RandomWorld;
 use super::reviewer::SimulatedReviewer;
 use super::scenario::{Command, Player, WorldSettings, commands_of};
 
-const BROKERS: u16 = 5;
-const PARTITIONS: u32 = 24;
-
 /// Scenario texts by their path below `simulations/scenarios/`.
 pub type Scenarios = BTreeMap<String, String>;
 
@@ -162,8 +159,6 @@ impl BugScan {
                 let plan = RandomWorld {
                     seed,
                     span,
-                    brokers: BROKERS,
-                    partitions: PARTITIONS,
                     bug: injected,
                 };
                 plan.commands(&plan.episodes())

@@ -1,10 +1,11 @@
-//! Random simulations: random faults and operator actions from one seed, then a quiet phase in
+//! Random simulations: a cluster, faults and operator actions from one seed, then a quiet phase in
 //! which every incident must end.
 //!
 //! A run is a list of episodes, and each one is a pair of scenario commands. If a run fails,
 //! episodes are removed as long as it still fails. The rest becomes a scenario file.
 
 mod changes;
+mod cluster;
 mod episodes;
 mod lost_disk;
 mod rare_settings;
@@ -23,14 +24,14 @@ use tanist_model::failover::outcome::OutcomeStatus;
 
 use super::checks::{DetectionStats, Violation};
 use super::injected_bug::InjectedBug;
-use super::kafka::spec::{Traffic, Version, WriteRate};
+use super::kafka::spec::Version;
 use super::scenario::{
-    Command, ExternalChange, OperatorAction, Player, Span, TopicChoice, TopicSettings,
-    WorldSettings, text_of,
+    Command, ExternalChange, OperatorAction, Player, Span, TopicSettings, WorldSettings, text_of,
 };
 use super::sim_rng::SimRng;
 use super::trace_hash::TraceHash;
 use super::world::{Statistics, TimelineEvent};
+use cluster::Cluster;
 pub use episodes::Episode;
 use rare_settings::RareSettings;
 pub use shrink::{ShrunkRun, shrink};
@@ -41,8 +42,6 @@ pub struct RandomWorld {
     pub seed: u64,
     /// How long faults occur.
     pub span: Duration,
-    pub brokers: u16,
-    pub partitions: u32,
     pub bug: InjectedBug,
 }
 
@@ -76,32 +75,27 @@ const CONTROLLER_ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl RandomWorld {
-    /// Draws the Kafka version and the other settings from the seed.
+    fn cluster(&self) -> Cluster {
+        Cluster::draw(self.seed)
+    }
+
+    /// Draws the cluster, the Kafka version and the other settings from the seed.
     pub fn settings(&self) -> WorldSettings {
         let mut rng = SimRng::for_purpose(self.seed, "setting");
         let versions = [Version::V4_4, Version::V4_3, Version::V4_1, Version::V3_9];
         let usual = WorldSettings::default();
+        let cluster = self.cluster();
         let rare = RareSettings::draw(self);
         let version = rng.choose(&versions).copied().unwrap_or(Version::V4_3);
         WorldSettings {
             seed: self.seed,
-            brokers: self.brokers,
+            brokers: cluster.brokers,
+            racks: cluster.racks,
             default_topic: TopicSettings {
-                partitions: self.partitions,
-                replication: rare.replication,
-                min_isr: rare.min_isr,
-                traffic: Traffic {
-                    rate: WriteRate {
-                        acks_all_per_s: changes::draw_writes(self),
-                        acks_one_per_s: rare.writes_acks_one,
-                    },
-                    busy: SimRng::for_purpose(self.seed, "idle partitions")
-                        .true_with_permille(200)
-                        .then_some(self.partitions.div_ceil(2)),
-                    bursts: None,
-                },
+                replication: cluster.brokers.min(usual.default_topic.replication),
                 ..TopicSettings::default()
             },
+            named_topics: cluster.topics,
             version: if rare.is_untested && version == Version::V4_4 {
                 Version::Next
             } else {
@@ -246,7 +240,7 @@ impl RandomWorld {
 
         // A request to a stopped controller is lost, so reset the settings once a controller is
         // active.
-        let resets = self.reset_commands(episodes);
+        let resets = Self::reset_commands(episodes);
         if !resets.is_empty() {
             commands.push(Command::Run(CONTROLLER_ELECTION_TIMEOUT));
             commands.extend(resets);
@@ -276,26 +270,24 @@ impl RandomWorld {
     }
 
     /// Returns the commands that reset what operators have changed.
-    fn reset_commands(&self, episodes: &[Episode]) -> Vec<Command> {
-        let sets = |matches_change: fn(&ExternalChange) -> bool| {
-            episodes.iter().any(|episode| {
-                matches!(
-                    &episode.begin,
-                    Command::ExternalChange(change) if matches_change(change)
-                )
-            })
-        };
-        let throttle = sets(|change| matches!(change, ExternalChange::Throttle(Some(_))))
-            .then_some(ExternalChange::Throttle(None));
-        let counts = sets(|change| matches!(change, ExternalChange::MinIsr(..)))
-            && !sets(|change| matches!(change, ExternalChange::Delete(_)));
-        let min_isr = counts
-            .then(|| ExternalChange::MinIsr(TopicChoice::Only, self.settings().initial_min_isr()));
-        throttle
-            .into_iter()
-            .chain(min_isr)
-            .map(Command::ExternalChange)
-            .collect()
+    fn reset_commands(episodes: &[Episode]) -> Vec<Command> {
+        let mut resets = Vec::new();
+        for episode in episodes {
+            let needs_reset = match &episode.begin {
+                Command::ExternalChange(ExternalChange::Throttle(_)) => true,
+                Command::ExternalChange(ExternalChange::MinIsr(topic, _)) => {
+                    let deletion = Command::ExternalChange(ExternalChange::Delete(topic.clone()));
+                    episodes.iter().all(|other| other.begin != deletion)
+                }
+                _ => false,
+            };
+
+            if needs_reset && let Some((_, ends)) = &episode.end {
+                resets.extend(ends.iter().cloned());
+            }
+        }
+
+        resets
     }
 
     /// Returns a failing run as a scenario file without output.

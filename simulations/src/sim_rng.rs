@@ -1,6 +1,7 @@
 //! Random numbers from a seed. Each purpose has its own stream, so that an extra number in one
 //! place does not change the others.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// A deterministic stream of random numbers. It is not suitable for secrets.
@@ -42,6 +43,12 @@ impl SimRng {
     /// Returns a number below `limit`, or 0 if the limit is 0.
     pub fn below(&mut self, limit: u64) -> u64 {
         self.next_u64().checked_rem(limit).unwrap_or(0)
+    }
+
+    /// Draws a small number, such as a count of brokers.
+    pub fn number_in(&mut self, range: RangeInclusive<u16>) -> u16 {
+        let numbers: Vec<u16> = range.collect();
+        self.choose(&numbers).copied().unwrap_or_default()
     }
 
     /// Draws a duration in whole microseconds. Both ends of the range are included.

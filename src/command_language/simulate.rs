@@ -67,7 +67,7 @@ pub struct SimulateArguments {
     #[arg(long, requires = "file", conflicts_with_all = ["rewrite", "random", "injected_bugs"])]
     #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     no_summary: bool,
-    /// Inject random faults instead of running a scenario file
+    /// Inject random faults into a random cluster instead of running a scenario file
     #[arg(long)]
     #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     random: bool,
@@ -107,26 +107,6 @@ pub struct SimulateArguments {
     )]
     #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
     hours: Option<u64>,
-    /// Simulate this many brokers
-    #[arg(
-        long,
-        default_value_t = 5,
-        requires = "random",
-        conflicts_with = "file",
-        value_parser = clap::value_parser!(u16).range(1..=400)
-    )]
-    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
-    brokers: u16,
-    /// Simulate this many partitions
-    #[arg(
-        long,
-        default_value_t = 24,
-        requires = "random",
-        conflicts_with = "file",
-        value_parser = clap::value_parser!(u32).range(1..=400_000)
-    )]
-    #[arg(hide_short_help = true, help_heading = DEVELOPERS)]
-    partitions: u32,
     /// Add this deliberate bug to Tanist, to see whether the checks find it
     #[arg(
         long,
@@ -230,8 +210,6 @@ impl SimulateArguments {
         let world = RandomWorld {
             seed: self.seed,
             span,
-            brokers: self.brokers,
-            partitions: self.partitions,
             bug: self.injected_bug,
         };
         if self.timeline {
@@ -280,8 +258,6 @@ mod tests {
             "--seeds 3",
             "--hours 1",
             "--minutes 3",
-            "--brokers 3",
-            "--partitions 9",
             "--injected-bug single-node-raft",
         ] {
             let said = error(&format!("simulate {option} x.scn"));

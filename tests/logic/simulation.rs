@@ -13,8 +13,6 @@ fn plan(seed: u64, minutes: u64, injected: InjectedBug) -> RandomWorld {
     RandomWorld {
         seed,
         span: Duration::from_secs(60 * minutes),
-        brokers: 5,
-        partitions: 12,
         bug: injected,
     }
 }

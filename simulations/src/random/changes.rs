@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::scenario::{ChangeAction, Command, ExternalChange, OperatorAction, TopicChoice};
+use crate::scenario::{ChangeAction, Command, ExternalChange, OperatorAction};
 use crate::sim_rng::SimRng;
 use tanist_model::basics::ids::{BrokerId, NodeId};
 use tanist_model::basics::time::truncate_to_ms;
@@ -42,29 +42,28 @@ const FAULT_PERMILLE: u64 = 600;
 const FOLLOW_UP_PERMILLE: u64 = 400;
 
 /// Returns how many records producers write per second.
-pub(super) fn draw_writes(plan: &RandomWorld) -> u32 {
-    let mut rng = SimRng::for_purpose(plan.seed, "written data");
-    if has_changes(plan) && rng.true_with_permille(MANY_WRITES_PERMILLE) {
+pub(super) fn draw_writes(seed: u64) -> u32 {
+    let mut rng = SimRng::for_purpose(seed, "written data");
+    if has_changes(seed) && rng.true_with_permille(MANY_WRITES_PERMILLE) {
         MANY_WRITES
     } else {
         WRITES
     }
 }
 
-fn has_changes(plan: &RandomWorld) -> bool {
-    SimRng::for_purpose(plan.seed, "whether people request changes")
-        .true_with_permille(CHANGES_PERMILLE)
+fn has_changes(seed: u64) -> bool {
+    SimRng::for_purpose(seed, "whether people request changes").true_with_permille(CHANGES_PERMILLE)
 }
 
 pub(super) fn draw_changes(plan: &RandomWorld) -> Vec<Episode> {
     let mut rng = SimRng::for_purpose(plan.seed, "changes");
     let mut episodes = Vec::new();
     let mut drained = None;
-    if !has_changes(plan) {
+    if !has_changes(plan.seed) {
         return episodes;
     }
 
-    if draw_writes(plan) == WRITES {
+    if draw_writes(plan.seed) == WRITES {
         let throttle = |limit| Command::ExternalChange(ExternalChange::Throttle(limit));
         let begin = throttle(Some(THROTTLE_BYTES_PER_S));
         episodes.push(Episode {
@@ -145,14 +144,12 @@ fn draw_request(
     plan: &RandomWorld,
     drained: &mut Option<BrokerId>,
 ) -> ChangeAction {
-    let mut up_to = |most: u16| {
-        u16::try_from(rng.below(most.into()))
-            .unwrap_or(0)
-            .saturating_add(1)
-    };
-    let broker = BrokerId(up_to(plan.brokers).into());
-    let more = up_to(4);
-    match up_to(10) {
+    let cluster = plan.cluster();
+    let broker = cluster.choose_broker(rng);
+    let topic = cluster.choose_topic(rng);
+    let more = rng.number_in(1..=4);
+
+    match rng.number_in(1..=10) {
         1..=3 => {
             *drained = Some(broker);
             ChangeAction::Drain(broker)
@@ -161,11 +158,8 @@ fn draw_request(
         6 if more > 2 => ChangeAction::Demote(broker, Some(DEMOTION)),
         6 => ChangeAction::Balance(BalanceGoal::Leaders),
         7 => ChangeAction::Balance(BalanceGoal::Replicas),
-        8 => ChangeAction::Replicas(TopicChoice::Only, more.min(plan.brokers)),
-        9 => ChangeAction::Partitions(
-            TopicChoice::Only,
-            plan.partitions.saturating_add(more.into()),
-        ),
-        _ => ChangeAction::MinIsr(TopicChoice::Only, more.min(3)),
+        8 => ChangeAction::Replicas(topic.choice(), more.min(cluster.brokers)),
+        9 => ChangeAction::Partitions(topic.choice(), topic.partitions.saturating_add(more.into())),
+        _ => ChangeAction::MinIsr(topic.choice(), more.min(3)),
     }
 }

@@ -7,7 +7,7 @@ use crate::kafka::fault::{AffectedListeners, Direction, Fault, FaultKind, FaultT
 use crate::kafka::protocol::ElectionKind;
 use crate::net::{Cut, LinkFault};
 use crate::scenario::{
-    Command, ExternalChange, NodeAction, OperatorAction, PartitionName, TopicChoice, WorldSettings,
+    Command, ExternalChange, NodeAction, OperatorAction, PartitionName, WorldSettings,
 };
 use crate::sim_rng::SimRng;
 use tanist_controller::event::PauseFile;
@@ -84,9 +84,10 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
             .span
             .saturating_sub(truncate_to_ms(rng.duration_in((Duration::ZERO, last))));
         episodes.retain(|episode| !episode.changes_topic() || episode.ends_at() < at);
+        let topic = plan.cluster().choose_topic(&mut rng);
         episodes.push(Episode {
             at,
-            begin: Command::ExternalChange(ExternalChange::Delete(TopicChoice::Only)),
+            begin: Command::ExternalChange(ExternalChange::Delete(topic.choice())),
             end: None,
         });
     }
@@ -114,17 +115,18 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
 /// numbers too.
 fn draw_late_failover(plan: &RandomWorld) -> Vec<Episode> {
     let mut rng = SimRng::for_purpose(plan.seed, "late failover");
-    if !rng.true_with_permille(LATE_FAILOVER_PERMILLE) || plan.brokers < 3 {
+    if !rng.true_with_permille(LATE_FAILOVER_PERMILLE) {
         return Vec::new();
     }
 
     let at = truncate_to_ms(rng.duration_in((Duration::ZERO, plan.span)));
     let [dead_for, lasts] = [LONG_EPISODE, REQUEST_HELD_FOR]
         .map(|range| truncate_to_ms(rng.duration_in(range)).min(plan.span.saturating_sub(at)));
-    let mut others: Vec<FaultTarget> = (1..=i32::from(plan.brokers))
-        .map(|id| BrokerId(id).into())
-        .collect();
-    let victim = others.remove(usize::try_from(rng.below(plan.brokers.into())).unwrap_or(0));
+    let cluster = plan.cluster();
+    let victim = FaultTarget::Broker(cluster.choose_broker(&mut rng));
+    let mut others: Vec<FaultTarget> = cluster.broker_ids().map(FaultTarget::Broker).collect();
+    others.retain(|other| *other != victim);
+
     let (kind, targets) = match rng.below(4) {
         0 => (
             FaultKind::ControllerCut,
@@ -181,7 +183,7 @@ fn draw_slow_metadata(plan: &RandomWorld) -> Option<Episode> {
         let at = truncate_to_ms(rng.duration_in((Duration::ZERO, plan.span)));
         let lasts = truncate_to_ms(rng.duration_in(LONG_EPISODE)).min(plan.span.saturating_sub(at));
         let delay = truncate_to_ms(rng.duration_in(METADATA_DELAY));
-        let brokers = (1..=i32::from(plan.brokers)).map(|id| FaultTarget::Broker(BrokerId(id)));
+        let brokers = plan.cluster().broker_ids().map(FaultTarget::Broker);
         let fault = Fault {
             kind: FaultKind::MetadataDelay(delay),
             targets: brokers.collect(),
@@ -269,8 +271,8 @@ pub(super) fn kafka_fault(
     at: Duration,
     lasts: Duration,
 ) -> Episode {
-    let broker =
-        BrokerId(i32::try_from(rng.below(u64::from(plan.brokers)).saturating_add(1)).unwrap_or(1));
+    let cluster = plan.cluster();
+    let broker = cluster.choose_broker(rng);
     let node = NodeId(rng.below(3).saturating_add(1));
     let listeners = match rng.below(4) {
         0 => AffectedListeners::Only(Listener::Tanist(node)),
@@ -317,7 +319,7 @@ pub(super) fn kafka_fault(
     if rng.true_with_permille(80) {
         let neighbour = broker
             .0
-            .checked_rem(i32::from(plan.brokers))
+            .checked_rem(i32::from(cluster.brokers))
             .unwrap_or(0)
             .saturating_add(1);
         episode.add_target(FaultTarget::Broker(BrokerId(neighbour)));
@@ -492,14 +494,11 @@ fn operator_action(rng: &mut SimRng, plan: &RandomWorld, at: Duration, lasts: Du
             pair(throttle(Some(per_s)), throttle(None))
         }
         6 => {
-            let least = rng.below(3).saturating_add(1);
-            let usual = plan.settings().initial_min_isr();
+            let topic = plan.cluster().choose_topic(rng);
+            let usual = plan.settings().initial_min_isr(&topic);
             let min_isr =
-                |least| Command::ExternalChange(ExternalChange::MinIsr(TopicChoice::Only, least));
-            pair(
-                min_isr(u16::try_from(least).unwrap_or(usual)),
-                min_isr(usual),
-            )
+                |least| Command::ExternalChange(ExternalChange::MinIsr(topic.choice(), least));
+            pair(min_isr(rng.number_in(1..=3)), min_isr(usual))
         }
         7 => once(person(OperatorAction::Undo(IncidentId(
             rng.below(UNDO_INCIDENT_MAX).saturating_add(1),
@@ -511,11 +510,7 @@ fn operator_action(rng: &mut SimRng, plan: &RandomWorld, at: Duration, lasts: Du
             OperatorAction::Reject
         })),
         _ => {
-            // A stream of its own keeps the other choices for a seed.
-            let mut rng = SimRng::for_purpose(plan.seed, "maintenance");
-            let broker = BrokerId(
-                i32::try_from(rng.below(u64::from(plan.brokers)).saturating_add(1)).unwrap_or(1),
-            );
+            let broker = plan.cluster().choose_broker(rng);
             if rng.true_with_permille(300) {
                 let begin = OperatorAction::BeginMaintenance(broker, Duration::from_secs(3600));
                 pair(
@@ -534,25 +529,21 @@ fn operator_action(rng: &mut SimRng, plan: &RandomWorld, at: Duration, lasts: Du
 
 /// Another tool reassigns a partition.
 fn reassignment(rng: &mut SimRng, plan: &RandomWorld) -> ExternalChange {
-    let partition = u32::try_from(rng.below(u64::from(plan.partitions.max(1)))).unwrap_or(0);
-    let first = rng.below(u64::from(plan.brokers));
-    let broker = |next: u64| {
-        let place = first
-            .saturating_add(next)
-            .checked_rem(u64::from(plan.brokers))
-            .unwrap_or(0);
-        BrokerId(i32::try_from(place.saturating_add(1)).unwrap_or(1))
+    let cluster = plan.cluster();
+    let topic = cluster.choose_topic(rng);
+    let partition = PartitionName {
+        topic: topic.choice(),
+        number: u32::try_from(rng.below(topic.partitions.into())).unwrap_or(0),
     };
 
     // Sometimes with one replica fewer.
-    let all = u64::from(plan.settings().default_topic.replication);
     let count = if rng.true_with_permille(200) {
-        all.saturating_sub(1).max(1)
+        topic.replication.saturating_sub(1).max(1)
     } else {
-        all
+        topic.replication
     };
-    ExternalChange::Reassign(
-        PartitionName::of_only_topic(partition),
-        (0..count).map(broker).collect(),
-    )
+    let skipped = rng.number_in(1..=cluster.brokers);
+    let brokers = cluster.broker_ids().cycle().skip(skipped.into());
+
+    ExternalChange::Reassign(partition, brokers.take(count.into()).collect())
 }

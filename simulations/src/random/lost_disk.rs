@@ -38,7 +38,8 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Command> {
     let rare = RareSettings::draw(world);
 
     // In combined mode, the controllers would lose their majority.
-    let allows_recovery = world.brokers >= 3 && !rare.combined && rare.mode != Mode::Observe;
+    let allows_recovery =
+        world.cluster().brokers >= 3 && !rare.combined && rare.mode != Mode::Observe;
     if !allows_recovery || !rng.true_with_permille(LOST_DISK_PERMILLE) {
         return Vec::new();
     }
@@ -88,9 +89,9 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Command> {
     commands
 }
 
-/// Returns three brokers that share partitions, in a random order.
+/// Returns three brokers that are likely to share partitions, in a random order.
 fn draw_neighbours(rng: &mut SimRng, world: &RandomWorld) -> [BrokerId; 3] {
-    let count = u64::from(world.brokers);
+    let count = u64::from(world.cluster().brokers);
     let start = rng.below(count);
     let mut brokers =
         [0_u64, 1, 2].map(|next| BrokerId(i32::try_from((start + next) % count + 1).unwrap_or(1)));

@@ -1,8 +1,7 @@
 //! Rare settings of random simulations, such as combined mode, other modes of Tanist, or a node
 //! that is missing at the end.
 //!
-//! They use their own streams of random numbers, so that the other choices for a seed stay the
-//! same.
+//! They use their own stream of random numbers, so that the other choices for a seed stay the same.
 
 use std::time::Duration;
 
@@ -24,10 +23,6 @@ pub(super) struct RareSettings {
     /// Whether the newest release of Kafka is one that the project has not tested.
     pub(super) is_untested: bool,
     pub(super) operator_interval: Option<Duration>,
-    pub(super) replication: u16,
-    pub(super) min_isr: Option<u16>,
-    /// acks=1 records per second for each partition.
-    pub(super) writes_acks_one: u32,
     /// A fault of one Tanist node at the end, after everything else has been healed. The other two
     /// must be enough.
     pub(super) final_node_fault: Option<(NodeId, NodeAction)>,
@@ -41,9 +36,6 @@ const NO_ELR_PERMILLE: u64 = 100;
 /// Only if some plans need approval. Without an operator, all approval requests expire.
 const OPERATOR_PERMILLE: u64 = 750;
 
-const TWO_REPLICAS_PERMILLE: u64 = 60;
-const MIN_ISR_ONE_PERMILLE: u64 = 80;
-const ACKS_ONE_PERMILLE: u64 = 150;
 const NO_FAST_FAILOVER_PERMILLE: u64 = 40;
 const UNTESTED_PERMILLE: u64 = 120;
 const FINAL_NODE_FAULT_PERMILLE: u64 = 300;
@@ -59,7 +51,7 @@ impl RareSettings {
     pub(super) fn draw(plan: &RandomWorld) -> Self {
         let mut rng = SimRng::for_purpose(plan.seed, "setting-2");
         let has_operator_in_auto = rng.true_with_permille(OPERATOR_IN_MODE_AUTO_PERMILLE);
-        let combined = rng.true_with_permille(COMBINED_PERMILLE) && plan.brokers >= 3;
+        let combined = rng.true_with_permille(COMBINED_PERMILLE) && plan.cluster().brokers >= 3;
         let elr = !rng.true_with_permille(NO_ELR_PERMILLE);
         let mode = match rng.below(1000) {
             0..50 => Mode::Approve,
@@ -74,9 +66,6 @@ impl RareSettings {
             Mode::Auto
         };
 
-        // Skip two numbers that an earlier choice used, so that the next choices for a seed stay
-        // the same.
-        let _ = (rng.below(1000), rng.below(u64::from(plan.brokers)));
         let pending = mode == Mode::Approve || (mode == Mode::Auto && has_operator_in_auto);
         let on_duty = rng.true_with_permille(OPERATOR_PERMILLE);
         let (least, most) = OPERATOR_INTERVAL_S;
@@ -84,33 +73,18 @@ impl RareSettings {
         let operator_interval = (pending && on_duty).then_some(Duration::from_secs(every));
         let operator_interval =
             operator_interval.or((mode == Mode::Auto).then_some(TICKET_READ_AFTER));
-        let mut later_rng = SimRng::for_purpose(plan.seed, "setting-3");
-        let replicas = if later_rng.true_with_permille(TWO_REPLICAS_PERMILLE) {
-            2
-        } else {
-            3
-        };
 
-        let min_isr = later_rng
-            .true_with_permille(MIN_ISR_ONE_PERMILLE)
-            .then_some(1);
-        let writes_acks_one = if later_rng.true_with_permille(ACKS_ONE_PERMILLE) {
-            20
-        } else {
-            0
-        };
-        let replication = plan.brokers.min(replicas);
-        let final_node_fault = later_rng
+        let final_node_fault = rng
             .true_with_permille(FINAL_NODE_FAULT_PERMILLE)
-            .then(|| draw_final_node_fault(&mut later_rng));
-        let is_off = later_rng.true_with_permille(NO_FAST_FAILOVER_PERMILLE);
+            .then(|| draw_final_node_fault(&mut rng));
+        let is_off = rng.true_with_permille(NO_FAST_FAILOVER_PERMILLE);
         let fast_failover = if is_off {
             FastFailover::Never
         } else {
             FastFailover::Tested
         };
 
-        let is_untested = later_rng.true_with_permille(UNTESTED_PERMILLE);
+        let is_untested = rng.true_with_permille(UNTESTED_PERMILLE);
         Self {
             combined,
             elr,
@@ -118,9 +92,6 @@ impl RareSettings {
             fast_failover,
             is_untested,
             operator_interval,
-            replication,
-            min_isr,
-            writes_acks_one,
             final_node_fault,
         }
     }
@@ -141,14 +112,12 @@ mod tests {
     use super::*;
     use crate::scenario::{Command, WorldSettings, commands_of};
 
-    fn setting(seed: u64, brokers: u16) -> WorldSettings {
+    fn setting(seed: u64) -> WorldSettings {
         let span = Duration::from_secs(600);
         let injected = InjectedBug::None;
         RandomWorld {
             seed,
             span,
-            brokers,
-            partitions: 24,
             bug: injected,
         }
         .settings()
@@ -156,7 +125,7 @@ mod tests {
 
     #[test]
     fn each_rare_setting_occurs_and_most_runs_have_none() {
-        let all: Vec<WorldSettings> = (1..=400).map(|seed| setting(seed, 5)).collect();
+        let all: Vec<WorldSettings> = (1..=400).map(setting).collect();
         let count = |is: fn(&WorldSettings) -> bool| all.iter().filter(|world| is(world)).count();
         let counts = [
             count(|world| world.combined),
@@ -170,9 +139,6 @@ mod tests {
             }),
             count(|world| world.fast_failover == FastFailover::Never),
             count(|world| world.version == crate::kafka::spec::Version::Next),
-            count(|world| world.default_topic.replication == 2),
-            count(|world| world.default_topic.min_isr == Some(1)),
-            count(|world| world.default_topic.traffic.rate.acks_one_per_s > 0),
         ];
 
         assert!(
@@ -190,7 +156,7 @@ mod tests {
     #[test]
     fn settings_of_a_seed_can_be_parsed_from_its_scenario() {
         for seed in 1..=400 {
-            let drawn = setting(seed, 5);
+            let drawn = setting(seed);
             let read = commands_of(&format!("world {drawn}\n")).unwrap();
             assert_eq!(read, [Command::World(Box::new(drawn))]);
         }
@@ -198,6 +164,7 @@ mod tests {
 
     #[test]
     fn combined_mode_needs_three_brokers() {
-        assert!((1..=400).all(|seed| !setting(seed, 2).combined));
+        let mut worlds = (1..=400).map(setting);
+        assert!(worlds.all(|world| world.brokers >= 3 || !world.combined));
     }
 }

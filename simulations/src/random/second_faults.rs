@@ -3,7 +3,6 @@
 //!
 //! They use their own stream of random numbers, so that the other episodes of a seed stay the same.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::RandomWorld;
@@ -13,14 +12,10 @@ use crate::kafka::fault::{AffectedListeners, Direction, Fault, FaultKind, FaultT
 use crate::scenario::{Command, Moment};
 use crate::sim_rng::SimRng;
 use tanist_failover::policy::Mode;
-use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::truncate_to_ms;
 
 const SECOND_FAULTS_PERMILLE: u64 = 700;
 const WHOLE_RACK_PERMILLE: u64 = 200;
-
-/// The simulated brokers take turns in this many racks.
-const RACKS: i32 = 3;
 
 /// Faults that outlast a failback are the most frequent ones.
 const KINDS: [FaultKind; 10] = [
@@ -102,17 +97,17 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Episode> {
 }
 
 fn draw_fault(rng: &mut SimRng, world: &RandomWorld) -> Fault {
-    let brokers: Vec<i32> = (1..=i32::from(world.brokers)).collect();
-    let chosen = rng.choose(&brokers).copied().unwrap_or(1);
-    let hits_rack = rng.true_with_permille(WHOLE_RACK_PERMILLE);
+    let cluster = world.cluster();
+    let chosen = cluster.choose_broker(rng);
+    let hit = if rng.true_with_permille(WHOLE_RACK_PERMILLE) {
+        cluster.whole_rack_of(chosen)
+    } else {
+        vec![chosen]
+    };
 
-    let hit = brokers
-        .into_iter()
-        .filter(|id| *id == chosen || hits_rack && id % RACKS == chosen % RACKS);
-    let targets: BTreeSet<FaultTarget> = hit.map(|id| BrokerId(id).into()).collect();
     Fault {
         kind: rng.choose(&KINDS).copied().unwrap_or(FaultKind::Kill),
-        targets,
+        targets: hit.into_iter().map(FaultTarget::Broker).collect(),
     }
 }
 

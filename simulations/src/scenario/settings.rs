@@ -212,9 +212,9 @@ impl WorldSettings {
         }
     }
 
-    /// Returns `min.insync.replicas` of the default topic at the start.
-    pub(crate) fn initial_min_isr(&self) -> u16 {
-        self.default_topic
+    /// Returns `min.insync.replicas` of a topic at the start.
+    pub(crate) fn initial_min_isr(&self, topic: &TopicSettings) -> u16 {
+        topic
             .min_isr
             .unwrap_or(Settings::stock(self.version).min_isr)
     }

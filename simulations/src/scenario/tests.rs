@@ -433,8 +433,6 @@ fn random_runs_and_parts_of_them_are_valid_scenarios() {
         let plan = RandomWorld {
             seed,
             span,
-            brokers: 5,
-            partitions: 12,
             bug: InjectedBug::None,
         };
         let all = plan.episodes();

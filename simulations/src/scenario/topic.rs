@@ -48,6 +48,13 @@ impl Default for TopicSettings {
 }
 
 impl TopicSettings {
+    /// Returns how a command names this topic.
+    pub(crate) fn choice(&self) -> TopicChoice {
+        self.name
+            .parse()
+            .map_or(TopicChoice::Only, TopicChoice::Named)
+    }
+
     /// Parses one `key=value`. Errors: what was expected instead.
     pub(super) fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
         match key {
