@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::rare_settings::RareSettings;
 use super::{CONVERGE_TIMEOUT, RandomWorld};
 use crate::kafka::fault::{Direction, Fault, FaultKind, TANIST_NODES};
+use crate::kafka::protocol::ReplicaAssignment;
 use crate::scenario::{ChangeAction, Command, NodeAction, OperatorAction};
 use crate::sim_rng::SimRng;
 use tanist_failover::policy::Mode;
@@ -13,7 +14,7 @@ use tanist_model::basics::ids::{BrokerId, NodeId};
 use tanist_model::basics::time::truncate_to_ms;
 
 /// Of the worlds that allow a recovery. That is about a tenth of all worlds.
-const LOST_DISK_PERMILLE: u64 = 120;
+const LOST_DISK_PERMILLE: u64 = 200;
 
 /// How often the first broker dies with records that no follower has copied.
 const DIVERGED_PERMILLE: u64 = 400;
@@ -38,13 +39,14 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Command> {
     let rare = RareSettings::draw(world);
 
     // In combined mode, the controllers would lose their majority.
-    let allows_recovery =
-        world.cluster().brokers >= 3 && !rare.combined && rare.mode != Mode::Observe;
+    let allows_recovery = !rare.combined && rare.mode != Mode::Observe;
     if !allows_recovery || !rng.true_with_permille(LOST_DISK_PERMILLE) {
         return Vec::new();
     }
 
-    let [first, second, last] = draw_neighbours(&mut rng, world);
+    let Some([first, second, last]) = draw_replicas(&mut rng, world) else {
+        return Vec::new();
+    };
     let disk_failure = Fault::at(FaultKind::DiskFail, last);
     let mut commands = draw_first_death(&mut rng, first);
     commands.extend([
@@ -89,14 +91,18 @@ pub(super) fn draw(world: &RandomWorld) -> Vec<Command> {
     commands
 }
 
-/// Returns three brokers that are likely to share partitions, in a random order.
-fn draw_neighbours(rng: &mut SimRng, world: &RandomWorld) -> [BrokerId; 3] {
-    let count = u64::from(world.cluster().brokers);
-    let start = rng.below(count);
-    let mut brokers =
-        [0_u64, 1, 2].map(|next| BrokerId(i32::try_from((start + next) % count + 1).unwrap_or(1)));
+/// Returns the brokers on which a partition with three replicas began, in a random order.
+fn draw_replicas(rng: &mut SimRng, world: &RandomWorld) -> Option<[BrokerId; 3]> {
+    let mut lists: Vec<[BrokerId; 3]> = Vec::new();
+    for topic in world.settings().world_setup().kafka.topics {
+        if let ReplicaAssignment::Explicit(partitions) = topic.assignment {
+            lists.extend(partitions.iter().filter_map(|replicas| replicas.as_array()));
+        }
+    }
+
+    let mut brokers = *rng.choose(&lists)?;
     brokers.sort_by_cached_key(|_| rng.next_u64());
-    brokers
+    Some(brokers)
 }
 
 fn draw_first_death(rng: &mut SimRng, broker: BrokerId) -> Vec<Command> {
