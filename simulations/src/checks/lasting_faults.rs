@@ -152,7 +152,9 @@ impl Checks {
                 .unwrap_or_default()
                 .iter()
                 .any(|broker| self.maintenance.contains_key(broker));
-            if !truth.is_written(id)
+            // The records of the last burst still wait in the pause after it.
+            let has_writes = truth.is_written(id) || before.contains_key(&id);
+            if !has_writes
                 || is_planned_work
                 || self.has_running_plan(id)
                 || is_paged(scene, id)
