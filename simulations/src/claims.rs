@@ -341,7 +341,12 @@ impl Claim {
                 .is_some_and(|until| self.opened_at < until && until.plus(KNOWN_AFTER) < real.now)
         };
 
+        // Tanist's outage also lasts while an idle partition is out, such as one with one replica.
+        let mut outages = real.meter.outages(real.now);
+        let do_all_serve = outages.all(|(_, until)| until.plus(KNOWN_AFTER) < real.now);
+
         matches!(fault.kind, FaultKind::Kill | FaultKind::Hang)
+            && do_all_serve
             && u32::try_from(real.refusals.len()).is_ok_and(|hit| hit <= DEFINITE_PARTITIONS_MAX)
             && !self.may_be_throttled
             && fault.ended_at.is_none()

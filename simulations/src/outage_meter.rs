@@ -56,7 +56,7 @@ pub(crate) struct OutageMeter {
     acks_all_unavailable: OutageTimes,
     history: PartitionHistory,
     producers: Producers,
-    /// Whether any partition has had several `acks=all` writes a second.
+    /// Whether any partition has had several writes a second.
     has_busy_partitions: bool,
     refusals: Refusals,
     /// When the first partition began to refuse writes and the last one stopped, also idle ones.
@@ -198,7 +198,7 @@ impl OutageMeter {
             let id = outage.partition;
             let last = self.refusals.get(&id).and_then(|all| all.last());
             let continues = last.is_some_and(|last| last.until == Some(at));
-            if !continues && self.has_busy_partitions && !truth.is_written(id) {
+            if !continues && self.has_busy_partitions && !truth.is_busy(id) {
                 continue;
             }
 
@@ -240,7 +240,7 @@ impl OutageMeter {
         let truth = kafka.truth();
         for id in truth.partitions() {
             self.history.entry(id).or_default();
-            self.has_busy_partitions = self.has_busy_partitions || truth.is_written(id);
+            self.has_busy_partitions = self.has_busy_partitions || truth.is_busy(id);
 
             let rate = truth.write_rate(id);
             if rate.acks_all_per_s > 0 {

@@ -328,6 +328,11 @@ impl Truth<'_> {
             .is_some_and(|partition| partition.write_rate.acks_all_per_s > 1)
     }
 
+    /// Like [`Self::is_written`], with any `acks`.
+    pub(crate) fn is_busy(&self, id: PartitionId) -> bool {
+        self.records_per_s(id) > 1
+    }
+
     /// Returns whether the partition has had the same traffic, without bursts, for this long.
     pub(crate) fn has_steady_traffic(&self, id: PartitionId, span: Duration) -> bool {
         self.kafka
