@@ -13,7 +13,7 @@ use tanist_model::basics::time::LogTime;
 use tanist_model::failover::broker_record::Transition;
 use tanist_model::failover::decision::DecidedAction;
 use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus, StepStatus};
-use tanist_model::failover::plan::{ExpectedState, Origin, Plan};
+use tanist_model::failover::plan::{ExpectedState, Origin, Plan, StepCondition};
 use tanist_model::kafka::topology::has_same_brokers;
 
 use super::{Checks, Scene, Violation};
@@ -350,6 +350,13 @@ fn done_partitions(outcome: &Outcome, plan: &Plan) -> BTreeMap<PartitionId, Expe
     for result in &outcome.steps {
         let step = plan.steps.iter().find(|step| step.number == result.step);
         if let (StepStatus::Done { applied, .. }, Some(step)) = (&result.status, step) {
+            // The last steps of a failover only undo the order that its removals needed. If a
+            // partition was left out of those, it has that order already, and nothing is sent.
+            let is_failover = matches!(plan.origin, Origin::Finding { .. });
+            if is_failover && step.when == StepCondition::AfterPreviousStep {
+                continue;
+            }
+
             done.extend(applied.iter().map(|id| (id, step.action.expected_state())));
         }
     }
