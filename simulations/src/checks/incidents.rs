@@ -351,6 +351,12 @@ impl Checks {
             .metadata_delay_of_open_intents
             .max(scene.kafka.truth().metadata_delay_max());
         self.metadata_delay_of_open_intents = late;
+
+        // If no broker works, none can show a result, and no failover could follow the plan.
+        let truth = scene.kafka.truth();
+        let mut brokers = truth.registrations().into_keys();
+        let any_works = brokers.any(|broker| truth.is_operational(broker));
+
         let open_max = |digest: &PlanDigest| match self.plans.get(digest) {
             Some((
                 _,
@@ -358,7 +364,7 @@ impl Checks {
                     origin: Origin::Change { .. },
                     ..
                 },
-            )) => {
+            )) if any_works => {
                 // Elections are read back from brokers, also over a slow connection.
                 let elects = plan
                     .steps
