@@ -2,7 +2,7 @@
 //! waits for into a [`Call`], which the [`KafkaRunner`](super::kafka_runner::KafkaRunner) carries
 //! out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use kafka_protocol::ResponseError;
 
 use super::kafka::protocol::{Answer, ClusterRequest, Quorum};
 use tanist_kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request, TopicSettings};
-use tanist_model::basics::ids::{BrokerId, ControllerId, Term};
+use tanist_model::basics::ids::{BrokerId, ControllerId, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::observation::{
@@ -195,7 +195,7 @@ impl Network for SimulatedNetwork {
     ) -> Result<Reply, CallError> {
         let broker = connection.broker;
         let sent_at = self.now();
-        let wants_topics = matches!(request, Request::TopicSettings(_));
+        let mut wanted_topics = BTreeSet::new();
         let mut led_partitions = Vec::new();
         let request = match request {
             Request::Ping => return self.ping(connection, within).await.map(Reply::Pong),
@@ -207,7 +207,11 @@ impl Network for SimulatedNetwork {
                 ClusterRequest::ListOffsets(hosted)
             }
             Request::LogDirs => ClusterRequest::DescribeLogDirs,
-            Request::BrokerSettings | Request::TopicSettings(_) => ClusterRequest::DescribeConfigs,
+            Request::BrokerSettings => ClusterRequest::DescribeConfigs,
+            Request::TopicSettings(topics) => {
+                wanted_topics = topics;
+                ClusterRequest::DescribeConfigs
+            }
             other => other.into(),
         };
 
@@ -260,22 +264,17 @@ impl Network for SimulatedNetwork {
                     })
                 }
                 Answer::Configs {
-                    topic_throttles: mut effective,
+                    topic_throttles: effective,
                     other_topic_settings: own,
                     min_isr,
                     ..
-                } if wants_topics => {
-                    for (topic, settings) in &own {
-                        effective
-                            .entry(*topic)
-                            .or_default()
-                            .extend(settings.clone());
-                    }
-                    Reply::TopicSettings(TopicSettings {
+                } if !wanted_topics.is_empty() => {
+                    let all = TopicSettings {
                         effective,
                         own,
                         min_isr,
-                    })
+                    };
+                    Reply::TopicSettings(settings_of(&wanted_topics, all))
                 }
                 Answer::Configs {
                     broker_throttles: own,
@@ -324,6 +323,22 @@ impl Network for SimulatedNetwork {
     fn leads(&self, term: Term) -> bool {
         self.leading_term.load(Ordering::Relaxed) == term.0
     }
+}
+
+/// Keeps only the topics that a request has named, and adds their own settings to the effective ones.
+fn settings_of(topics: &BTreeSet<TopicId>, mut settings: TopicSettings) -> TopicSettings {
+    settings.effective.retain(|id, _| topics.contains(id));
+    settings.own.retain(|id, _| topics.contains(id));
+    settings.min_isr.retain(|id, _| topics.contains(id));
+
+    for (id, own) in &settings.own {
+        settings
+            .effective
+            .entry(*id)
+            .or_default()
+            .extend(own.clone());
+    }
+    settings
 }
 
 fn quorum_reading(quorum: &Quorum, sent_at: Timestamp) -> QuorumReading {

@@ -12,12 +12,14 @@ use futures::task::AtomicWaker;
 
 use super::peer_selector;
 use super::rate_limiter::RateLimiter;
+use super::request::TopicSettings;
 use super::timing::{PollIntervals, TakeoverPause};
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::ReplicaChange;
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::observation::QuorumReading;
+use tanist_model::kafka::throttle::THROTTLED_REPLICAS;
 use tanist_model::kafka::timeouts::METADATA_DELAY_MAX;
 use tanist_model::kafka::topology::{OngoingReassignment, Topology, has_same_brokers};
 
@@ -32,6 +34,8 @@ struct Known {
     brokers: BTreeMap<BrokerId, KnownBroker>,
     topology: Option<Arc<Topology>>,
     min_isr: Arc<BTreeMap<TopicId, u16>>,
+    /// `follower.replication.throttled.replicas` of the topics that name any.
+    throttled_followers: BTreeMap<TopicId, String>,
     /// The topics without `min.insync.replicas` whose settings this node has asked for.
     asked_topics: BTreeSet<TopicId>,
     reassigning: Arc<BTreeSet<PartitionId>>,
@@ -308,8 +312,34 @@ impl KnownCluster {
         self.known().asked_topics.retain(|id| !topics.contains(id));
     }
 
-    pub(super) fn learn_min_isr(&self, min_isr: BTreeMap<TopicId, u16>) {
-        self.known().min_isr = Arc::new(min_isr);
+    /// Stores the settings of some topics, and forgets those of deleted ones. Returns the topics
+    /// whose throttle is new, or names other followers than before.
+    pub(super) fn learn_topic_settings(&self, settings: &TopicSettings) -> BTreeSet<TopicId> {
+        let mut known = self.known();
+        let topology = known.topology.clone().unwrap_or_default();
+
+        let min_isr = Arc::make_mut(&mut known.min_isr);
+        min_isr.retain(|id, _| topology.topics.contains_key(id));
+        min_isr.extend(&settings.min_isr);
+
+        let throttled = &mut known.throttled_followers;
+        throttled.retain(|id, _| topology.topics.contains_key(id));
+
+        let [_, name] = THROTTLED_REPLICAS;
+        let mut newly_throttled = BTreeSet::new();
+        for (id, values) in &settings.effective {
+            let before = throttled.remove(id);
+            let Some(followers) = values.get(name).filter(|named| !named.is_empty()) else {
+                continue;
+            };
+
+            if before.as_ref() != Some(followers) {
+                newly_throttled.insert(*id);
+            }
+            throttled.insert(*id, followers.clone());
+        }
+
+        newly_throttled
     }
 
     pub(super) fn reassigning(&self) -> Arc<BTreeSet<PartitionId>> {

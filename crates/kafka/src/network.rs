@@ -82,7 +82,8 @@ pub enum Purpose {
     Offsets,
     /// Reassignments and the settings of topics.
     Background,
-    /// These requests wait while a disk hangs.
+    /// Log directories, which wait while a disk hangs. It is mostly idle, so it also carries the
+    /// settings of the broker, and those that a step reads beside its metadata.
     LogDirs,
     /// Only to see whether the broker accepts another connection.
     NewConnection,

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join, join_all};
+use futures::future::{BoxFuture, join, join_all, join3};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use kafka_protocol::ResponseError;
@@ -118,6 +118,14 @@ pub(super) struct Responder<C> {
 
 /// A broker that reaches the active controller, and the reassignments that it has listed.
 type Forwarder<C> = (Responder<C>, BTreeMap<PartitionId, OngoingReassignment>);
+
+/// What a step reads before it moves leaders.
+struct FreshReadings<C> {
+    /// The metadata of each broker that has answered.
+    answers: Vec<Arc<Topology>>,
+    newly_throttled: BTreeSet<TopicId>,
+    forwarder: Forwarder<C>,
+}
 
 /// A step that moves leaders begins in any case if this much of its time is left. A new intent
 /// would give it only twice as much.
@@ -279,7 +287,11 @@ impl<N: Network> StepSender<N> {
         // (invariant 7). They can still change before Kafka runs the request. Kafka then refuses to
         // elect a replica that is not eligible, but a fast failover can cost a replica (decision
         // 4). `fast_failover.rs` limits that risk.
-        let (answers, (forwarder, reassigning)) = self
+        let FreshReadings {
+            answers,
+            newly_throttled,
+            forwarder: (forwarder, reassigning),
+        } = self
             .read_before_moving(&topics, &mut preference, lease)
             .await?;
         let topology = merge(&answers)?;
@@ -294,18 +306,23 @@ impl<N: Network> StepSender<N> {
             // that is built from an outdated list can undo a finished reassignment. It can also
             // leave replicas in their places, which can halt Kafka's controller
             // (`docs/internals/kafka-behaviour.md`). So a partition is left out if the brokers
-            // disagree.
+            // disagree. It is also left out if its minimum was just raised (invariant 8).
             let stale = ready
                 .iter()
-                .filter(|partition| !agree_on_replicas(&answers, partition.id))
+                .filter(|partition| {
+                    !agree_on_replicas(&answers, partition.id) || self.needs_all_replicas(partition)
+                })
                 .map(|partition| (StepRefusal::Stale, partition.id))
                 .collect();
             skip(&mut ready, &mut skipped, stale);
         }
 
-        // A new order would cancel a reassignment.
-        let stale = reassigning
-            .into_keys()
+        // A new order would cancel a reassignment. A throttle can keep followers from copying in
+        // the new leader epoch, so a plan that knows the throttle must decide.
+        let stale = ready
+            .iter()
+            .map(|partition| partition.id)
+            .filter(|id| reassigning.contains_key(id) || newly_throttled.contains(&id.topic))
             .map(|id| (StepRefusal::Stale, id))
             .collect();
         skip(&mut ready, &mut skipped, stale);
@@ -346,25 +363,43 @@ impl<N: Network> StepSender<N> {
         Ok(step_status(&done, &skipped))
     }
 
-    /// Reads the partitions again, and finds the broker that gets the change.
+    fn needs_all_replicas(&self, partition: &ReadyPartition) -> bool {
+        let by_topic = self.client.known.min_isr();
+        by_topic
+            .get(&partition.id.topic)
+            .is_some_and(|min_isr| partition.replicas.len() <= usize::from(*min_isr))
+    }
+
+    /// Reads the partitions and their settings again, and finds the broker that gets the change.
     ///
     /// With fast brokers, the forwarder comes last, so that its proof is as new as possible. With
-    /// slow ones, that would use up the time of the intent, so both reads run side by side.
+    /// slow ones, that would use up the time of the intent, so all reads run side by side.
     async fn read_before_moving(
         &self,
         topics: &BTreeSet<TopicId>,
         preference: &mut PeerPreference,
         lease: SendLease,
-    ) -> Result<(Vec<Arc<Topology>>, Forwarder<N::Connection>), ApplyError> {
+    ) -> Result<FreshReadings<N::Connection>, ApplyError> {
         let fastest = self
             .brokers(&preference.excluded)
             .into_iter()
             .filter_map(|broker| self.client.known.round_trip(broker))
             .min()
             .unwrap_or_default();
+
+        // The step must keep time for its change, also if the settings never arrive.
+        let settings_within = (fastest + RECHECK_TIMEOUT).min(self.remaining(lease)? / 2);
+        let peers = self.brokers(&preference.excluded);
+        let settings = self.read_settings_again(topics, peers, settings_within);
+
         if !is_slow(fastest) {
-            let answers = self.read_again(topics, preference, lease).await?;
-            return Ok((answers, self.find_forwarder(preference, lease).await?));
+            let (answers, newly_throttled) =
+                join(self.read_again(topics, preference, lease), settings).await;
+            return Ok(FreshReadings {
+                answers: answers?,
+                newly_throttled,
+                forwarder: self.find_forwarder(preference, lease).await?,
+            });
         }
 
         // Earlier steps may have left too little time. The leader then renews the intent, which is
@@ -378,12 +413,53 @@ impl<N: Network> StepSender<N> {
         self.client.network.spawn(connect);
 
         let mut for_metadata = preference.clone();
-        let (answers, forwarder) = join(
+        let (answers, newly_throttled, forwarder) = join3(
             self.read_again(topics, &mut for_metadata, lease),
+            settings,
             self.find_forwarder(preference, lease),
         )
         .await;
-        Ok((answers?, forwarder?))
+        Ok(FreshReadings {
+            answers: answers?,
+            newly_throttled,
+            forwarder: forwarder?,
+        })
+    }
+
+    /// Reads the settings of these topics, and returns those with a new throttle.
+    ///
+    /// The plan knows them from a reading that is up to 30 s old. If no broker answers in time, the
+    /// step goes on with that reading: settings rarely change, and clients wait for a leader.
+    async fn read_settings_again(
+        &self,
+        topics: &BTreeSet<TopicId>,
+        mut peers: Vec<BrokerId>,
+        within: Duration,
+    ) -> BTreeSet<TopicId> {
+        let client = &self.client;
+        let now = client.network.now();
+        peers.retain(|peer| client.known.answers(*peer) && !client.known.lags(*peer, now));
+        peers.sort_by_cached_key(|peer| client.known.round_trip(*peer));
+
+        let request = Request::TopicSettings(topics.clone());
+        let mut replies: FuturesUnordered<_> = peers
+            .into_iter()
+            .take(BROKERS_PER_QUERY)
+            .map(|peer| client.probe(peer, Purpose::LogDirs, request.clone()))
+            .collect();
+        let first = async move {
+            while let Some(reply) = replies.next().await {
+                if let Ok(Reply::TopicSettings(settings)) = reply {
+                    return Some(settings);
+                }
+            }
+            None
+        };
+
+        match client.within(within, first).await.flatten() {
+            Some(settings) => client.learn_topic_settings(settings),
+            None => BTreeSet::new(),
+        }
     }
 
     /// Changes the order of the replicas where it is not right yet, and then elects the preferred

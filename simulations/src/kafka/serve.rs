@@ -16,7 +16,7 @@ use tanist_model::basics::ids::{BrokerId, ControllerId, LeaderEpoch, Offset, Par
 use tanist_model::change::plan::SettingOwner;
 use tanist_model::failover::observation::LogEnd;
 use tanist_model::kafka::lost_records::{EpochQuery, LeaderEpochEnd};
-use tanist_model::kafka::topology::BrokerState;
+use tanist_model::kafka::topology::{BrokerState, Topology};
 
 impl Kafka {
     pub(super) fn process(&self, endpoint: Endpoint) -> ProcessState {
@@ -93,7 +93,7 @@ impl Kafka {
                 timing::PING_WORK,
             ),
             ClusterRequest::Shared(Request::Metadata(_)) => {
-                let view = self.topology_seen_by(id);
+                let view = self.metadata_answer(id);
                 self.answer(socket, Reply::Metadata(view), timing::LOCAL_WORK);
             }
             ClusterRequest::Shared(Request::LeaderEpochEnds(queries)) => {
@@ -262,7 +262,7 @@ impl Kafka {
         );
     }
 
-    fn cluster_answer(&self, view: &tanist_model::kafka::topology::Topology) -> Answer {
+    fn cluster_answer(&self, view: &Topology) -> Answer {
         let includes_fenced = self.version != Version::V3_9;
         let registered =
             view.brokers
@@ -282,11 +282,18 @@ impl Kafka {
         .into()
     }
 
+    /// Returns a broker's metadata without `min.insync.replicas`. As in Kafka, only
+    /// `DescribeConfigs` shows that.
+    fn metadata_answer(&mut self, id: BrokerId) -> Arc<Topology> {
+        let mut view = self.topology_seen_by(id);
+        for topic in Arc::make_mut(&mut view).topics.values_mut() {
+            topic.min_isr = None;
+        }
+        view
+    }
+
     /// Returns the metadata that a broker uses.
-    pub(super) fn topology_seen_by(
-        &mut self,
-        id: BrokerId,
-    ) -> Arc<tanist_model::kafka::topology::Topology> {
+    pub(super) fn topology_seen_by(&mut self, id: BrokerId) -> Arc<Topology> {
         match self
             .brokers
             .get(&id)

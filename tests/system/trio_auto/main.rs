@@ -205,6 +205,7 @@ const SHAPES: Group = Group {
     cases: &[
         case!(shapes::many_producers_with_retries_get_their_failover),
         case!(shapes::burst_of_acks_one_survives_two_pauses),
+        case!(shapes::minimum_that_was_just_raised_is_kept),
     ],
     ..STUCK
 };

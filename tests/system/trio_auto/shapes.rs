@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-use tanist::adapters::kafka::wire::{TopicPartition, TopicView};
+use tanist::adapters::kafka::wire::{Configured, TopicPartition, TopicView};
 use tanist_lab::client::{LoadOptions, Producers, final_read, write_batches};
 use tanist_lab::{Acks, BrokerId, Listener, TopicPlan};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::audit::record::Body;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::plan::Action;
 use tanist_model::failover::ruling::GuardRuling;
 use tokio::task::JoinSet;
 
@@ -160,12 +161,7 @@ pub(crate) async fn pause_and_crash_leave_two_replicas_a_leader(testbed: &AutoTe
         settings: vec![("min.insync.replicas".to_owned(), "1".to_owned())],
     };
     let loaded = testbed.load_topic_as_planned(plan).await;
-    // Tanist would not shrink an ISR before it has read the minimum.
-    until("a forecast with a fast failover", async || {
-        let output = testbed.trio.run_command(1, &["whatif", "b2"]).await.ok()?;
-        (!output.stdout.contains("min.insync.replicas")).then_some(())
-    })
-    .await;
+    await_known_minimum(testbed).await;
 
     let (hang, _) = inject(testbed, "hang b2");
     testbed
@@ -179,6 +175,51 @@ pub(crate) async fn pause_and_crash_leave_two_replicas_a_leader(testbed: &AutoTe
 
     testbed.cluster.heal(&kill).unwrap();
     testbed.cluster.await_ready(VICTIM).await.unwrap();
+    testbed.failed_back(&loaded).await;
+    testbed.end(loaded).await;
+}
+
+/// Tanist does not shrink an ISR before it has read `min.insync.replicas`.
+async fn await_known_minimum(testbed: &AutoTestbed) {
+    until("a forecast with a fast failover", async || {
+        let output = testbed.trio.run_command(1, &["whatif", "b2"]).await.ok()?;
+        (!output.stdout.contains("min.insync.replicas")).then_some(())
+    })
+    .await;
+}
+
+/// Clients lose b1 just after its topic has begun to need all three replicas. The first plan is
+/// made with the old minimum, but b1 must stay in the ISRs.
+pub(crate) async fn minimum_that_was_just_raised_is_kept(testbed: &AutoTestbed) {
+    let loaded = testbed.load_topic("raised").await;
+    await_known_minimum(testbed).await;
+
+    let topic = Configured::Topic("raised".to_owned());
+    let admin = testbed.cluster.admin_client().await.unwrap();
+    admin
+        .set_all(&topic, &["min.insync.replicas"], Some("3"))
+        .await
+        .unwrap();
+    let (cut, at) = inject(testbed, "client-cut b1");
+    testbed.serves(&loaded, Acks::All, at).await;
+
+    let plans = testbed
+        .await_records(1, &loaded, "the outcome of each plan", |records| {
+            let plans = intents(records);
+            plans.last()?.outcome.is_some().then_some(plans)
+        })
+        .await;
+    for intent in plans {
+        let action = &intent.plan.steps[0].action;
+        let outcome = intent.outcome.unwrap();
+        println!("raised: {} is {:?}", action.name(), outcome.status);
+        assert!(
+            !matches!(action, Action::RemoveFromIsr { .. }) || outcome.changed_nothing(),
+            "{outcome:?}"
+        );
+    }
+
+    testbed.cluster.heal(&cut).unwrap();
     testbed.failed_back(&loaded).await;
     testbed.end(loaded).await;
 }

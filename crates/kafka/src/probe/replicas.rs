@@ -209,7 +209,7 @@ impl<N: Network> Client<N> {
     }
 
     /// Returns the error that it has reported, if any.
-    async fn read_broker_settings(&self, broker: BrokerId) -> Option<ProbeError> {
+    pub(super) async fn read_broker_settings(&self, broker: BrokerId) -> Option<ProbeError> {
         let reply = self
             .probe(broker, Purpose::LogDirs, Request::BrokerSettings)
             .await;

@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 
 use super::error_of;
 use crate::timing::{BROKERS_PER_QUERY, SECOND_REPLY_WITHIN};
-use crate::{Client, Network, Purpose, Reply, Request};
+use crate::{Client, Network, Purpose, Reply, Request, TopicSettings};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind, TopologyReading};
@@ -111,7 +111,12 @@ impl<N: Network> Client<N> {
             current_views.extend(self.known.topology());
         }
 
-        let topology = self.complete(without_deleted_topics(merged, current_views));
+        // Most readings equal the last one. The same pointer saves each reader a pass over them.
+        let read = self.complete(without_deleted_topics(merged, current_views));
+        let topology = match self.known.topology() {
+            Some(known) if known == read => known,
+            _ => read,
+        };
         self.learn_topology(&topology);
         self.watch_new_brokers();
         if let Some(source) = sources.first() {
@@ -165,26 +170,22 @@ impl<N: Network> Client<N> {
     /// way to other requests, and pauses when a broker fails, which is just when the value is
     /// needed. This one does neither. It is repeated with each reading of the topology until a
     /// broker has answered. A refusal is an answer too, so a missing right costs one request.
-    fn probe_new_topics(self: &Arc<Self>, broker: BrokerId, topology: &Arc<Topology>) {
+    fn probe_new_topics(self: &Arc<Self>, broker: BrokerId, topology: &Topology) {
         let new = self.known.take_new_topics(topology);
         if new.is_empty() {
             return;
         }
 
         self.known.count_request(broker, self.network.now());
-        let topology = Arc::clone(topology);
         self.spawn(async move |client| {
-            let error = client
-                .read_topic_settings(broker, new.clone(), &topology)
-                .await;
+            let error = client.read_topic_settings(broker, new.clone()).await;
             if error.is_some_and(|error| !error.is_refusal()) {
                 client.known.keep_new_topics(&new);
             }
         });
     }
 
-    /// Adds `min.insync.replicas` and the reassignments. Copies the topology only if something is
-    /// missing.
+    /// Adds `min.insync.replicas` and the reassignments, which metadata does not contain.
     fn complete(&self, mut topology: Arc<Topology>) -> Arc<Topology> {
         if let Some(before) = self.known.topology() {
             self.known
@@ -193,23 +194,13 @@ impl<N: Network> Client<N> {
 
         let min_isr = self.known.min_isr();
         let reassigning = self.known.reassigning_in(&topology, self.network.now());
-        let is_complete = topology
-            .topics
-            .iter()
-            .all(|(id, topic)| topic.min_isr.is_some() || !min_isr.contains_key(id))
-            && topology
-                .partitions
-                .iter()
-                .all(|(id, partition)| partition.reassigning == reassigning.contains(id));
 
-        if !is_complete {
-            let topology = Arc::make_mut(&mut topology);
-            for (id, topic) in &mut topology.topics {
-                topic.min_isr = topic.min_isr.or(min_isr.get(id).copied());
-            }
-            for (id, partition) in &mut topology.partitions {
-                partition.reassigning = reassigning.contains(id);
-            }
+        let completed = Arc::make_mut(&mut topology);
+        for (id, topic) in &mut completed.topics {
+            topic.min_isr = min_isr.get(id).copied();
+        }
+        for (id, partition) in &mut completed.partitions {
+            partition.reassigning = reassigning.contains(id);
         }
 
         topology
@@ -217,18 +208,23 @@ impl<N: Network> Client<N> {
 
     /// Reads reassignments and the settings of topics regularly. Reads missing settings again soon,
     /// and the reassignments as soon as a partition has other replicas.
+    ///
+    /// A throttle stops writes when a partition begins a new leader epoch, and an unknown one makes
+    /// the leader look cut off. So the settings of such a topic are read at once too.
     pub(super) async fn watch_reassignments_and_settings(self: Arc<Self>) {
         let mut list_due_at = self.network.now();
         let mut settings_due_at = list_due_at;
         let mut listed_for = Arc::<Topology>::default();
+        let mut settings_read_for = Arc::<Topology>::default();
         for offset in 1.. {
             let began = self.network.now();
             if let Some(topology) = self.known.topology()
                 && let Some(broker) = self
                     .known
                     .candidate_brokers(offset, &BTreeSet::new())
-                    .first()
-                    .copied()
+                    .into_iter()
+                    // A broker that lags would bring old settings back.
+                    .min_by_key(|id| (!self.known.answers(*id), self.known.lags(*id, began)))
                 && self.known.takeover_remaining(began).is_zero()
             {
                 let is_list_due = began >= list_due_at;
@@ -248,15 +244,23 @@ impl<N: Network> Client<N> {
 
                 let are_all_due = began >= settings_due_at;
                 let min_isr = self.known.min_isr();
-                let wanted: BTreeSet<_> = topology
+                let mut wanted: BTreeSet<_> = topology
                     .topics
                     .keys()
                     .filter(|id| are_all_due || !min_isr.contains_key(id))
                     .copied()
                     .collect();
+                let moved = moved_topics(&settings_read_for, &topology);
+                wanted.extend(&moved);
+
                 let now = self.network.now();
-                if !wanted.is_empty() && self.known.may_ask(broker, settings_due_at, now) {
-                    let error = self.read_topic_settings(broker, wanted, &topology).await;
+                if wanted.is_empty() {
+                    settings_read_for = topology;
+                } else if self.known.may_ask(broker, settings_due_at, now) || !moved.is_empty() {
+                    let error = self.read_topic_settings(broker, wanted).await;
+                    if error.is_none_or(ProbeError::is_refusal) {
+                        settings_read_for = topology;
+                    }
                     if are_all_due {
                         settings_due_at = began.plus(self.intervals.next_background(error));
                     }
@@ -314,10 +318,9 @@ impl<N: Network> Client<N> {
 
     /// Returns why there are no settings, if there are none.
     async fn read_topic_settings(
-        &self,
+        self: &Arc<Self>,
         broker: BrokerId,
         topics: BTreeSet<TopicId>,
-        topology: &Topology,
     ) -> Option<ProbeError> {
         // Without an answer, another broker is asked for the missing values in a later round.
         let reply = self
@@ -330,19 +333,32 @@ impl<N: Network> Client<N> {
             return Some(error);
         };
 
-        let mut min_isr = (*self.known.min_isr()).clone();
-        min_isr.retain(|id, _| topology.topics.contains_key(id));
-        min_isr.extend(settings.min_isr);
-        self.known.learn_min_isr(min_isr);
-
-        self.network
-            .report(Fact::TopicSettings {
-                effective: Arc::new(settings.effective),
-                own: Arc::new(settings.own),
-            })
-            .await;
-
+        self.learn_topic_settings(settings);
         None
+    }
+
+    /// Stores and reports the settings of some topics. Returns those with a new throttle.
+    pub(crate) fn learn_topic_settings(
+        self: &Arc<Self>,
+        settings: TopicSettings,
+    ) -> BTreeSet<TopicId> {
+        // A topic only names the throttled replicas. Their limits are settings of the brokers.
+        let newly_throttled = self.known.learn_topic_settings(&settings);
+        if !newly_throttled.is_empty() {
+            for broker in self.known.brokers() {
+                self.known.count_request(broker, self.network.now());
+                self.spawn(async move |client| client.read_broker_settings(broker).await);
+            }
+        }
+
+        // A step must not wait for room in the queue of facts.
+        let fact = Fact::TopicSettings {
+            effective: Arc::new(settings.effective),
+            own: Arc::new(settings.own),
+        };
+        self.spawn(async move |client| client.network.report(fact).await);
+
+        newly_throttled
     }
 }
 
@@ -374,6 +390,24 @@ fn has_other_replicas(before: &Topology, now: &Topology) -> bool {
     let mut pairs = before.partitions.values().zip(now.partitions.values());
     before.partitions.len() != now.partitions.len()
         || pairs.any(|(old, new)| !has_same_brokers(&old.replicas, &new.replicas))
+}
+
+/// Returns the topics in which a partition has a new leader epoch or other replicas.
+fn moved_topics(before: &Arc<Topology>, now: &Arc<Topology>) -> BTreeSet<TopicId> {
+    let mut moved = BTreeSet::new();
+    if Arc::ptr_eq(before, now) {
+        return moved;
+    }
+
+    for (id, new) in &now.partitions {
+        if let Some(old) = before.partitions.get(id)
+            && (old.leader_epoch != new.leader_epoch
+                || !has_same_brokers(&old.replicas, &new.replicas))
+        {
+            moved.insert(id.topic);
+        }
+    }
+    moved
 }
 
 /// Returns the partitions with a new replica that is not in sync yet. They count as being

@@ -90,6 +90,12 @@ async fn apply_with_role_change(
                     continue;
                 }
 
+                // The settings are read beside the metadata, so these two have no fixed order. The
+                // step must go on without them.
+                if request.key == Api::DescribeConfigs.key() {
+                    continue;
+                }
+
                 keys.send(request.key).unwrap();
                 let body = if request.key == Api::Metadata.key() {
                     answer(&request, &metadata())
