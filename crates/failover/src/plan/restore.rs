@@ -36,8 +36,18 @@ pub(super) fn restore(
     let (changes, mut waiting) = partition_moves(&origin, undo, snapshot, policy);
     let mut changes = without_maintenance(changes, snapshot);
 
-    // The first step is the trial.
+    // A broker joins its ISRs one by one. If a person's undo left some partitions out, it would look
+    // complete, while these waited for `act.failback_after`. After that time, they follow at once.
     let recovered = recovered_broker(&origin, snapshot);
+    if matches!(origin, Origin::Undo { .. })
+        && let Some(broker) = recovered
+        && waiting.contains_key(&RestoreObstacle::NotInSync(broker))
+        && !is_stable(broker, snapshot, policy)
+    {
+        changes.clear();
+    }
+
+    // The first step is the trial.
     let trial = recovered.and_then(|broker| trial_partition(broker, &changes, snapshot));
     changes.sort_by_key(|change| {
         (

@@ -90,6 +90,28 @@ fn failback_skips_restored_and_replaced_partitions() {
 }
 
 #[test]
+fn early_undo_waits_for_all_partitions_of_the_broker() {
+    let (mut snapshot, mut policy) = parse(&format!("{UNDONE}p0 led b2 of 2,3,1 isr 2,3\n"));
+    let incident = IncidentId(5);
+    let outage = BrokerOutage::new(incident, FindingKind::BrokerCrashed, snapshot.taken_at);
+    let record = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
+    record.outage = Some(outage);
+    let ann = Person("ann".to_owned());
+
+    assert_eq!(
+        plan_undo(incident, &ann, &undo(), &snapshot, &policy),
+        Err(NoPlan::NotReadyToRestore(
+            RestoreObstacle::NotInSync(BrokerId(1)),
+            [partition(0)].into_iter().collect()
+        ))
+    );
+
+    // One partition that never catches up must not hold the others for good.
+    policy.act.failback_after = std::time::Duration::from_secs(30);
+    assert!(plan_undo(incident, &ann, &undo(), &snapshot, &policy).is_ok());
+}
+
+#[test]
 fn undo_needs_only_the_original_leader_in_sync() {
     let (snapshot, policy) = parse(&UNDONE.replace("isr 1,2,3", "isr 1,2"));
     let plan = plan_undo(
