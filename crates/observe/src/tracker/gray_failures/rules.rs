@@ -368,11 +368,12 @@ fn stop_of_logs(
         return None;
     }
 
+    // Only leaders' logs show clients. A follower can still be catching up after a burst has ended.
     let recently = now.minus(BUSY_WITHIN).max(since);
     let written: BTreeSet<TopicId> = readings
         .log_ends
         .keys()
-        .flat_map(|other| readings.replicas_of(*other))
+        .flat_map(|other| written_as_leader(*other, readings))
         .filter(|replica| replica.has_grown_after(recently))
         .map(|replica| replica.id.topic)
         .collect();
