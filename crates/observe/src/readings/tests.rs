@@ -472,3 +472,17 @@ fn count_stays_if_the_leader_is_read_before_its_followers() {
     readings.note_offsets(&leader);
     assert_eq!(readings.acks_one_records(), [(BrokerId(1), 9500)].into());
 }
+
+#[test]
+fn count_stays_if_a_reading_lacks_the_partition() {
+    let mut readings = Readings::default();
+    readings.note_topology(&topology_reading(PLAIN, at(0)));
+    for seconds in [0, 5] {
+        read_p0(&mut readings, seconds, [9000, 0, 0], Some(0));
+    }
+
+    let mut without_p0 = offsets_reading(1, at(10_000), [].into());
+    without_p0.high_watermarks = [(partition(1), Offset(0))].into();
+    readings.note_offsets(&without_p0);
+    assert_eq!(readings.acks_one_records(), [(BrokerId(1), 9000)].into());
+}

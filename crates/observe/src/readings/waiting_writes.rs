@@ -270,8 +270,10 @@ impl WaitingWrites {
             waiting.push((*id, write));
         }
 
-        self.0
-            .retain(|id, _| !is_regular && !reading.log_ends.contains_key(id));
+        // An error for one partition does not show that its records are copied.
+        self.0.retain(|id, _| {
+            !(reading.log_ends.contains_key(id) && reading.high_watermarks.contains_key(id))
+        });
         self.0.extend(waiting);
     }
 
