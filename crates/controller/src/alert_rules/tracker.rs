@@ -62,12 +62,38 @@ fn is_no_page_yet(
     can_become_page && level != Some(AlertLevel::Page) && !was_page
 }
 
+/// How much of Kafka this node reaches, from least to most.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+enum Reach {
+    NoBroker,
+    NoController,
+    #[default]
+    Controller,
+}
+
+impl Reach {
+    fn of(situation: Situation<'_>) -> Self {
+        let snapshot = situation.snapshot;
+        let mut brokers = snapshot.topology.brokers.keys();
+        if snapshot.controller.is_some() {
+            Self::Controller
+        } else if brokers.any(|broker| situation.health.of(*broker).answers()) {
+            Self::NoController
+        } else {
+            Self::NoBroker
+        }
+    }
+}
+
 /// Remembers how long each problem has lasted.
 #[derive(Debug, Default)]
 pub(crate) struct AlertTracker {
     first_check_at: Option<Timestamp>,
     check_due_at: Timestamp,
     judged: Option<JudgedTopology>,
+    reach: Reach,
+    /// Until then, the metadata may be from a time in which this node reached less of Kafka.
+    may_be_outdated_until: Timestamp,
     /// Since when writes wait for followers, according to the log ends.
     writes_wait_since: Option<Timestamp>,
     /// When each level of each problem was first and last justified.
@@ -127,6 +153,12 @@ impl AlertTracker {
             .map(|waiting| waiting.since)
             .min();
 
+        let reach = Reach::of(situation);
+        if reach > self.reach {
+            self.may_be_outdated_until = now.at.plus(situation.policy.limits.topology_age_max);
+        }
+        self.reach = reach;
+
         let failures = confirmed_failures(situation);
         let judged = match self.judged.take() {
             Some(judged)
@@ -164,11 +196,13 @@ impl AlertTracker {
             .collect();
 
         // If the reason for an outage changes, its page stays until the alert about the new reason
-        // has become one.
-        if problems
-            .iter()
-            .any(|(level, problem)| is_no_page_yet(problem, *level, known))
-        {
+        // has become one. When Kafka has just begun to answer again, such a reason is not known yet:
+        // the metadata from before the outage shows healthy partitions.
+        let may_get_other_page = now.at < self.may_be_outdated_until
+            || problems
+                .iter()
+                .any(|(level, problem)| is_no_page_yet(problem, *level, known));
+        if may_get_other_page {
             let pages = known.iter().filter(|(_, alert)| alert.is_ongoing_page());
             active.extend(pages.map(|(key, alert)| (key.clone(), alert.clone())));
         }
