@@ -548,6 +548,11 @@ impl Readings {
             .flat_map(|(leader, writes)| writes.uncopied(*leader))
     }
 
+    /// Returns whether a partition had records after its high watermark when it was read last.
+    pub fn has_uncopied_records(&self, id: &PartitionId) -> bool {
+        self.uncopied_records().any(|uncopied| uncopied.id == *id)
+    }
+
     /// Returns the leaders that must not be replaced without a person, each with the records that
     /// this would delete. See [`WaitingWrites::acks_one_records`].
     pub(crate) fn acks_one_records(&self) -> BTreeMap<BrokerId, u64> {

@@ -16,9 +16,11 @@ use crate::records::IncidentRef;
 use tanist_failover::detect::Contact;
 use tanist_failover::plan::plan_leader_moves;
 use tanist_failover::score::ineligible_broker;
-use tanist_failover::timing::{COPIED_WITHIN, ROUND_INTERVAL, STILL_MIN, TRIAL_TIMEOUT};
+use tanist_failover::timing::{
+    COPIED_WITHIN, ROUND_INTERVAL, STILL_MIN, TRIAL_AFTER_PAUSE, TRIAL_TIMEOUT,
+};
 use tanist_model::audit::record::Body;
-use tanist_model::basics::ids::{BrokerId, IncidentId, Offset, PartitionId};
+use tanist_model::basics::ids::{BrokerId, IncidentId, Offset, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::broker_record::{
     BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial,
@@ -28,6 +30,10 @@ use tanist_model::failover::plan::{Origin, OriginalAssignment};
 use tanist_model::kafka::timeouts::FETCH_BACKOFF;
 use tanist_model::kafka::topology::Partition;
 use tanist_observe::readings::{IDLE_AFTER, Readings};
+
+/// How long a trial waits for its first record. A partition counts as written until it is idle, so
+/// a trial can begin between two bursts. This is enough for a job that writes once a minute.
+const FIRST_RECORD_WITHIN: Duration = IDLE_AFTER.saturating_mul(2);
 
 /// Records what the evidence changes about each broker with an outage. `failing` are the brokers
 /// with a finding.
@@ -138,6 +144,17 @@ fn judge_trial(
         return Some(Transition::Cleared(Proof::FollowersCopied));
     }
 
+    // Followers cannot copy before clients write, so the trial goes on while these pause.
+    let age = round.snapshot.taken_at.since(trial.began_at);
+    if trial.needs_copy
+        && age < FIRST_RECORD_WITHIN
+        && has_paused_since(readings, id.topic, now.minus(age + STILL_MIN))
+        && !readings.has_uncopied_records(&id)
+    {
+        since = since.max(now.minus(TRIAL_TIMEOUT - TRIAL_AFTER_PAUSE));
+        memory.trial_watched_since = Some(since);
+    }
+
     let is_any_copying = followers
         .iter()
         .any(|follower| has_copied(readings, *follower, id, since));
@@ -184,6 +201,21 @@ fn judge_trial(
     } else {
         Some(Transition::Cleared(Proof::NothingToCopy))
     }
+}
+
+/// Returns whether no partition of a topic has got a record since this time. If writes stop only
+/// with the trial, or only on its partition, clients may not reach the new leader.
+fn has_paused_since(readings: &Readings, topic: TopicId, time: Timestamp) -> bool {
+    let Some(topology) = readings.topology() else {
+        return false;
+    };
+
+    topology.partitions_of(topic).all(|(id, partition)| {
+        let logs = partition
+            .leader
+            .and_then(|leader| readings.log_ends.get(&leader));
+        logs.is_some_and(|logs| logs.has_stood_still_since(&id, time))
+    })
 }
 
 /// Returns whether the leader's log still grows, although no follower has reached an earlier end of

@@ -167,7 +167,8 @@ fn cut_off_leader_must_show_that_followers_copy() {
             .suspicions
             .extend(suspicion.map(|suspicion| (suspicion, at)));
 
-        world.live(Duration::from_secs(30));
+        // The trial first waits a minute for a record.
+        world.live(Duration::from_secs(90));
         (endings(&world), waits(&world).contains(&"not copied"))
     };
 

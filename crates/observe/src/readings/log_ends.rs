@@ -264,6 +264,13 @@ impl BrokerLogEnds {
         Some(self.requested_at.get(index)?.since(still_since))
     }
 
+    /// Returns whether a reading of this time or an earlier one has shown a replica's present end.
+    pub fn has_stood_still_since(&self, partition: &PartitionId, time: Timestamp) -> bool {
+        self.index_of(partition)
+            .and_then(|index| self.growth.get(index))
+            .is_some_and(|growth| growth.still_since <= time)
+    }
+
     /// Returns whether a replica has neither grown nor been truncated since an earlier leader epoch.
     pub(super) fn has_outlasted_epoch(&self, partition: &PartitionId) -> bool {
         self.index_of(partition)

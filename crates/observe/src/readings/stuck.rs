@@ -92,14 +92,9 @@ impl Readings {
 
     /// Returns whether a log has not grown since the first reading after this time.
     fn has_stood_still(&self, broker: BrokerId, id: &PartitionId, since: Timestamp) -> bool {
-        let Some(own) = self.log_ends.get(&broker) else {
-            return false;
-        };
-        own.get(id)
-            .zip(own.still_for(id))
-            .is_some_and(|((_, read_at), still_for)| {
-                read_at.minus(still_for) <= since.plus(LOG_END_INTERVAL)
-            })
+        self.log_ends
+            .get(&broker)
+            .is_some_and(|own| own.has_stood_still_since(id, since.plus(LOG_END_INTERVAL)))
     }
 
     /// A leader's log that still grows has producers with acks=1, which do not wait for anything.
