@@ -319,7 +319,13 @@ fn age_of_trouble(
     } else {
         oldest_sign
     };
-    age.max(silent_for(broker.id, snapshot))
+
+    // If all disks hang, the incident begins seconds after the last fetch of metadata.
+    if broker.trouble == Some(BrokerTrouble::DiskHangs) {
+        age.max(stalled_for(broker.id, snapshot))
+    } else {
+        age.max(silent_for(broker.id, snapshot))
+    }
 }
 
 fn has_answered_most_nodes(broker: BrokerId, snapshot: &Snapshot) -> bool {

@@ -4,6 +4,9 @@
 //! reaches it too is alive. A broker lags if it lacks a record that another broker had 40 ms
 //! earlier. Every metadata record counts.
 //!
+//! If the disks of all running brokers hang, none is ahead of another. So after 10 s in which no
+//! broker has fetched a committed record, they are compared with the controllers.
+//!
 //! After a broker became unreachable, only records beyond the first reading from after the failure
 //! show that it is alive. It may have fetched the earlier ones just before it died.
 //!
@@ -14,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use tanist_failover::policy::METADATA_LAG_AGE_MAX;
+use tanist_failover::timing::PERSISTENT_AFTER;
 use tanist_model::basics::ids::{BrokerId, ControllerEpoch, ControllerId};
 use tanist_model::basics::time::{Timestamp, truncate_to_ms};
 use tanist_model::failover::observation::{MetadataLag, MetadataLagState, QuorumReading};
@@ -34,6 +38,8 @@ pub(super) struct MetadataLagTracker {
     /// Metadata records since the active controller changed.
     new_records: u32,
     highest_offset: u64,
+    /// Since when each reading has shown committed records beyond that offset.
+    all_behind_since: Option<Timestamp>,
     /// The highest offsets over time, oldest first. Only the first reading may be older than the
     /// grace period.
     history: VecDeque<HighestOffsets>,
@@ -77,6 +83,10 @@ impl MetadataLagTracker {
             return;
         }
 
+        // Brokers that were cut off from the controllers need a moment to catch up.
+        if reading.sent_at.since(self.sent_at) > METADATA_LAG_AGE_MAX {
+            self.all_behind_since = None;
+        }
         self.sent_at = reading.sent_at;
         self.arrived_at = Some(at);
 
@@ -87,7 +97,16 @@ impl MetadataLagTracker {
         {
             self.highest_offset = highest;
             self.new_records = self.new_records.saturating_add(1);
+            self.all_behind_since = None;
         }
+
+        let committed = reading.high_watermark.0;
+        if committed > self.highest_offset {
+            self.all_behind_since.get_or_insert(at);
+        }
+        let have_all_stalled = self
+            .all_behind_since
+            .is_some_and(|since| at.since(since) >= PERSISTENT_AFTER);
 
         self.history.push_back(now);
         let grace_start = reading.sent_at.minus(LAG_GRACE);
@@ -118,10 +137,13 @@ impl MetadataLagTracker {
             tracked.set_baseline(reading.sent_at, &now);
 
             let others_earlier = earlier.and_then(|earlier| earlier.excluding(broker));
-            if is_settled {
-                tracked.compare(position, now.excluding(broker), others_earlier)
+            if !is_settled {
+                tracked.reset();
+            } else if have_all_stalled {
+                tracked.compare(position, Some(committed), Some(committed));
+                tracked.stalled_since = tracked.stalled_since.or(self.all_behind_since);
             } else {
-                tracked.reset()
+                tracked.compare(position, now.excluding(broker), others_earlier);
             }
             tracked.note_progress(at, position);
         }
