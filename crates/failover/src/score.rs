@@ -578,9 +578,11 @@ fn broker_candidate(
         && ineligible_if_reachable(broker, failed, snapshot, policy).is_none();
 
     // A leader need not fetch, and a partition that is stuck has little to lose to a suspected one.
-    // But one that leads and is still suspected probably still fails: no follower has copied.
-    let only_fails_to_fetch = votes::gray_failure(broker, snapshot, policy)
-        .is_some_and(|(kind, _)| kind == FindingKind::SlowFollower);
+    // But one that leads and is still suspected probably still fails: no follower has copied. So
+    // does a suspected one that cannot fetch either, because it is cut off in both directions.
+    let only_fails_to_fetch = !snapshot.may_lead(broker).is_suspected()
+        && votes::gray_failure(broker, snapshot, policy)
+            .is_some_and(|(kind, _)| kind == FindingKind::SlowFollower);
     let ineligible_as_cure = match ineligible {
         Some(Ineligible::Suspected) if load.partitions_led == 0 => None,
         Some(Ineligible::GrayFailure) if only_fails_to_fetch => None,
