@@ -353,9 +353,7 @@ fn may_fail_over_fast(
         .brokers
         .iter()
         .filter(|(broker, _)| **broker != failed);
-    let has_no_answer = snapshot
-        .outage(failed)
-        .is_some_and(|outage| outage.has_unanswered_failover)
+    let has_no_answer = snapshot.has_unanswered_failover(failed)
         || others.any(|(_, record)| {
             record
                 .open_requests

@@ -303,10 +303,9 @@ fn objection_to_all(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<NoFastFailover> {
-    // The request may have halted the active controller, and would halt the next one too.
-    let is_unanswered = snapshot
-        .outage(broker)
-        .is_some_and(|outage| outage.has_unanswered_failover);
+    // The request may have halted the active controller, or the broker that got it, and would halt
+    // the next one too. Each request that a broker holds can also cost replicas.
+    let is_unanswered = snapshot.has_unanswered_failover(broker);
     match policy.act.fast_failover {
         FastFailover::Never => Some(NoFastFailover::SwitchedOff),
         FastFailover::Tested if !snapshot.untested_releases.is_empty() => {
@@ -342,10 +341,8 @@ fn objection_to(
 
     // The snapshot may be older than a reassignment, an ISR change or a cordon. A request that is
     // based on it could overwrite the reassignment or cost replicas. So the actuator reads the
-    // partitions and the reassignments again just before it sends the request, and asks whether
-    // Kafka accepts the failed broker (from Kafka 4.1 on). It does not read `min.insync.replicas`
-    // again. If that was just raised, Kafka may refuse `acks=all` writes, which would otherwise
-    // wait for the failed broker.
+    // partitions, their settings and the reassignments again just before it sends the request, and
+    // asks whether Kafka accepts the failed broker (from Kafka 4.1 on).
     if open_requests.any(|request| request.partitions.contains(id)) {
         Some(NoFastFailover::Unanswered)
     } else if partition.reassigning || snapshot.reassigning.contains(id) {

@@ -143,6 +143,16 @@ impl Snapshot {
         self.constraints.brokers.get(&broker)?.outage.as_ref()
     }
 
+    /// Returns whether Kafka has left a fast failover unanswered: one for this broker, or one for
+    /// another broker that is still open.
+    pub fn has_unanswered_failover(&self, broker: BrokerId) -> bool {
+        self.constraints.brokers.iter().any(|(id, record)| {
+            let outage = record.outage.as_ref();
+            outage.is_some_and(|outage| outage.has_unanswered_failover)
+                && (*id == broker || !record.open_requests.is_empty())
+        })
+    }
+
     /// See [`BrokerRecord::may_lead`].
     pub fn may_lead(&self, broker: BrokerId) -> Eligibility {
         self.constraints
