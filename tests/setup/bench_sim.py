@@ -66,7 +66,7 @@ def main():
         ("events per second, no faults", f"{speed('quiet', 'node_steps'):,.0f}", ">= 500,000", speed("quiet", "node_steps") >= 5e5),
         ("events per second, random faults", f"{speed('random', 'node_steps'):,.0f}", ">= 500,000", speed("random", "node_steps") >= 5e5),
         ("simulated seconds per second, no faults", f"{speed('quiet', 'simulated_s'):,.0f}", ">= 2,000", speed("quiet", "simulated_s") >= 2000),
-        ("simulated seconds per second, random faults, 5 brokers", f"{speed('random', 'simulated_s'):,.0f}", "-", None),
+        ("simulated seconds per second, random faults", f"{speed('random', 'simulated_s'):,.0f}", "-", None),
         ("memory for 200 brokers and 200,000 partitions", f"{memory:,.0f} MiB", "<= 1,024 MiB", memory <= 1024),
         ("CPU time from the death of one of these brokers to Tanist's first request, for all nodes and Kafka", f"{judged:.2f} s", "<= 1.5 s", judged <= 1.5),
     ]

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Plays each fault, and each pair of the main ones, with Tanist and with Kafka alone.
+"""Plays each fault, and each pair of the main ones, with Tanist and with Kafka alone. Single faults also meet clusters of other shapes.
 
 It checks these promises in each cell, and fails unless simulations/matrix-exceptions.txt lists the miss:
 
@@ -7,7 +7,8 @@ It checks these promises in each cell, and fails unless simulations/matrix-excep
   out      No partition stays out if a clean election would have cured it. Where a person must decide, a timely page passes.
   account  Tanist reports each outage within a tenth of the truth, or one interval of its readings.
 
-No exception covers a broken invariant or a lost acks=all record. A full run also fails if an exception is no longer needed.
+No exception covers a broken invariant or a lost acks=all record. Nor may a single fault leave more partitions without a leader than with
+Kafka alone, or lose more acks=1 records than a failover may delete without a person. A full run also fails if an exception is no longer needed.
 """
 
 import argparse
@@ -40,9 +41,10 @@ STOPS_BROKER = STOPS_PROCESS | {"controller-cut {}", "controller-freeze {}", "di
 STOPS_ANSWERS = STOPS_PROCESS | {"client-cut {}", "client-freeze {}"}
 
 PARTITIONS = 6
-MIN_ISR = 2
 PLAYED_FOR_S = 90
 WORSE_BY_S = 1
+# A failover may delete 1,000 records or a second of a leader's traffic. No leader gets more than this in a second.
+ACKS_ONE_LOSS_MAX = 1_000
 READING_INTERVAL_MS = 5_000
 # A wait counts after one reading and 3 s of samples, so Tanist may not see a shorter outage at all.
 SEEN_AFTER_MS = READING_INTERVAL_MS + 3_000
@@ -57,6 +59,11 @@ SITUATIONS = {
     # With these logs, the copies outlast the deadline for stuck partitions.
     "drain": ("brokers=6 writes=40000", [(100, "expect all serve"), (2, "change drain b3 by alice"), (1, "change approve by alice")]),
     "acks=1": ("writes=20 writes-one=500", []),
+    # b1 is alone in its zone, so it has a replica of every partition.
+    "zones": ("brokers=4 racks=a,b,b,b writes=20", []),
+    "two brokers": ("brokers=2 replication=2 min-isr=1 writes=20", []),
+    # With seed 1, the fault begins just before a burst. With seed 2, it begins early in one.
+    "bursts": ("writes-one=500 bursts=7s/19s", []),
 }
 
 # `lasts_s` is None if the fault is never healed.
@@ -77,8 +84,17 @@ class Cell:
             parts.append(fault.kind.format(f"b{fault.broker}") + after + lasts)
         return f"{self.family}: {', '.join(parts)}"
 
+    @property
+    def situation(self):
+        return SITUATIONS.get(self.family, SITUATIONS["calm"])
+
+    @property
+    def min_isr(self):
+        settings = dict(word.split("=") for word in self.situation[0].split())
+        return int(settings.get("min-isr", 2))
+
     def scenario(self, seed):
-        settings, before = SITUATIONS.get(self.family, SITUATIONS["calm"])
+        settings, before = self.situation
         events = [(-seconds, command) for seconds, command in before]
         for fault in self.faults:
             command = fault.kind.format(f"b{fault.broker}")
@@ -129,7 +145,7 @@ def is_curable(isr, cell):
     lasting = {broker: {fault.kind for fault in cell.faults if fault.broker == broker and not fault.lasts_s} for broker in isr}
     leaders = {broker for broker in isr if lasting[broker] <= {"fetch-freeze {}"}}
     followers = {broker for broker in isr if not lasting[broker] & (STOPS_BROKER | {"fetch-freeze {}"})}
-    return any(len(followers | {leader}) >= MIN_ISR for leader in leaders)
+    return any(len(followers | {leader}) >= cell.min_isr for leader in leaders)
 
 
 def merged(spans, gap_ms=0):
@@ -149,6 +165,16 @@ def wrong_account(summary, cell):
         is_visible = claim > 0 or truth > SEEN_AFTER_MS or all(fault.kind in STOPS_ANSWERS for fault in cell.faults)
         if is_visible and abs(truth - claim) > max(truth / 10, READING_INTERVAL_MS):
             return f"{truth / 1000:.1f} s from {start / 1000:.1f} s on are reported as {claim / 1000:.1f} s"
+    return None
+
+
+def lasting_harm(summary):
+    """Describes what the run with Tanist has lost for good, and Kafka alone has not."""
+    own, alone = summary["with_tanist"], summary["kafka_alone"]
+    if own["lost_acks_one_records"] > alone["lost_acks_one_records"] + ACKS_ONE_LOSS_MAX:
+        return f"{own['lost_acks_one_records']} acks=1 records are lost, and {alone['lost_acks_one_records']} with Kafka alone"
+    if own["without_leader"]["lasting"] > alone["without_leader"]["lasting"]:
+        return "more partitions stay without a leader than with Kafka alone"
     return None
 
 
@@ -179,6 +205,9 @@ def play(tanist, cell, seeds):
         if ran["failures"] or summary["with_tanist"]["lost_records"]:
             result.misses["broken"] = f"seed {seed}: {ran['failures'] or 'acks=all records are lost'}"
             continue
+
+        if len(cell.faults) == 1 and (harm := lasting_harm(summary)):
+            result.misses["broken"] = f"seed {seed}: {harm}"
 
         # A person's change that only moves leaders must not stop writes. Kafka alone gets no such change.
         if cell.family == "demotion":

@@ -6,6 +6,9 @@ TITLES = {
     "throttle": "old throttle",
     "drain": "during a drain",
     "acks=1": "with acks=1",
+    "zones": "two uneven zones",
+    "two brokers": "two brokers",
+    "bursts": "bursts of acks=1",
     "pair": "two faults",
 }
 COLOURS = {"better than Kafka alone": "#5aa9e6", "equal": "#dfe3e8", "worse": "#d9480f"}
@@ -58,7 +61,7 @@ def draw(results, clear_difference_s):
 
     legend = [(name, colour, False) for name, colour in COLOURS.items()] + [("a partition stays out", "#fff", True)]
     for index, (name, *look) in enumerate(legend):
-        shapes += [square(800, 58 + 22 * index, *look), text(822, 69 + 22 * index, name)]
+        shapes += [square(400 + 180 * index, 13, *look), text(422 + 180 * index, 24, name)]
 
     head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 1120 {bottom + 30}" font-family="Arial, sans-serif" font-size="12">'
     return "\n".join([head, '<rect width="100%" height="100%" fill="#fff"/>', *shapes, "</svg>\n"])
