@@ -118,7 +118,13 @@ pub(super) fn responsible_alert(
         .max_by_key(|(id, incident)| {
             let is_awaited = partition.availability == Availability::NoLeader
                 && partition.blame.down.contains(&incident.broker);
-            (is_awaited, **id)
+            // The alert of a planned restart pages late. That must not delay the page of a failure.
+            let pages_late = partition.availability == Availability::RefusesWrites
+                && matches!(
+                    state.cause_of(incident),
+                    FindingKind::BrokerShutDown | FindingKind::BrokerRecovering
+                );
+            (is_awaited, !pages_late, **id)
         })
         .map(|(_, incident)| incident.alert)
 }
