@@ -8,8 +8,10 @@ use tanist_lab::client::{LoadOptions, Producers, final_read, write_batches};
 use tanist_lab::{Acks, BrokerId, Listener, TopicPlan};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::TopicId;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::LOG_END_INTERVAL;
+use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::plan::Action;
 use tanist_model::failover::ruling::GuardRuling;
 use tokio::task::JoinSet;
@@ -209,17 +211,22 @@ pub(crate) async fn minimum_that_was_just_raised_is_kept(testbed: &AutoTestbed) 
             plans.last()?.outcome.is_some().then_some(plans)
         })
         .await;
+
+    // The lab has another topic, which keeps its fast failover.
+    let raised = TopicId(loaded.topic.id.into_bytes());
     for intent in plans {
-        let action = &intent.plan.steps[0].action;
-        let outcome = intent.outcome.unwrap();
-        println!("raised: {} is {:?}", action.name(), outcome.status);
-        assert!(
-            !matches!(action, Action::RemoveFromIsr { .. }) || outcome.changed_nothing(),
-            "{outcome:?}"
-        );
+        for (step, result) in intent.plan.steps.iter().zip(intent.outcome.unwrap().steps) {
+            println!("raised: {} is {:?}", step.action.name(), result.status);
+            if let Action::RemoveFromIsr { .. } = step.action
+                && let StepStatus::Done { applied, .. } = result.status
+            {
+                assert!(applied.iter().all(|id| id.topic != raised));
+            }
+        }
     }
 
     testbed.cluster.heal(&cut).unwrap();
+    testbed.undo_all().await;
     testbed.failed_back(&loaded).await;
     testbed.end(loaded).await;
 }
