@@ -72,9 +72,7 @@ impl Kafka {
             (FaultTarget::Broker(id), FaultKind::HangAtFailover | FaultKind::CutAtFailover) => {
                 self.set_fault_at_failover(id, kind.at_failover());
             }
-            (FaultTarget::Broker(id), FaultKind::Cordon) => {
-                self.change_broker(id, |broker| broker.is_cordoned = true)
-            }
+            (FaultTarget::Broker(id), FaultKind::Cordon) => self.set_cordon(id, true),
             (FaultTarget::Broker(id), _) => self.change_listeners(id, kind, PathState::start_fault),
             (FaultTarget::Controller(id), FaultKind::Kill) => {
                 self.end_controller(id, timing::QUORUM_FETCH_TIMEOUT, timing::QUORUM_ELECTION);
@@ -125,9 +123,7 @@ impl Kafka {
                     .into_iter()
                     .for_each(|begun| self.heal_fault(begun, target));
             }
-            (FaultTarget::Broker(id), FaultKind::Cordon) => {
-                self.change_broker(id, |broker| broker.is_cordoned = false)
-            }
+            (FaultTarget::Broker(id), FaultKind::Cordon) => self.set_cordon(id, false),
             (FaultTarget::Broker(id), _) => self.change_listeners(id, kind, PathState::end_fault),
             (FaultTarget::Controller(id), FaultKind::Kill | FaultKind::Terminate) => {
                 self.start_controller(id)

@@ -190,6 +190,9 @@ impl Kafka {
         }
 
         let received = controller_works && link.delivers_requests();
+        if received {
+            broker.is_cordoned = broker.wants_cordon;
+        }
         if !received || !link.delivers_answers() {
             broker.heartbeat_overdue = true;
         } else {
@@ -199,6 +202,19 @@ impl Kafka {
 
         if received {
             self.receive_heartbeat(id);
+        }
+    }
+
+    /// Changes `cordoned.log.dirs`. Only the broker's heartbeats tell the controller (KIP-1066), so
+    /// nothing changes while it is dead. The model lets any other broker tell it at once.
+    pub(super) fn set_cordon(&mut self, id: BrokerId, is_wanted: bool) {
+        let Some(broker) = self.brokers.get_mut(&id) else {
+            return;
+        };
+
+        broker.wants_cordon = is_wanted;
+        if broker.has_started() {
+            broker.is_cordoned = is_wanted;
         }
     }
 

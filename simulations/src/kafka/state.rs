@@ -66,6 +66,9 @@ pub(super) struct Broker {
     pub(super) metadata_read_session: u64,
     /// How much longer than usual the broker takes to use a change of the metadata.
     pub(super) metadata_delay: Duration,
+    /// Whether its settings cordon all its log directories.
+    pub(super) wants_cordon: bool,
+    /// Whether it has told the controller so.
     pub(super) is_cordoned: bool,
     /// The fault that begins when a fast failover arrives here.
     pub(super) fault_at_failover: Option<super::fault::FaultKind>,
