@@ -84,6 +84,10 @@ impl TopicPlan {
 
 const REPLICATION_FACTOR: usize = 3;
 
+/// The size of each topic of [`Cluster::add_idle_topics`].
+pub const IDLE_TOPIC_PARTITIONS: u32 = 25;
+const IDLE_TOPICS_PER_REQUEST: usize = 40;
+
 /// A connection to the active controller. Open it before a fault, so that each request then takes
 /// only one round trip.
 #[derive(Debug)]
@@ -142,25 +146,64 @@ impl Cluster {
 
     /// Creates a topic and waits until each broker that answers reports all its replicas in sync.
     pub async fn create_topic(&self, plan: &TopicPlan) -> Result<TopicView, LabError> {
+        self.request_topics(std::slice::from_ref(plan)).await?;
+
+        let for_partitions = PARTITION_CREATE_TIMEOUT
+            .saturating_mul(u32::try_from(plan.replicas.len()).unwrap_or(u32::MAX));
+        self.await_in_sync(
+            &plan.name,
+            TOPIC_CREATE_TIMEOUT.saturating_add(for_partitions),
+        )
+        .await
+    }
+
+    /// Makes a cluster large at little cost: creates the topics with these numbers, each with one
+    /// replica on b4 or b5. These brokers need an open file for each partition.
+    pub async fn add_idle_topics(&self, numbers: std::ops::Range<u32>) -> Result<(), LabError> {
+        let plans: Vec<TopicPlan> = numbers
+            .zip([BrokerId(4), BrokerId(5)].into_iter().cycle())
+            .map(|(number, broker)| TopicPlan {
+                name: format!("idle-{number:05}"),
+                replicas: (0..IDLE_TOPIC_PARTITIONS).map(|_| vec![broker]).collect(),
+                settings: vec![("min.insync.replicas".to_owned(), "1".to_owned())],
+            })
+            .collect();
+
+        // A broker shows a topic only after it has created the logs of all earlier requests.
+        for batch in plans.chunks(IDLE_TOPICS_PER_REQUEST) {
+            if let [earlier @ .., last] = batch {
+                self.request_topics(earlier).await?;
+                self.create_topic(last).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn request_topics(&self, plans: &[TopicPlan]) -> Result<(), LabError> {
+        let Some(first) = plans.first() else {
+            return Ok(());
+        };
         let failed = |answer: String| LabError::Kafka {
-            action: format!("create topic {}", plan.name),
+            action: format!("create topic {}", first.name),
             answer,
         };
-        let name = plan
-            .name
-            .parse()
-            .map_err(|error| failed(error_chain(&error)))?;
-        let settings = plan.settings.iter().cloned().collect();
-        let topic = TopicToCreate {
-            name,
-            replicas: plan.replicas.clone(),
-            settings,
-        };
+
+        let mut topics = Vec::new();
+        for plan in plans {
+            topics.push(TopicToCreate {
+                name: plan
+                    .name
+                    .parse()
+                    .map_err(|error| failed(error_chain(&error)))?,
+                replicas: plan.replicas.clone(),
+                settings: plan.settings.iter().cloned().collect(),
+            });
+        }
 
         // Any broker forwards it to the active controller.
         let broker = self.connect_any_broker().await?;
         let outcomes = broker
-            .create_topics(&[topic], CALL_TIMEOUT)
+            .create_topics(&topics, CALL_TIMEOUT)
             .await
             .map_err(|error| failed(error_chain(&error)))?;
         if let Some(refused) = outcomes.body.iter().find(|outcome| outcome.error.is_some()) {
@@ -171,13 +214,7 @@ impl Cluster {
             )));
         }
 
-        let for_partitions = PARTITION_CREATE_TIMEOUT
-            .saturating_mul(u32::try_from(plan.replicas.len()).unwrap_or(u32::MAX));
-        self.await_in_sync(
-            &plan.name,
-            TOPIC_CREATE_TIMEOUT.saturating_add(for_partitions),
-        )
-        .await
+        Ok(())
     }
 
     /// Asks any broker to delete the topic. Does not wait until all brokers know of it.

@@ -11,4 +11,5 @@ mod environment;
 mod origin;
 mod other_work;
 mod page;
+mod request_times;
 mod results;

@@ -183,6 +183,11 @@ impl Cluster {
         self.links.request_count(Route::Client(broker, listener))
     }
 
+    /// Like [`Self::broker_request_count`], for the bytes of the answers.
+    pub fn broker_answer_bytes(&self, broker: BrokerId, listener: Listener) -> Option<u64> {
+        self.links.answer_bytes(Route::Client(broker, listener))
+    }
+
     /// Returns how many connections a Tanist node has opened to brokers.
     pub fn connection_count(&self, node: NodeId) -> u64 {
         self.links.connection_count(node)
@@ -288,8 +293,9 @@ impl Cluster {
         let log = node.folder.join("server.log");
         let log_from =
             fs::metadata(&log).map_or(0, |meta| usize::try_from(meta.len()).unwrap_or(usize::MAX));
+        let broker_heap = format!("-Xmx{}m", self.options.broker_heap_mib);
         let (niceness, heap) = if node.roles.is_broker() {
-            (0, "-Xmx320m")
+            (0, broker_heap.as_str())
         } else {
             (HIGH_PRIORITY, "-Xmx192m")
         };

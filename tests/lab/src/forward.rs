@@ -29,6 +29,7 @@ enum StreamEvent {
 #[derive(Debug, Default)]
 pub(crate) struct RequestCounts {
     pub(crate) all: AtomicU64,
+    pub(crate) answer_bytes: AtomicU64,
     /// The reassignments that wait in the proxy now.
     pub(crate) held: AtomicU64,
 }
@@ -53,7 +54,7 @@ pub(crate) async fn forward_connection(
             client_read,
             server_write,
             Direction::Inbound,
-            Some(requests),
+            requests,
             mode.clone(),
         );
 
@@ -61,7 +62,7 @@ pub(crate) async fn forward_connection(
             server_read,
             client_write,
             Direction::Outbound,
-            None,
+            requests,
             mode.clone(),
         );
         tokio::select! {
@@ -95,11 +96,12 @@ async fn forward_one_way(
     from: ReadHalf<'_>,
     to: WriteHalf<'_>,
     direction: Direction,
-    counter: Option<&RequestCounts>,
+    counts: &RequestCounts,
     mode: watch::Receiver<LinkMode>,
 ) -> Result<(), PeerGone> {
     let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
-    let reading = read(from, sender, mode.clone(), counter);
+    let reading = read(from, sender, mode.clone(), direction, counts);
+    let counter = (direction == Direction::Inbound).then_some(counts);
     let writing = write(to, receiver, direction, counter, mode);
     // The reader never fails. It reports FIN and RST through the channel, so that a frozen
     // connection holds them back.
@@ -111,7 +113,8 @@ async fn read(
     mut from: ReadHalf<'_>,
     sender: mpsc::Sender<StreamEvent>,
     mode: watch::Receiver<LinkMode>,
-    counter: Option<&RequestCounts>,
+    direction: Direction,
+    counts: &RequestCounts,
 ) {
     let mut frames = FrameParser::default();
     let mut chunk = BytesMut::new();
@@ -119,11 +122,15 @@ async fn read(
         chunk.reserve(CHUNK_BYTES);
         let event = match from.read_buf(&mut chunk).await {
             Ok(0) => StreamEvent::Fin,
-            Ok(_) => {
-                if let Some(counter) = counter {
-                    counter
+            Ok(bytes) => {
+                if direction == Direction::Inbound {
+                    counts
                         .all
                         .fetch_add(frames.count_started(&chunk), Ordering::Relaxed);
+                } else {
+                    counts
+                        .answer_bytes
+                        .fetch_add(bytes as u64, Ordering::Relaxed);
                 }
                 StreamEvent::Bytes(clock::now() + mode.borrow().delay, chunk.split().freeze())
             }

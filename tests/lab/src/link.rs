@@ -123,6 +123,11 @@ impl Link {
         self.shared.requests.all.load(Ordering::Relaxed)
     }
 
+    /// Returns how many bytes the target has sent on all connections.
+    pub(crate) fn answer_bytes(&self) -> u64 {
+        self.shared.requests.answer_bytes.load(Ordering::Relaxed)
+    }
+
     /// Returns whether a request waits in the proxy now. See [`LinkMode::holds_reassignments`].
     pub fn holds_a_reassignment(&self) -> bool {
         self.shared.requests.held.load(Ordering::Relaxed) > 0

@@ -168,6 +168,10 @@ impl Links {
         self.links.get(&route).map(Link::request_count)
     }
 
+    pub(crate) fn answer_bytes(&self, route: Route) -> Option<u64> {
+        self.links.get(&route).map(Link::answer_bytes)
+    }
+
     /// Returns a broker for which a reassignment waits in a proxy.
     pub(crate) fn held_reassignment(&self) -> Option<BrokerId> {
         self.links

@@ -17,6 +17,7 @@ pub struct ClusterOptions {
     pub kafka: String,
     /// The number of brokers. Their racks are `a`, `b` and `c` in turn.
     pub brokers: i32,
+    pub broker_heap_mib: u32,
     pub kraft_mode: KraftMode,
     pub network: NetworkKind,
     /// Puts haproxy in front of the listeners of clients and of Tanist's nodes.
@@ -43,6 +44,7 @@ impl Default for ClusterOptions {
         Self {
             kafka: KAFKA_DEFAULT.to_owned(),
             brokers: 3,
+            broker_heap_mib: 320,
             kraft_mode: KraftMode::Isolated,
             network: NetworkKind::Proxies,
             haproxy: None,
@@ -69,6 +71,18 @@ impl ClusterOptions {
     pub fn tuned() -> Self {
         Self {
             timeouts: KafkaTimeouts::Tuned,
+            ..Self::default()
+        }
+    }
+
+    /// Returns a cluster with two more brokers, which can hold 30,000 empty partitions. See
+    /// [`Cluster::add_idle_topics`](crate::Cluster::add_idle_topics).
+    pub fn large() -> Self {
+        Self {
+            brokers: 5,
+            broker_heap_mib: 1500,
+            settings: vec!["log.index.size.max.bytes=4096".to_owned()],
+            temporary_parent: Some("/dev/shm".into()),
             ..Self::default()
         }
     }

@@ -1,34 +1,40 @@
-//! `bench-node`: measures how much memory, CPU time and requests each Tanist node needs while the
-//! cluster is healthy.
+//! `bench-node`: measures what a trio costs beside clusters of several sizes, and how soon it
+//! answers a crash there.
 //!
-//! The lab's proxies count the requests, so the result does not depend on Tanist's own metrics.
+//! The lab's proxies count requests and bytes, so the result does not depend on Tanist's own
+//! metrics.
 
+mod growing_cluster;
 mod measurement;
-mod planned_run;
 mod report;
 mod usage;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 
 use super::environment::BenchEnvironment;
+use super::origin::program_commit;
 use super::results::{BenchArgs, Results};
 use crate::LabError;
-use measurement::NodeMeasurement;
-use planned_run::PlannedRun;
+use growing_cluster::GrowingCluster;
+use measurement::{NodeMeasurement, run_key};
 
 #[derive(Debug, Args)]
 pub struct NodeArgs {
-    /// Number of partitions, each with three replicas
-    #[arg(long, value_delimiter = ',', default_value = "2000")]
+    /// Sizes of the cluster
+    #[arg(long, value_delimiter = ',', default_value = "150,10000,30000")]
     partitions: Vec<u32>,
-    /// Runs of each combination
+    /// Runs of each size
     #[arg(short, long, default_value_t = 3)]
     n: u32,
-    /// How long to watch the nodes
-    #[arg(long, value_parser = humantime::parse_duration, default_value = "60s")]
+    /// How long to watch the nodes. Their rarest reading comes every two minutes
+    #[arg(long, value_parser = humantime::parse_duration, default_value = "2m")]
     watch: Duration,
+    /// Also measure this older release build, on the same cluster
+    #[arg(long)]
+    baseline: Option<PathBuf>,
     #[command(flatten)]
     common: BenchArgs,
 }
@@ -37,26 +43,44 @@ pub struct NodeArgs {
 pub async fn run(args: NodeArgs) -> Result<(), LabError> {
     let mut results: Results<NodeMeasurement> = args.common.open("node")?;
     if !args.common.report {
-        let environment = BenchEnvironment::new(&args.common, args.watch)?;
-        let mut todo = planned_runs(&args);
-        todo.retain(|run| !results.has(&run.key(&args.common.kafka), &environment.commit));
-        let total = todo.len();
-        for (done, planned_run) in todo.into_iter().enumerate() {
-            let measurement = planned_run.measure(&environment).await?;
-            eprintln!("{} of {total}: {measurement}", done + 1);
-            results.append(measurement)?;
-        }
+        measure_missing(&args, &mut results).await?;
     }
 
     args.common.write("node", &results, report::section)
 }
 
-fn planned_runs(args: &NodeArgs) -> Vec<PlannedRun> {
-    let sizes = |run| {
-        args.partitions.iter().map(move |partitions| PlannedRun {
-            partitions: *partitions,
-            run,
-        })
-    };
-    (1..=args.n).flat_map(sizes).collect()
+async fn measure_missing(
+    args: &NodeArgs,
+    results: &mut Results<NodeMeasurement>,
+) -> Result<(), LabError> {
+    let current = BenchEnvironment::new(&args.common, args.watch)?;
+    let mut programs = vec![current.clone()];
+    if let Some(older) = &args.baseline {
+        programs.push(current.for_baseline(older, &program_commit(older)?)?);
+    }
+
+    let mut missing = Vec::new();
+    for &partitions in &args.partitions {
+        for run in 1..=args.n {
+            for program in &programs {
+                let key = run_key(program, partitions, run);
+                if !results.has(&key, &program.commit) {
+                    missing.push((partitions, key, program));
+                }
+            }
+        }
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+
+    missing.sort_by_key(|(partitions, ..)| *partitions);
+    let mut cluster = GrowingCluster::start(&current).await?;
+    for (partitions, key, program) in missing {
+        cluster.grow_to(partitions).await?;
+        let measurement = cluster.measure(key, program).await?;
+        eprintln!("{}", report::table(&[&measurement]));
+        results.append(measurement)?;
+    }
+    Ok(())
 }

@@ -167,8 +167,8 @@ fn figures(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::clients::measurement::RequestTimes;
     use crate::bench::clients::report::tests::measured;
+    use crate::bench::request_times::RequestTimes;
 
     #[test]
     fn programs_take_turns_on_one_cluster() {

@@ -8,6 +8,7 @@ use super::plan::{BrokerFault, PlannedRun, Row};
 use crate::BrokerId;
 use crate::bench::environment::millis;
 use crate::bench::page;
+use crate::bench::request_times::RequestTimes;
 use crate::bench::results::{self, RunConditions};
 use crate::client::{Recovery, SurvivingLog};
 use tanist_model::failover::finding_kind::FindingKind;
@@ -48,13 +49,6 @@ pub(super) struct Measurement {
 pub(super) struct NewConnections {
     pub(super) acks_all: Pause,
     pub(super) acks_one: Pause,
-}
-
-/// The times of Tanist's first successful request, since its first sign of the failure.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(super) struct RequestTimes {
-    pub(super) sent_ms: u64,
-    pub(super) answered_ms: u64,
 }
 
 /// What a failover has done to the partitions with acks=1 traffic.

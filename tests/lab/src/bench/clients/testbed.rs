@@ -11,11 +11,12 @@ use tokio::task::JoinSet;
 use tokio::time;
 
 use super::applications::{Applications, JAVA_TOPIC, LIBRDKAFKA_TOPIC, PARTITIONS};
-use super::measurement::{Loss, Measurement, NewConnections, RequestTimes};
+use super::measurement::{Loss, Measurement, NewConnections};
 use super::plan::{BrokerFault, ClusterKind, PlannedRun, Row};
 use crate::admin::is_fully_in_sync;
 use crate::bench::environment::{BenchEnvironment, WARM_UP_TIMEOUT};
 use crate::bench::other_work::CpuTicks;
+use crate::bench::request_times::request_times;
 use crate::client::{BatchLoad, RawProducer, Traffic};
 use crate::folder::Folder;
 use crate::trio::Trio;
@@ -27,7 +28,6 @@ use crate::{
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{TopicPartition, TopicView};
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::outcome::{FailoverStage, TimelineEntry};
 use tanist_model::kafka::timeouts;
 
 /// The broker that fails, unless a host is lost.
@@ -457,18 +457,4 @@ fn findings(entries: &[Value]) -> Vec<(BrokerId, FindingKind)> {
             Some((broker, kind))
         })
         .collect()
-}
-
-/// Returns `None` unless the entry is the outcome of a plan whose first step was done.
-fn request_times(entry: &Value) -> Option<RequestTimes> {
-    let outcome = entry.pointer("/record/body/outcome")?;
-    outcome.pointer("/steps/0/status/done")?;
-
-    let timeline = Vec::<TimelineEntry>::deserialize(outcome.get("timeline")?).ok()?;
-    let [sent, answered] = [FailoverStage::Sent(1), FailoverStage::Answered(1)]
-        .map(|stage| timeline.iter().rfind(|mark| mark.stage == stage));
-    Some(RequestTimes {
-        sent_ms: sent?.after_us / 1_000,
-        answered_ms: answered?.after_us / 1_000,
-    })
 }

@@ -1,10 +1,12 @@
-//! Writes the node table of BENCHMARKS.md: median and maximum over all runs and nodes.
+//! Writes the node table of BENCHMARKS.md. Each figure is the median of the runs, and of each run
+//! the highest node counts.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use comfy_table::Table;
 
-use super::measurement::{NodeMeasurement, NodeUsage, RequestStats, TrioRole, hundredths};
+use super::measurement::{NodeMeasurement, NodeUsage};
 use crate::bench::page::{self, median_and_max};
 
 pub(super) fn section(measurements: &[&NodeMeasurement]) -> String {
@@ -15,84 +17,75 @@ pub(super) fn section(measurements: &[&NodeMeasurement]) -> String {
     )
 }
 
-fn table(measurements: &[&NodeMeasurement]) -> Table {
+pub(super) fn table(measurements: &[&NodeMeasurement]) -> Table {
     let mut table = page::table([
         "partitions",
-        "node",
+        "Tanist",
         "n",
-        "resident memory, p50 / max",
-        "allocated memory",
-        "peak memory",
-        "CPU of one core",
-        "requests/s per broker",
-        "max in one second",
+        "CPU added to all brokers",
+        "CPU of a node",
+        "its memory (peak)",
+        "it sends",
+        "it reads",
+        "first sign to request",
     ]);
 
-    for partitions in measurements
-        .iter()
-        .map(|run| run.partitions)
-        .collect::<BTreeSet<_>>()
-    {
-        for role in [TrioRole::Leader, TrioRole::Follower] {
-            table.add_row(row(measurements, partitions, role));
-        }
+    let mut rows: BTreeMap<_, Vec<&NodeMeasurement>> = BTreeMap::new();
+    for run in measurements {
+        rows.entry((run.partitions, Reverse(run.is_baseline)))
+            .or_default()
+            .push(run);
+    }
+
+    for ((partitions, Reverse(is_baseline)), runs) in rows {
+        let added = runs.iter().map(|run| {
+            run.brokers_with_trio_permille
+                .saturating_sub(run.brokers_alone_permille)
+        });
+        table.add_row([
+            partitions.to_string(),
+            if is_baseline { "before" } else { "now" }.to_owned(),
+            runs.len().to_string(),
+            percent(median(added)),
+            percent(of_nodes(&runs, |node| node.cpu_permille)),
+            format!(
+                "{} MiB ({})",
+                of_nodes(&runs, |node| node.memory.resident_kib).div_ceil(1_024),
+                of_nodes(&runs, |node| node.memory.peak_kib).div_ceil(1_024)
+            ),
+            format!("{} requests/s", of_nodes(&runs, |node| node.requests_per_s)),
+            format!(
+                "{} kB/s",
+                of_nodes(&runs, |node| node.read_bytes_per_s).div_ceil(1_000)
+            ),
+            request_time(&runs),
+        ]);
     }
 
     table
 }
 
-fn row(measurements: &[&NodeMeasurement], partitions: u32, role: TrioRole) -> Vec<String> {
-    let runs = || {
-        measurements
-            .iter()
-            .filter(move |run| run.partitions == partitions)
-    };
-    let nodes = || {
-        runs()
-            .flat_map(|run| run.nodes.iter().map(move |node| (*run, node)))
-            .filter(|(_, n)| n.trio_role == role)
-    };
-
-    let spread = |of: &dyn Fn(&NodeMeasurement, &NodeUsage) -> u64, write: fn(u64) -> String| {
-        let spread = median_and_max(nodes().map(|(run, node)| of(run, node)));
-        spread.map_or_else(
-            || "not measured".to_owned(),
-            |(median, max)| format!("{} / {}", write(median), write(max)),
-        )
-    };
-    let busiest = |run: &NodeMeasurement,
-                   node: &NodeUsage,
-                   of: fn(&NodeMeasurement, &RequestStats) -> u64| {
-        node.requests
-            .iter()
-            .map(|requests| of(run, requests))
-            .max()
-            .unwrap_or_default()
-    };
-
-    vec![
-        partitions.to_string(),
-        role.to_string(),
-        nodes().count().to_string(),
-        spread(&|_, node| node.memory.resident_kib, mib),
-        spread(&|_, node| node.memory.anonymous_kib, mib),
-        spread(&|_, node| node.memory.peak_kib, mib),
-        spread(&|run, node| run.cpu_permille(node), percent),
-        spread(
-            &|run, node| busiest(run, node, NodeMeasurement::rate_centi),
-            hundredths,
-        ),
-        spread(
-            &|run, node| busiest(run, node, |_, requests| requests.max_per_s),
-            |max| max.to_string(),
-        ),
-    ]
+fn median(values: impl Iterator<Item = u64>) -> u64 {
+    median_and_max(values).map_or(0, |(median, _)| median)
 }
 
-/// Rounds up, so that rounding never hides that a limit is exceeded.
-fn mib(kib: u64) -> String {
-    let tenths = kib.saturating_mul(10).div_ceil(1_024);
-    format!("{}.{} MiB", tenths / 10, tenths % 10)
+fn of_nodes(runs: &[&NodeMeasurement], figure: fn(&NodeUsage) -> u64) -> u64 {
+    median(
+        runs.iter()
+            .filter_map(|run| run.nodes.iter().map(figure).max()),
+    )
+}
+
+fn request_time(runs: &[&NodeMeasurement]) -> String {
+    let sent = runs
+        .iter()
+        .filter_map(|run| Some(run.request.as_ref()?.sent_ms));
+    let missed = runs.len() - sent.clone().count();
+    match median_and_max(sent) {
+        None => "no failover".to_owned(),
+        Some((ms, _)) if missed == 0 => format!("{ms} ms"),
+        Some((ms, _)) => format!("{ms} ms, and no failover in {missed}"),
+    }
 }
 
 fn percent(permille: u64) -> String {
@@ -101,49 +94,32 @@ fn percent(permille: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::bench::results::parse;
+    use serde_json::{Value, json};
 
-    fn line(run: u32, resident_kib: u64, cpu_ms: u64, total: u64) -> String {
-        let node = |id: u8, role: &str, kib: u64| {
-            format!(
-                r#"{{"id":{id},"trio_role":"{role}","resident_kib":{kib},"peak_kib":{kib},"anonymous_kib":1024,"cpu_ms":{cpu_ms},"requests":[{{"target":"b1","total":{total},"max_per_s":9}},{{"target":"b2","total":1,"max_per_s":1}}]}}"#
-            )
+    use super::*;
+
+    fn run(request: &Value) -> NodeMeasurement {
+        let node = |kib: u64| {
+            json!({
+                "resident_kib": kib, "peak_kib": 51_200, "anonymous_kib": 1,
+                "cpu_permille": 31, "requests_per_s": 30, "read_bytes_per_s": 4_000,
+            })
         };
-        format!(
-            r#"{{"key":"{run}","origin":{{"commit":"08b20f88","date":"2026-12-31"}},"kafka":"4.3.1","partitions":2000,"run":{run},"watched_ms":60000,"tanist_build":"release","cores":2,"load_before":"1.10","nodes":[{},{}]}}"#,
-            node(1, "leader", resident_kib),
-            node(2, "follower", 20_480)
-        )
+        let line = json!({
+            "key": "", "origin": { "commit": "08b20f88", "date": "2026-12-31" },
+            "kafka": "4.4.0", "cores": 2, "is_baseline": false, "partitions": 150,
+            "watched_ms": 60_000, "brokers_alone_permille": 100, "brokers_with_trio_permille": 250,
+            "nodes": [node(20_480), node(40_961)], "request": request,
+        });
+        serde_json::from_value(line).unwrap()
     }
 
     #[test]
-    fn table_shows_the_busiest_broker() {
-        let lines = [line(1, 40_961, 1_800, 330), line(2, 30_720, 600, 300)];
-        let figures = parse::<NodeMeasurement>(&lines.join("\n")).unwrap();
-        let text = table(&figures.values().collect::<Vec<_>>()).to_string();
-        let row = |words: [&str; 2]| {
-            let line = text
-                .lines()
-                .find(|line| words.iter().all(|word| line.contains(word)))
-                .unwrap();
-            line.split('|')
-                .map(str::trim)
-                .filter(|cell| !cell.is_empty())
-                .map(str::to_owned)
-                .collect::<Vec<_>>()
-        };
-
-        let leader = [
-            "2",
-            "30.0 MiB / 40.1 MiB",
-            "1.0 MiB / 1.0 MiB",
-            "30.0 MiB / 40.1 MiB",
-            "1.0 % / 3.0 %",
-            "5.00 / 5.50",
-            "9 / 9",
-        ];
-
-        assert_eq!(row(["2000", "leader"])[2..], leader);
+    fn table_shows_the_highest_node_and_missed_failovers() {
+        let in_time = run(&json!({ "sent_ms": 70, "answered_ms": 120 }));
+        let text = table(&[&in_time, &run(&Value::Null)]).to_string();
+        for cell in ["15.0 %", "41 MiB (50)", "70 ms, and no failover in 1"] {
+            assert!(text.contains(cell), "{cell} is missing in\n{text}");
+        }
     }
 }
