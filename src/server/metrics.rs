@@ -67,6 +67,9 @@ pub struct Metrics {
     /// This node's version of Tanist.
     pub version: &'static str,
     pub dropped_log_lines: u64,
+    /// By the name of the request in Kafka's protocol.
+    pub kafka_requests: BTreeMap<String, u64>,
+    pub kafka_answer_bytes: BTreeMap<String, u64>,
     /// The last record in this node's audit log. `None` until that is open.
     pub stored_record: Option<RecordIndex>,
     /// The number of reviews with each outcome. Empty without a language model.
@@ -110,6 +113,7 @@ impl Collector for Metrics {
 
         write_changes(&mut page, &self.cluster)?;
         write_logins(&mut page, &self.logins)?;
+        write_kafka_traffic(&mut page, self)?;
         write_process(&mut page, self)?;
         if let Some(index) = self.stored_record {
             page.number(
@@ -127,6 +131,20 @@ impl Collector for Metrics {
         )?;
         write_tanist(&mut page, &self.cluster, &self.status)
     }
+}
+
+fn write_kafka_traffic(page: &mut MetricsWriter<'_>, metrics: &Metrics) -> fmt::Result {
+    let by_api = |(api, count): (&String, &u64)| ([("api", api.clone())], *count);
+    page.counter(
+        "tanist_kafka_requests",
+        "Requests that this node has sent to brokers",
+        metrics.kafka_requests.iter().map(by_api),
+    )?;
+    page.counter(
+        "tanist_kafka_answer_bytes",
+        "Size of the answers that this node has read from brokers",
+        metrics.kafka_answer_bytes.iter().map(by_api),
+    )
 }
 
 fn write_partitions(page: &mut MetricsWriter<'_>, replication: &ReplicationMetrics) -> fmt::Result {

@@ -30,6 +30,7 @@ mod tls;
 mod token;
 mod topics;
 mod topology;
+mod traffic;
 mod transport;
 mod versions;
 
@@ -66,6 +67,7 @@ pub use tanist_kafka::{ElectionKind, ReplicationFactorChange, is_denial};
 pub use tls::certificate_file_expiry;
 pub use token::{ClientEncoding, TokenOptions};
 pub use topology::{BrokerNode, PartitionView, TopicFilter, TopicView, Topology};
+pub use traffic::Traffic;
 pub use transport::Endpoint;
 pub use versions::Features;
 

@@ -132,6 +132,8 @@ impl MonitoringPages {
                 logins,
                 version: env!("CARGO_PKG_VERSION"),
                 dropped_log_lines: log_queue::dropped_lines(),
+                kafka_requests: handler.kafka.connect.traffic.requests(),
+                kafka_answer_bytes: handler.kafka.connect.traffic.answer_bytes(),
                 reviews,
                 topics,
                 groups,

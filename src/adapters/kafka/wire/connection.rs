@@ -18,7 +18,7 @@ use super::login::{Login, LoginEnd};
 use super::reader::Reader;
 use super::{
     Api, CloseReason, Closed, Endpoint, Features, Malformed, Obstacle, ResponseError, Rights,
-    Security, Sent, Touch, WireError, is_denial, tls, transport, versions,
+    Security, Sent, Touch, Traffic, WireError, is_denial, tls, transport, versions,
 };
 use crate::adapters::clock;
 use tanist_model::kafka::login::LoginFailure;
@@ -39,6 +39,7 @@ pub struct Options {
     pub frame_bytes_max: usize,
     /// The client ID in the brokers' logs and quotas.
     pub client_id: Arc<str>,
+    pub traffic: Traffic,
 }
 
 impl Options {
@@ -50,6 +51,7 @@ impl Options {
             connect_within: Duration::from_secs(1),
             frame_bytes_max: 16 << 20,
             client_id: Arc::from("tanist"),
+            traffic: Traffic::default(),
         }
     }
 }
@@ -120,6 +122,7 @@ pub struct Connection {
     closed: watch::Receiver<Option<Closed>>,
     task: JoinHandle<()>,
     security: Security,
+    traffic: Traffic,
 }
 
 impl Drop for Connection {
@@ -204,6 +207,7 @@ impl Connection {
             closed,
             task,
             security: options.security.clone(),
+            traffic: options.traffic.clone(),
         };
 
         connection.greeting = match connection.negotiate(options.connect_within).await {
@@ -355,7 +359,11 @@ impl Connection {
                     what: format!("{error:#}"),
                 }
             })?;
+
+        self.traffic.count_request(api);
         let answer = self.deliver(api, correlation, frame, within).await?;
+        self.traffic.count_answer(api, answer.len());
+
         let round_trip = asked_at.elapsed();
         let decoded =
             read_answer(api, version, answer, decode).map_err(|what| self.malformed(api, what))?;

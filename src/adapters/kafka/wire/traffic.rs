@@ -1,0 +1,44 @@
+//! Counts what a node asks of the brokers, so that operators see its cost.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use super::Api;
+use crate::adapters::kafka::tcp::lock;
+
+/// The requests of all connections that share it.
+#[derive(Debug, Clone, Default)]
+pub struct Traffic(Arc<Mutex<BTreeMap<Api, ApiTraffic>>>);
+
+#[derive(Debug, Default)]
+struct ApiTraffic {
+    requests: u64,
+    answer_bytes: u64,
+}
+
+impl Traffic {
+    pub(super) fn count_request(&self, api: Api) {
+        lock(&self.0).entry(api).or_default().requests += 1;
+    }
+
+    pub(super) fn count_answer(&self, api: Api, bytes: usize) {
+        lock(&self.0).entry(api).or_default().answer_bytes += bytes as u64;
+    }
+
+    /// Returns the number of requests so far, by Kafka's name for them.
+    pub fn requests(&self) -> BTreeMap<String, u64> {
+        self.by_name(|traffic| traffic.requests)
+    }
+
+    /// Returns the size of all answers so far, without the overhead of TLS.
+    pub fn answer_bytes(&self) -> BTreeMap<String, u64> {
+        self.by_name(|traffic| traffic.answer_bytes)
+    }
+
+    fn by_name(&self, count: fn(&ApiTraffic) -> u64) -> BTreeMap<String, u64> {
+        lock(&self.0)
+            .iter()
+            .map(|(api, traffic)| (api.to_string(), count(traffic)))
+            .collect()
+    }
+}
