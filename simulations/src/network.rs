@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use futures::channel::oneshot;
@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 
 use super::kafka::protocol::{Answer, ClusterRequest, Quorum};
+use tanist_kafka::timing::PARTITIONS_PER_PAGE;
 use tanist_kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request, TopicSettings};
 use tanist_model::basics::ids::{BrokerId, ControllerId, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
@@ -19,6 +20,7 @@ use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::observation::{
     BrokerSettings, Fact, LogDirState, LogDirsReading, OffsetsReading, ProbeError, QuorumReading,
 };
+use tanist_model::kafka::topology::Topology;
 
 /// An answer with its throttle time. A connection that has opened counts as an answer to a ping.
 pub(crate) type Answered = Result<(Answer, Option<Duration>), CallError>;
@@ -106,6 +108,38 @@ impl SimulatedNetwork {
                 "the connection was closed".to_owned(),
             ))
         })
+    }
+
+    async fn read_pages(
+        &self,
+        connection: &SimulatedConnection,
+        topics: Option<BTreeSet<TopicId>>,
+        within: Duration,
+    ) -> Result<Reply, CallError> {
+        let mut all = Topology::default();
+        loop {
+            let after = all.partitions.keys().next_back().copied();
+            let request = ClusterRequest::DescribeTopicPartitions {
+                topics: topics.clone(),
+                after,
+            };
+            let page = match self.send(connection, Some(request), within).await?.0 {
+                Answer::Reply(Reply::Metadata(page)) => Arc::unwrap_or_clone(page),
+                Answer::Error(code) => return Err(refusal(code)),
+                _ => return Ok(Reply::Done),
+            };
+
+            let is_last = page.partitions.len() < PARTITIONS_PER_PAGE;
+            if after.is_none() {
+                all = page;
+            } else {
+                all.topics.extend(page.topics);
+                all.partitions.extend(page.partitions);
+            }
+            if is_last {
+                return Ok(Reply::Metadata(Arc::new(all)));
+            }
+        }
     }
 
     async fn ping(
@@ -199,7 +233,7 @@ impl Network for SimulatedNetwork {
         let mut led_partitions = Vec::new();
         let request = match request {
             Request::Ping => return self.ping(connection, within).await.map(Reply::Pong),
-            Request::Topology => Request::Metadata([].into()).into(),
+            Request::Topology => return self.read_pages(connection, None, within).await,
             Request::Quorum => ClusterRequest::DescribeQuorum,
             // One request returns both offsets. A real broker needs two.
             Request::Offsets { hosted, led } => {
@@ -207,26 +241,19 @@ impl Network for SimulatedNetwork {
                 ClusterRequest::ListOffsets(hosted)
             }
             Request::LogDirs => ClusterRequest::DescribeLogDirs,
-            Request::BrokerSettings => ClusterRequest::DescribeConfigs,
+            Request::BrokerSettings => ClusterRequest::DescribeConfigs { topics: 0 },
             Request::TopicSettings(topics) => {
                 wanted_topics = topics;
-                ClusterRequest::DescribeConfigs
+                ClusterRequest::DescribeConfigs {
+                    topics: wanted_topics.len(),
+                }
             }
             other => other.into(),
         };
 
         Ok(
             match self.send(connection, Some(request), within).await?.0 {
-                // A real client knows this from the greeting, and sends nothing.
-                Answer::Error(code @ ResponseError::UnsupportedVersion) => {
-                    return Err(CallError::not_sent(
-                        Cause::Other(ProbeError::Unsupported),
-                        code.to_string(),
-                    ));
-                }
-                Answer::Error(code) => {
-                    return Err(CallError::sent(Cause::Kafka(code), code.to_string()));
-                }
+                Answer::Error(code) => return Err(refusal(code)),
                 Answer::Reply(reply) => reply,
                 Answer::Quorum(quorum) => Reply::Quorum(quorum_reading(&quorum, sent_at)),
                 Answer::Offsets {
@@ -322,6 +349,15 @@ impl Network for SimulatedNetwork {
 
     fn leads(&self, term: Term) -> bool {
         self.leading_term.load(Ordering::Relaxed) == term.0
+    }
+}
+
+fn refusal(code: ResponseError) -> CallError {
+    // A real client knows the versions from the greeting, and sends nothing.
+    if code == ResponseError::UnsupportedVersion {
+        CallError::not_sent(Cause::Other(ProbeError::Unsupported), code.to_string())
+    } else {
+        CallError::sent(Cause::Kafka(code), code.to_string())
     }
 }
 

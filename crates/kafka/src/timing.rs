@@ -54,6 +54,10 @@ impl Default for PollIntervals {
     }
 }
 
+/// Number of partitions in one answer to `DescribeTopicPartitions`. This is also the broker's
+/// default limit.
+pub const PARTITIONS_PER_PAGE: usize = 2_000;
+
 /// From 20,000 partitions on, metadata is requested less often than once a second.
 const PARTITION_METADATA_INTERVAL: Duration = Duration::from_micros(50);
 

@@ -135,6 +135,7 @@ impl Kafka {
             is_fetching_frozen: false,
             lag: Duration::ZERO,
             metadata_delay: Duration::ZERO,
+            reading_work: Duration::ZERO,
             wants_cordon: false,
             is_cordoned: false,
             fault_at_failover: None,

@@ -542,7 +542,8 @@ impl ClusterRequest {
             | Self::DescribeQuorum
             | Self::ListOffsets(_)
             | Self::DescribeLogDirs
-            | Self::DescribeConfigs
+            | Self::DescribeConfigs { .. }
+            | Self::DescribeTopicPartitions { .. }
             | Self::Fetch(_)
             | Self::FindLeader(_) => false,
         }

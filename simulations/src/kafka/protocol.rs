@@ -101,8 +101,17 @@ pub enum ClusterRequest {
     /// broker leads, as replica ID -1 does.
     ListOffsets(Vec<PartitionId>),
     DescribeLogDirs,
-    /// The throttles of the broker and of all topics, and `min.insync.replicas`.
-    DescribeConfigs,
+    /// The throttles of the broker and of all topics, and `min.insync.replicas`. It takes the time
+    /// for this many topics.
+    DescribeConfigs {
+        topics: usize,
+    },
+    /// The brokers, and one page of partitions. A page that is not full is the last one.
+    DescribeTopicPartitions {
+        /// `None` means all.
+        topics: Option<BTreeSet<TopicId>>,
+        after: Option<PartitionId>,
+    },
     CreateTopic(NewTopic),
     DeleteTopic(TopicId),
     /// `BrokerHeartbeat` with `WantFence`, sent in a broker's name to a controller. Fails if

@@ -2,7 +2,9 @@
 //! be outdated.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 
@@ -10,13 +12,16 @@ use super::events::{ForwardedRequest, ModelEvent};
 use super::protocol::{Answer, ClusterRequest, Endpoint, LogDirs, Reply, Request};
 use super::spec::Version;
 use super::state::{Broker, DiskState, IncarnationId, PartitionIndex, ProcessState, Socket};
-use super::{Kafka, timing};
+use super::{Kafka, scale, timing};
 use tanist_kafka::FetchedEpochEnd;
-use tanist_model::basics::ids::{BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId};
+use tanist_kafka::timing::PARTITIONS_PER_PAGE;
+use tanist_model::basics::ids::{
+    BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
+};
 use tanist_model::change::plan::SettingOwner;
 use tanist_model::failover::observation::LogEnd;
 use tanist_model::kafka::lost_records::{EpochQuery, LeaderEpochEnd};
-use tanist_model::kafka::topology::{BrokerState, Topology};
+use tanist_model::kafka::topology::{BrokerState, Topic, Topology};
 
 impl Kafka {
     pub(super) fn process(&self, endpoint: Endpoint) -> ProcessState {
@@ -85,6 +90,33 @@ impl Kafka {
         );
     }
 
+    /// Answers a request whose work grows with the cluster.
+    fn answer_reading(
+        &mut self,
+        socket: Socket,
+        id: BrokerId,
+        answer: impl Into<Answer>,
+        work: Duration,
+    ) {
+        if let Some(broker) = self.brokers.get_mut(&id) {
+            broker.reading_work += work;
+        }
+
+        let done = self.random_time_for(socket, timing::LOCAL_WORK);
+        self.schedule_at(
+            done.max(self.now.plus(work)),
+            ModelEvent::AnswerReady(socket, Box::new(answer.into())),
+        );
+    }
+
+    /// Returns each broker's CPU time so far for the answers that grow with the cluster.
+    pub fn reading_work(&self) -> Vec<Duration> {
+        self.brokers
+            .values()
+            .map(|broker| broker.reading_work)
+            .collect()
+    }
+
     fn begin_broker_request(&mut self, socket: Socket, id: BrokerId, request: ClusterRequest) {
         match request {
             ClusterRequest::ApiVersions => self.answer(
@@ -92,9 +124,16 @@ impl Kafka {
                 Answer::ApiVersions(self.version.release()),
                 timing::PING_WORK,
             ),
-            ClusterRequest::Shared(Request::Metadata(_)) => {
-                let view = self.metadata_answer(id);
-                self.answer(socket, Reply::Metadata(view), timing::LOCAL_WORK);
+            ClusterRequest::Shared(Request::Metadata(topics)) => {
+                let topics = Some(&topics).filter(|topics| !topics.is_empty());
+                let view = self.metadata_answer(id, topics, None, usize::MAX);
+                let work = scale(timing::METADATA_WORK, view.partitions.len());
+                self.answer_reading(socket, id, Reply::Metadata(view), work);
+            }
+            ClusterRequest::DescribeTopicPartitions { topics, after } => {
+                let page = self.metadata_answer(id, topics.as_ref(), after, PARTITIONS_PER_PAGE);
+                let work = scale(timing::DESCRIBE_PARTITION_WORK, page.partitions.len());
+                self.answer_reading(socket, id, Reply::Metadata(page), work);
             }
             ClusterRequest::Shared(Request::LeaderEpochEnds(queries)) => {
                 let ends = self.leader_epoch_ends(id, queries);
@@ -104,18 +143,7 @@ impl Kafka {
                 let view = self.topology_seen_by(id);
                 self.answer(socket, self.cluster_answer(&view), timing::LOCAL_WORK);
             }
-            ClusterRequest::ListOffsets(partitions) => {
-                let log_ends = self.log_ends(id, &partitions);
-                let led = |(partition, _): &(PartitionId, _)| {
-                    Some((*partition, self.high_watermark(id, *partition)?))
-                };
-                let high_watermarks = log_ends.iter().filter_map(led).collect();
-                let answer = Answer::Offsets {
-                    log_ends,
-                    high_watermarks,
-                };
-                self.answer(socket, answer, timing::LOCAL_WORK);
-            }
+            ClusterRequest::ListOffsets(partitions) => self.list_offsets(socket, id, &partitions),
             ClusterRequest::Shared(Request::FetchEpochEnds(epochs)) => {
                 self.fetch_epoch_ends(socket, id, &epochs)
             }
@@ -123,25 +151,7 @@ impl Kafka {
                 self.open_transactions(socket, id, &partitions)
             }
             ClusterRequest::DescribeLogDirs => self.log_dirs(socket, id),
-            ClusterRequest::DescribeConfigs => {
-                let (broker_throttles, topic_throttles) = self.throttles(id);
-                let view = self.topology_seen_by(id);
-                let min_isr = view
-                    .topics
-                    .iter()
-                    .filter_map(|(id, topic)| Some((*id, topic.min_isr?)))
-                    .collect();
-                self.answer(
-                    socket,
-                    Answer::Configs {
-                        broker_throttles,
-                        topic_throttles,
-                        other_topic_settings: self.other_topic_settings(),
-                        min_isr,
-                    },
-                    timing::LOCAL_WORK,
-                );
-            }
+            ClusterRequest::DescribeConfigs { topics } => self.describe_configs(socket, id, topics),
             ClusterRequest::Shared(Request::CheckReplica { .. })
                 if self.version < Version::V4_1 =>
             {
@@ -218,7 +228,8 @@ impl Kafka {
             )
             | ClusterRequest::ListOffsets(_)
             | ClusterRequest::DescribeLogDirs
-            | ClusterRequest::DescribeConfigs
+            | ClusterRequest::DescribeConfigs { .. }
+            | ClusterRequest::DescribeTopicPartitions { .. }
             | ClusterRequest::Produce { .. }
             | ClusterRequest::Fetch(_)
             | ClusterRequest::FindLeader(_) => self.close_by_server(socket, timing::ONE_WAY),
@@ -284,12 +295,79 @@ impl Kafka {
 
     /// Returns a broker's metadata without `min.insync.replicas`. As in Kafka, only
     /// `DescribeConfigs` shows that.
-    fn metadata_answer(&mut self, id: BrokerId) -> Arc<Topology> {
-        let mut view = self.topology_seen_by(id);
-        for topic in Arc::make_mut(&mut view).topics.values_mut() {
-            topic.min_isr = None;
+    fn metadata_answer(
+        &mut self,
+        id: BrokerId,
+        topics: Option<&BTreeSet<TopicId>>,
+        after: Option<PartitionId>,
+        partitions_max: usize,
+    ) -> Arc<Topology> {
+        let view = self.topology_seen_by(id);
+        let first_topic = after.map_or(Bound::Unbounded, |last| Bound::Included(last.topic));
+        let partitions = view
+            .topics
+            .range((first_topic, Bound::Unbounded))
+            .filter(|(topic, _)| topics.is_none_or(|named| named.contains(topic)))
+            .flat_map(|(topic, _)| view.partitions_of(*topic))
+            .filter(|(partition, _)| after.is_none_or(|last| *partition > last))
+            .take(partitions_max)
+            .map(|(partition, state)| (partition, state.clone()))
+            .collect();
+
+        let mut answer = Topology {
+            cluster: view.cluster.clone(),
+            brokers: view.brokers.clone(),
+            topics: BTreeMap::new(),
+            partitions,
+        };
+        for partition in answer.partitions.keys().filter(|first| first.number == 0) {
+            if let Some(topic) = view.topics.get(&partition.topic) {
+                let shown = Topic {
+                    min_isr: None,
+                    ..topic.clone()
+                };
+                answer.topics.insert(partition.topic, shown);
+            }
         }
-        view
+        Arc::new(answer)
+    }
+
+    fn list_offsets(&mut self, socket: Socket, id: BrokerId, partitions: &[PartitionId]) {
+        let log_ends = self.log_ends(id, partitions);
+        let high_watermarks: BTreeMap<PartitionId, Offset> = log_ends
+            .iter()
+            .filter_map(|(partition, _)| Some((*partition, self.high_watermark(id, *partition)?)))
+            .collect();
+
+        let work = scale(timing::OFFSET_WORK, log_ends.len() + high_watermarks.len());
+        let answer = Answer::Offsets {
+            log_ends,
+            high_watermarks,
+        };
+        self.answer_reading(socket, id, answer, work);
+    }
+
+    fn describe_configs(&mut self, socket: Socket, id: BrokerId, topics: usize) {
+        let (broker_throttles, topic_throttles) = self.throttles(id);
+        let min_isr = self
+            .topology_seen_by(id)
+            .topics
+            .iter()
+            .filter_map(|(id, topic)| Some((*id, topic.min_isr?)))
+            .collect();
+
+        let answer = Answer::Configs {
+            broker_throttles,
+            topic_throttles,
+            other_topic_settings: self.other_topic_settings(),
+            min_isr,
+        };
+        self.answer_reading(
+            socket,
+            id,
+            answer,
+            scale(timing::TOPIC_SETTINGS_WORK, topics),
+        );
     }
 
     /// Returns the metadata that a broker uses.
@@ -453,7 +531,8 @@ impl Kafka {
             }
         }
 
-        self.answer(socket, Answer::LogDirs(dirs), timing::LOCAL_WORK);
+        let work = scale(timing::REPLICA_SIZE_WORK, dirs.replica_bytes.len());
+        self.answer_reading(socket, id, Answer::LogDirs(dirs), work);
     }
 
     pub(super) fn wait_for_disk(&mut self, socket: Socket, id: BrokerId) {

@@ -239,8 +239,7 @@ impl ClusterSpec {
 
     /// Adds a topic with `factor` replicas per partition, placed round robin.
     pub fn with_topic(mut self, name: &str, partitions: u32, factor: u16) -> Self {
-        let mut id = [0; 16];
-        id[15] = u8::try_from(self.topics.len().saturating_add(1)).unwrap_or(u8::MAX);
+        let id = (self.topics.len() as u128 + 1).to_be_bytes();
         self.topics.push(TopicSpec {
             id: TopicId(id),
             name: name.to_owned(),

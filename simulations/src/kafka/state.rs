@@ -66,6 +66,8 @@ pub(super) struct Broker {
     pub(super) metadata_read_session: u64,
     /// How much longer than usual the broker takes to use a change of the metadata.
     pub(super) metadata_delay: Duration,
+    /// Its CPU time so far for the answers that grow with the cluster.
+    pub(super) reading_work: Duration,
     /// Whether its settings cordon all its log directories.
     pub(super) wants_cordon: bool,
     /// Whether it has told the controller so.

@@ -128,6 +128,7 @@ fn draw_topic(rng: &mut SimRng, name: &str, brokers: u16, writes: u32) -> TopicS
         replication,
         min_isr: Some(min_isr),
         traffic: draw_traffic(rng, partitions, writes),
+        count: 1,
     }
 }
 

@@ -25,7 +25,7 @@ use super::validator::Validator;
 /// Separates a command from its output.
 pub(super) const ANSWER_SEPARATOR: &str = "----";
 
-/// Each topic gets a number of one byte in its ID.
+/// For more topics, a line has the key `count`.
 const TOPICS_MAX: usize = 250;
 
 /// The place of a mistake in a scenario, and what should stand there.
@@ -308,9 +308,9 @@ impl CommandParser {
         let earlier: u32 = world
             .named_topics
             .iter()
-            .map(|known| known.partitions)
+            .map(|known| known.partitions * known.count)
             .sum();
-        if earlier + topic.partitions > PARTITIONS_MAX {
+        if topic.partitions.saturating_mul(topic.count) > PARTITIONS_MAX - earlier {
             let word = format!("partitions={}", topic.partitions);
             let expected = format!("at most {PARTITIONS_MAX} partitions in all topics together");
             return Err(parse_error(at, &word, expected));

@@ -113,10 +113,23 @@ impl WorldSettings {
         }
     }
 
+    /// Returns [`Self::topics`], and then those that `count` adds, such as `logs.2`.
+    fn topics_with_repetitions(&self) -> Vec<TopicSettings> {
+        let mut all = self.topics().to_vec();
+        for topic in self.topics() {
+            all.extend((2..=topic.count).map(|number| TopicSettings {
+                name: format!("{}.{number}", topic.name),
+                ..topic.clone()
+            }));
+        }
+        all
+    }
+
     /// Translates the settings into a Kafka cluster, and a policy for Tanist.
     pub fn world_setup(&self) -> WorldSetup {
         let mut kafka = ClusterSpec::usual(self.version, self.brokers);
-        for topic in self.topics() {
+        let topics = self.topics_with_repetitions();
+        for topic in &topics {
             kafka = kafka.with_topic(&topic.name, topic.partitions, topic.replication);
         }
 
@@ -130,7 +143,7 @@ impl WorldSettings {
         }
 
         let mut placement = Placement::new(&kafka.brokers, self.leader);
-        for (spec, topic) in kafka.topics.iter_mut().zip(self.topics()) {
+        for (spec, topic) in kafka.topics.iter_mut().zip(&topics) {
             if !self.racks.is_empty() || !self.named_topics.is_empty() {
                 let replicas = placement.place_topic(topic.partitions, topic.replication);
                 spec.assignment = ReplicaAssignment::Explicit(replicas);
@@ -190,11 +203,11 @@ impl WorldSettings {
             format!("{} partitions", self.default_topic.partitions)
         } else {
             join_and(self.named_topics.iter().map(|topic| {
-                format!(
-                    "{} of {}",
-                    count_text(topic.partitions, "partition"),
-                    topic.name
-                )
+                let partitions = count_text(topic.partitions, "partition");
+                match topic.count {
+                    1 => format!("{partitions} of {}", topic.name),
+                    count => format!("{partitions} in each of {count} topics like {}", topic.name),
+                }
             }))
         };
 
@@ -290,7 +303,9 @@ impl WorldSettings {
             "seed" => self.seed = value.parse().map_err(|_| "a number".to_owned())?,
             "brokers" => self.brokers = within(value, 1, BROKERS_MAX.into())?,
             "racks" => self.racks = racks(value)?,
-            _ if TOPIC_KEYS.contains(&key) => self.default_topic.set(key, value)?,
+            _ if TOPIC_KEYS.contains(&key) && key != "count" => {
+                self.default_topic.set(key, value)?
+            }
             "rules" => self.rules = switch(value)?,
             "isolate" => self.isolates = switch(value)?,
             "consumers" => self.consumers = switch(value)?,

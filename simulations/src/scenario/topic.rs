@@ -13,8 +13,9 @@ use super::settings::within;
 const DEFAULT_NAME: &str = "orders";
 
 pub(super) const PARTITIONS_MAX: u32 = 400_000;
+const COUNT_MAX: u64 = 20_000;
 
-pub(super) const TOPIC_KEYS: [&str; 7] = [
+pub(super) const TOPIC_KEYS: [&str; 8] = [
     "partitions",
     "replication",
     "min-isr",
@@ -22,6 +23,7 @@ pub(super) const TOPIC_KEYS: [&str; 7] = [
     "writes-one",
     "busy",
     "bursts",
+    "count",
 ];
 
 /// The arguments of a `topic` line. `world` has the same keys.
@@ -33,6 +35,8 @@ pub struct TopicSettings {
     /// `min.insync.replicas`. `None` means the default, which is 2.
     pub min_isr: Option<u16>,
     pub traffic: Traffic,
+    /// How many such topics there are. Commands can name only the first.
+    pub count: u32,
 }
 
 impl Default for TopicSettings {
@@ -43,6 +47,7 @@ impl Default for TopicSettings {
             replication: 3,
             min_isr: None,
             traffic: Traffic::default(),
+            count: 1,
         }
     }
 }
@@ -61,6 +66,7 @@ impl TopicSettings {
             "partitions" => self.partitions = within(value, 1, PARTITIONS_MAX.into())?,
             "replication" => self.replication = within(value, 1, 9)?,
             "min-isr" => self.min_isr = Some(within(value, 1, 9)?),
+            "count" => self.count = within(value, 1, COUNT_MAX)?,
             _ if TOPIC_KEYS.contains(&key) => set_traffic_key(&mut self.traffic, key, value)?,
             _ => return Err(format!("one of {}", TOPIC_KEYS.join(", "))),
         }
@@ -77,6 +83,9 @@ impl TopicSettings {
         )?;
         if let Some(least) = self.min_isr {
             write!(f, " min-isr={least}")?;
+        }
+        if self.count > 1 {
+            write!(f, " count={}", self.count)?;
         }
 
         Ok(())

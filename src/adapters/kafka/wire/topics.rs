@@ -13,9 +13,8 @@ use super::{
     Answer, Api, Connection, PartitionView, ResponseError, TopicPartition, TopicView, WireError,
     topic_name,
 };
+use tanist_kafka::timing::PARTITIONS_PER_PAGE;
 
-/// Number of partitions in one answer. This is also the broker's default limit.
-const PARTITIONS_PER_PAGE: i32 = 2_000;
 /// Limits the number of pages. They can contain two million partitions, Kafka's own goal for a
 /// cluster.
 const PAGES_MAX: usize = 1_000;
@@ -83,7 +82,7 @@ impl Connection {
                     .map(|topic| TopicRequest::default().with_name(topic_name(topic)))
                     .collect(),
             )
-            .with_response_partition_limit(PARTITIONS_PER_PAGE)
+            .with_response_partition_limit(i32::try_from(PARTITIONS_PER_PAGE).unwrap_or(i32::MAX))
             .with_cursor(cursor.map(to_cursor));
 
         self.call(Api::DescribeTopicPartitions, &request, decode, within)
