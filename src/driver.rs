@@ -29,11 +29,11 @@ use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{NodeId, RaftIndex};
 use tanist_model::failover::maintenance::Maintenances;
-use tanist_model::failover::observation::{Fact, Observation, ProbeRequest};
+use tanist_model::failover::observation::{Fact, Observation, ProbeRequest, ReadScope};
 use tanist_model::kafka::login::LoginProblems;
 use tanist_model::operator::access::Refusals;
 use tanist_model::operator::notification::Notification;
-use tanist_model::operator::request::OperatorRequest;
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_model::operator::sent_alert::SentAlerts;
 use tanist_model::settings::changeable::ChangedSettings;
 
@@ -380,6 +380,13 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
         match routed {
             Routed::Event(event) => self.step(event),
             Routed::AskMonitor { ticket, request } => {
+                // These answers wait for new metadata of all partitions.
+                if let RequestBody::RestartCheck(_) | RequestBody::RestartStatus = request.body {
+                    self.ports
+                        .probe
+                        .request(ProbeRequest::Watch(ReadScope::Cluster));
+                }
+
                 let (reply, answer) = oneshot::channel();
                 // If too many requests wait, dropping this one tells the operator that there is no
                 // answer.
@@ -504,11 +511,15 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
             Effect::ReadBack {
                 operation,
                 excluded,
+                topics,
             } => {
                 let actuator = Arc::clone(&self.ports.actuator);
                 let span = self.plan_span();
                 self.operations.spawn(async move {
-                    let result = actuator.read_back(&excluded).instrument(span).await;
+                    let result = actuator
+                        .read_back(&excluded, &topics)
+                        .instrument(span)
+                        .await;
                     Event::ReadBack { operation, result }
                 });
             }

@@ -10,7 +10,7 @@ use std::time::Duration;
 pub use tanist_controller::event::PeerMessage;
 use tanist_controller::event::{NodeRole, ReadBackResult};
 pub use tanist_kafka::Applied;
-use tanist_model::basics::ids::{BrokerId, NodeId, RaftIndex, Term};
+use tanist_model::basics::ids::{BrokerId, NodeId, RaftIndex, Term, TopicId};
 use tanist_model::failover::observation::{Observation, ProbeRequest};
 use tanist_model::failover::plan::Step;
 use tanist_model::failover::review::{Review, ReviewBrief};
@@ -49,6 +49,7 @@ pub trait Actuator: Send + Sync {
     fn read_back(
         &self,
         excluded: &BTreeSet<BrokerId>,
+        topics: &BTreeSet<TopicId>,
     ) -> impl Future<Output = ReadBackResult> + Send;
 }
 

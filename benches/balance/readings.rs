@@ -6,7 +6,9 @@ use std::sync::Arc;
 use tanist_balance::{BalanceInput, BrokerCapacity};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::{Fact, LogDirsReading, Observation, TopologyReading};
+use tanist_model::failover::observation::{
+    Fact, LogDirsReading, Observation, ReadScope, TopologyReading,
+};
 use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
 use tanist_observe::readings::Readings;
 
@@ -63,6 +65,7 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
         topology: Arc::new(topology),
         sources: [].into(),
         sent_at: SECOND,
+        scope: ReadScope::Cluster,
     }));
 
     // The second reading shows how fast the replicas grow.

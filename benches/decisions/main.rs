@@ -30,7 +30,7 @@ use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::observation::{
     BrokerObservation, Fact, LogEnd, MetadataLag, MetadataLagState, Observation, OffsetsReading,
-    QuorumReading, Reachability, Report, TopologyReading,
+    QuorumReading, Reachability, ReadScope, Report, TopologyReading,
 };
 use tanist_model::failover::ruling::GuardRuling;
 use tanist_model::failover::snapshot::{ActiveConstraints, Snapshot};
@@ -130,6 +130,7 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
         topology: Arc::clone(topology),
         sources: [].into(),
         sent_at,
+        scope: ReadScope::Cluster,
     };
 
     let mut note = |fact| {

@@ -13,7 +13,7 @@ use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset};
 use tanist_model::change::recovery::{RecoveryScope, SurvivingCopy};
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::observation::{
-    CopiesReading, CopyAnswer, Fact, Observation, TopologyReading,
+    CopiesReading, CopyAnswer, Fact, Observation, ReadScope, TopologyReading,
 };
 use tanist_model::kafka::topology::{BrokerState, Topology};
 use tanist_observe::readings::Readings;
@@ -95,6 +95,7 @@ fn readings(partitions: i32) -> Readings {
         topology: Arc::new(topology),
         sources: [SHORTER, BEST].into(),
         sent_at: NOW,
+        scope: ReadScope::Cluster,
     });
 
     let mut readings = Readings::default();

@@ -28,7 +28,7 @@ use tanist_kafka::timing::PollIntervals;
 use tanist_kafka::{
     Applied, CallError, Cause, Client, ElectionKind, Network, Purpose, Reply, Request, StepSender,
 };
-use tanist_model::basics::ids::{BrokerId, Listener, Term};
+use tanist_model::basics::ids::{BrokerId, Listener, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::outcome::StepStatus;
@@ -170,12 +170,18 @@ impl KafkaRunner {
         context: &mut ProcessContext<'_>,
         operation: OperationId,
         excluded: BTreeSet<BrokerId>,
+        mut topics: BTreeSet<TopicId>,
     ) {
+        // This bug answers each request for named topics, but it must skip only the check.
+        if self.bug == InjectedBug::SkipsPreflight {
+            topics.clear();
+        }
+
         let actuator = Arc::clone(&self.actuator);
         self.tasks.spawn(operation.0, async move {
             Some(Event::ReadBack {
                 operation,
-                result: actuator.read_back(&excluded).await,
+                result: actuator.read_back(&excluded, &topics).await,
             })
         });
         self.run(context);

@@ -234,6 +234,9 @@ impl Network for SimulatedNetwork {
         let request = match request {
             Request::Ping => return self.ping(connection, within).await.map(Reply::Pong),
             Request::Topology => return self.read_pages(connection, None, within).await,
+            Request::TopologyOf(topics) => {
+                return self.read_pages(connection, Some(topics), within).await;
+            }
             Request::Quorum => ClusterRequest::DescribeQuorum,
             // One request returns both offsets. A real broker needs two.
             Request::Offsets { hosted, led } => {
@@ -341,6 +344,10 @@ impl Network for SimulatedNetwork {
 
     fn spawn(&self, task: BoxFuture<'static, ()>) {
         self.start(Call::Spawn(task));
+    }
+
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        work()
     }
 
     async fn report(&self, fact: Fact) {

@@ -1,6 +1,7 @@
 //! Tests of the whole simulation: failover, leader changes, and equal runs for equal seeds.
 
 mod exam;
+mod large_clusters;
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 
 use crate::ports::{Actuator, Applied};
 use tanist_kafka::{ApplyError, ReadBackResult};
-use tanist_model::basics::ids::{BrokerId, Term};
+use tanist_model::basics::ids::{BrokerId, Term, TopicId};
 use tanist_model::failover::outcome::{StepRefusal, StepStatus};
 use tanist_model::failover::plan::{Action, Step};
 use tanist_model::kafka::topology::PartitionSet;
@@ -54,8 +54,12 @@ impl<A: Actuator> Actuator for Isolator<A> {
         }
     }
 
-    async fn read_back(&self, excluded: &BTreeSet<BrokerId>) -> ReadBackResult {
-        self.kafka.read_back(excluded).await
+    async fn read_back(
+        &self,
+        excluded: &BTreeSet<BrokerId>,
+        topics: &BTreeSet<TopicId>,
+    ) -> ReadBackResult {
+        self.kafka.read_back(excluded, topics).await
     }
 }
 

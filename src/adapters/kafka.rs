@@ -25,7 +25,7 @@ use self::wire::{Endpoint, Options};
 use crate::ports::{Actuator, Probe};
 use tanist_kafka::timing::PollIntervals;
 use tanist_kafka::{Applied, Client, Network, ReadBackResult, StepSender};
-use tanist_model::basics::ids::{BrokerId, ClusterId, Listener, Term};
+use tanist_model::basics::ids::{BrokerId, ClusterId, Listener, Term, TopicId};
 use tanist_model::basics::node_role::NodeRole;
 use tanist_model::failover::observation::{Observation, ProbeRequest};
 use tanist_model::failover::plan::Step;
@@ -116,7 +116,11 @@ impl Actuator for KafkaActuator {
         Self::apply(self, step, term, within).await
     }
 
-    async fn read_back(&self, excluded: &BTreeSet<BrokerId>) -> ReadBackResult {
-        Self::read_back(self, excluded).await
+    async fn read_back(
+        &self,
+        excluded: &BTreeSet<BrokerId>,
+        topics: &BTreeSet<TopicId>,
+    ) -> ReadBackResult {
+        Self::read_back(self, excluded, topics).await
     }
 }

@@ -12,7 +12,7 @@ use tanist_failover::policy::Policy;
 use tanist_model::audit::chunk::to_entries;
 use tanist_model::audit::record::{Body, RECORD_VERSION};
 use tanist_model::basics::canonical_json::{from_canonical_bytes, to_canonical_bytes};
-use tanist_model::basics::ids::{BrokerId, Digest, Listener, RaftIndex, Term};
+use tanist_model::basics::ids::{BrokerId, Digest, Listener, RaftIndex, Term, TopicId};
 use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::failover::plan::Step;
 use tanist_model::failover::review::{Review, ReviewBrief};
@@ -33,7 +33,11 @@ impl Actuator for Broken {
         panic!("a step")
     }
 
-    async fn read_back(&self, _: &BTreeSet<BrokerId>) -> ReadBackResult {
+    async fn read_back(
+        &self,
+        _: &BTreeSet<BrokerId>,
+        _topics: &BTreeSet<TopicId>,
+    ) -> ReadBackResult {
         panic!("a read-back")
     }
 }
@@ -115,6 +119,7 @@ async fn node_stops_if_a_task_of_a_plan_panics() {
     let effect = Effect::ReadBack {
         operation: OperationId(1),
         excluded: BTreeSet::new(),
+        topics: BTreeSet::new(),
     };
     let reason = stop_reason(Some(effect), Vec::new()).await;
     assert!(

@@ -21,7 +21,7 @@ use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{
-    ConnectionEvent, Fact, Observation, PingOutcome, QuorumReading, TopologyReading,
+    ConnectionEvent, Fact, Observation, PingOutcome, QuorumReading, ReadScope, TopologyReading,
 };
 use tanist_model::failover::plan::{Action, OriginalAssignment, StepCondition};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
@@ -469,6 +469,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
             topology,
             sources,
             sent_at,
+            scope: ReadScope::Cluster,
         })]
     };
 

@@ -14,7 +14,7 @@ use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::gap::AuditGap;
 use tanist_model::audit::record::{ChangesDenied, NodeVersion, Record};
 use tanist_model::basics::chain::ChainHead;
-use tanist_model::basics::ids::{BrokerId, Digest, IncidentId, NodeId, RaftIndex, Term};
+use tanist_model::basics::ids::{BrokerId, Digest, IncidentId, NodeId, RaftIndex, Term, TopicId};
 use tanist_model::basics::time::OptionalMillis;
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::observation::{Observation, ProbeRequest, Report};
@@ -301,6 +301,8 @@ pub enum Effect {
     ReadBack {
         operation: OperationId,
         excluded: BTreeSet<BrokerId>,
+        /// Empty means the brokers and all topics.
+        topics: BTreeSet<TopicId>,
     },
     /// Transfer Raft leadership.
     TransferLeadership { to: NodeId },

@@ -14,7 +14,7 @@ use super::state::returns_leadership;
 use tanist_failover::guard::recheck;
 use tanist_failover::timing::TRIAL_TIMEOUT;
 use tanist_model::audit::record::Body;
-use tanist_model::basics::ids::{BrokerId, IncidentId, Term};
+use tanist_model::basics::ids::{BrokerId, IncidentId, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::broker_record::Phase;
 use tanist_model::failover::decision::Decision;
@@ -466,7 +466,38 @@ impl PlanExecution {
         context.effects.push(Effect::ReadBack {
             operation,
             excluded,
+            topics: self.topics_to_verify(),
         });
+    }
+
+    /// Returns the topics of the unverified steps, or none if one of these steps does not name its
+    /// partitions. The read-back then covers the whole cluster.
+    fn topics_to_verify(&self) -> BTreeSet<TopicId> {
+        let mut topics = BTreeSet::new();
+        for step in self
+            .unverified()
+            .filter_map(|outcome| find_step(&self.plan, outcome.step))
+        {
+            match &step.action {
+                Action::Change(change) if !change.moved_partitions().is_empty() => {
+                    topics.extend(
+                        change
+                            .moved_partitions()
+                            .iter()
+                            .map(|moved| moved.partition.topic),
+                    );
+                }
+                action if action.moves().is_empty() => return BTreeSet::new(),
+                action => {
+                    let partitions = action
+                        .moves()
+                        .iter()
+                        .flat_map(|moved| moved.partitions.iter());
+                    topics.extend(partitions.map(|id| id.topic));
+                }
+            }
+        }
+        topics
     }
 
     fn verified(

@@ -443,6 +443,7 @@ impl Leader {
         context.effects.push(Effect::ReadBack {
             operation,
             excluded: BTreeSet::new(),
+            topics: BTreeSet::new(),
         });
     }
 
@@ -644,7 +645,7 @@ impl Leader {
                     snapshot,
                     &round.step.options.policy,
                 );
-            if !awaits_neighbour {
+            if !awaits_neighbour && !round.awaits_partitions(evaluated) {
                 round.handle_finding(evaluated);
             } else {
                 has_waiting_failover = true;

@@ -416,6 +416,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         voters: snapshot.voters.clone(),
         topology_age: snapshot.topology_age,
         topology_sources: snapshot.topology_sources.clone(),
+        topology_scope: snapshot.topology_scope.clone(),
         loads: snapshot.loads.clone(),
         cordoned: snapshot.cordoned.clone(),
         just_unfenced: snapshot.just_unfenced.clone(),

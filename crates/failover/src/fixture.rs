@@ -40,7 +40,8 @@ use tanist_model::failover::fast_failover::{KafkaRelease, OpenRequest};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, LogDirState, LogDirsReading, LogEnd, MetadataLag,
-    MetadataLagState, OffsetsReading, ProbeError, ProbeKind, Reachability, Report, TopologyReading,
+    MetadataLagState, OffsetsReading, ProbeError, ProbeKind, Reachability, ReadScope, Report,
+    TopologyReading,
 };
 use tanist_model::failover::snapshot::{
     ActiveConstraints, IsolationLimits, MissingData, ReceivedReport, Snapshot, broker_loads,
@@ -89,6 +90,7 @@ pub fn topology_reading(text: &str, sent_at: Timestamp) -> TopologyReading {
         topology: parse(text).0.topology,
         sources: BTreeSet::new(),
         sent_at,
+        scope: ReadScope::Cluster,
     }
 }
 
@@ -183,6 +185,7 @@ impl SnapshotBuilder {
             topology: Arc::new(Topology::default()),
             topology_age: Duration::ZERO,
             topology_sources: [].into(),
+            topology_scope: ReadScope::Cluster,
             loads: BTreeMap::new(),
             log_ends: PerReplica::default(),
             fresh_log_ends: PerReplica::default(),
@@ -357,6 +360,10 @@ impl SnapshotBuilder {
                 .map(|_| ()),
             ["single-source"] => {
                 self.snapshot.topology_sources = [BrokerId(2)].into();
+                Some(())
+            }
+            ["only-brokers-read"] => {
+                self.snapshot.topology_scope = ReadScope::Brokers([].into());
                 Some(())
             }
             ["topology-age", age] => {

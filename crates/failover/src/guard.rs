@@ -26,7 +26,7 @@ use tanist_model::failover::broker_record::Suspicion;
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::observation::ClientTraffic;
+use tanist_model::failover::observation::{ClientTraffic, ReadScope};
 use tanist_model::failover::plan::{Action, Origin, Plan, Precondition, Step};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
@@ -76,6 +76,7 @@ pub fn guard(
     moves::check_moves(plan, &context, &mut objections);
     objections.extend(copying::objection(&plan.steps, plan, &context));
     for step in &plan.steps {
+        check_partitions_are_read(step, snapshot, &mut objections);
         steps::check_broker_step(step, &context, &mut objections);
         steps::check_change_step(step, &context, &mut objections);
     }
@@ -118,6 +119,7 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
         plan,
         &context,
     ));
+    check_partitions_are_read(step, snapshot, &mut objections);
     steps::check_broker_step(step, &context, &mut objections);
     steps::check_change_step(step, &context, &mut objections);
     objections.into_iter().collect()
@@ -399,6 +401,29 @@ fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
     let limit = context.policy.limits.topology_age_max;
     if age > limit {
         objections.insert(Objection::StaleSnapshot { age, limit });
+    }
+}
+
+/// In a large cluster, a reading covers only some partitions. The others can be a minute old, and
+/// the checks of its age and its sources say nothing about them.
+fn check_partitions_are_read(step: &Step, snapshot: &Snapshot, objections: &mut Objections) {
+    let scope = &snapshot.topology_scope;
+    let are_read = match &step.action {
+        Action::RemoveFromIsr { moves, .. }
+        | Action::ReorderAndElect { moves }
+        | Action::ElectPreferred { moves } => {
+            moves.iter().all(|moved| scope.covers(&moved.old_replicas))
+        }
+        Action::Unregister { broker } | Action::Isolate { broker } => scope.covers(&[*broker]),
+        Action::Change(change) => {
+            let is_about_replicas =
+                !change.moved_partitions().is_empty() || !change.recoveries().is_empty();
+            !is_about_replicas || *scope == ReadScope::Cluster
+        }
+    };
+
+    if !are_read {
+        objections.insert(Objection::PartitionsNotRead);
     }
 }
 

@@ -12,6 +12,7 @@ use futures::stream::FuturesUnordered;
 
 use super::known_cluster::KnownCluster;
 use super::network::{CallError, Cause, Network, Peer, Purpose};
+use super::read_schedule::ReadSchedule;
 use super::request::{Reply, Request};
 use super::timing::PollIntervals;
 use tanist_model::basics::ids::{BrokerId, Listener};
@@ -28,6 +29,9 @@ pub struct Client<N: Network> {
     /// The listener that all connections use.
     pub(super) listener: Listener,
     pub(super) known: KnownCluster,
+    schedule: Mutex<ReadSchedule>,
+    /// Held while a reading is merged into the known topology, so that it overwrites no other one.
+    pub(super) merging: futures::lock::Mutex<()>,
     connections: Mutex<Connections<N::Connection>>,
 }
 
@@ -39,6 +43,8 @@ impl<N: Network> Client<N> {
             intervals,
             listener,
             known: KnownCluster::default(),
+            schedule: Mutex::default(),
+            merging: futures::lock::Mutex::default(),
             connections: Mutex::default(),
         })
     }
@@ -46,6 +52,10 @@ impl<N: Network> Client<N> {
     /// Returns the brokers that this node watches.
     pub fn brokers(&self) -> Vec<BrokerId> {
         self.known.brokers()
+    }
+
+    pub(super) fn schedule(&self) -> MutexGuard<'_, ReadSchedule> {
+        self.schedule.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn connections(&self) -> MutexGuard<'_, Connections<N::Connection>> {

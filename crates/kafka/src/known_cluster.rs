@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -33,6 +33,8 @@ pub(super) struct KnownCluster(Mutex<Known>);
 struct Known {
     brokers: BTreeMap<BrokerId, KnownBroker>,
     topology: Option<Arc<Topology>>,
+    /// The partitions of each broker in that topology, from the first time that they are needed.
+    hosted: Arc<OnceLock<BTreeMap<BrokerId, Vec<PartitionId>>>>,
     min_isr: Arc<BTreeMap<TopicId, u16>>,
     /// `follower.replication.throttled.replicas` of the topics that name any.
     throttled_followers: BTreeMap<TopicId, String>,
@@ -241,13 +243,33 @@ impl KnownCluster {
         self.known().topology.clone()
     }
 
+    pub(super) fn partition_count(&self) -> usize {
+        self.topology()
+            .map_or(0, |topology| topology.partitions.len())
+    }
+
+    /// Returns the partitions with a replica on a broker, in order.
+    pub(super) fn hosted(&self, broker: BrokerId) -> Vec<PartitionId> {
+        let known = self.known();
+        let topology = known.topology.clone().unwrap_or_default();
+        let hosted = Arc::clone(&known.hosted);
+        // The pings need this lock, and must not wait for a pass over all partitions.
+        drop(known);
+
+        let by_broker = hosted.get_or_init(|| topology.partitions_by_broker(&BTreeSet::new()));
+        by_broker.get(&broker).cloned().unwrap_or_default()
+    }
+
     /// Stores the topology, and forgets the brokers that have left the cluster. Returns these.
     ///
     /// They are neither registered nor in any replica list, and they do not answer. If one of them
     /// comes back, the metadata contains its address again.
     pub(super) fn learn_topology(&self, topology: &Arc<Topology>) -> Vec<BrokerId> {
         let mut known = self.known();
-        known.topology = Some(Arc::clone(topology));
+        let before = known.topology.replace(Arc::clone(topology));
+        if before.is_none_or(|before| !Arc::ptr_eq(&before, topology)) {
+            known.hosted = Arc::default();
+        }
 
         let left = known.brokers.extract_if(.., |id, broker| {
             !topology.brokers.contains_key(id) && !broker.answers

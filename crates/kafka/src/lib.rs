@@ -15,6 +15,7 @@ mod peer_selector;
 pub mod preflight;
 mod probe;
 mod rate_limiter;
+mod read_schedule;
 mod recovery;
 mod request;
 mod step_sender;

@@ -57,6 +57,12 @@ pub trait Network: Send + Sync + 'static {
     /// Starts a task. It ends at the latest when the node stops.
     fn spawn(&self, task: BoxFuture<'static, ()>);
 
+    /// Does work that grows with the cluster, without delaying the pings and timers of other tasks.
+    fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + Send;
+
     /// Passes a fact to the node.
     fn report(&self, fact: Fact) -> impl Future<Output = ()> + Send;
 
@@ -78,6 +84,8 @@ pub enum Peer {
 pub enum Purpose {
     Pings,
     Topology,
+    /// The topology of some topics, which must not wait behind that of a large cluster.
+    NamedTopics,
     MetadataLag,
     Offsets,
     /// Reassignments and the settings of topics.

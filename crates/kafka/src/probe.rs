@@ -8,6 +8,7 @@ mod copies;
 mod metadata_lag;
 mod pings;
 mod replicas;
+mod settings;
 mod topology;
 
 use std::future::Future;
@@ -23,7 +24,7 @@ use super::peer_selector::rotation_offset;
 use super::request::Reply;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind, ProbeRequest};
+use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind, ProbeRequest, ReadScope};
 
 impl<N: Network> Client<N> {
     /// Starts the regular probes.
@@ -46,11 +47,21 @@ impl<N: Network> Client<N> {
                     .probe_metadata_lag(client.known.candidate_brokers(0, &excluded))
                     .await;
             }),
+            ProbeRequest::Watch(scope) => self.watch(&scope),
             ProbeRequest::Topology { excluded, attempt } => {
                 let brokers = self
                     .known
                     .candidate_brokers(rotation_offset(attempt), &excluded);
-                self.spawn(|client| client.probe_topology(brokers.clone()));
+
+                // A failover must not wait for the whole cluster, even if a change needs that.
+                let now = self.network.now();
+                let scope = if excluded.is_empty() {
+                    self.schedule().watched_scope(now)
+                } else {
+                    self.schedule().watch(&ReadScope::Brokers(excluded), now);
+                    ReadScope::Brokers(self.schedule().watched_brokers(now))
+                };
+                self.spawn(|client| client.probe_topology(brokers.clone(), scope));
                 self.spawn(|client| client.probe_reassignments(brokers));
             }
             ProbeRequest::Reassignments { excluded, turn } => {

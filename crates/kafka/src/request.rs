@@ -25,6 +25,8 @@ pub enum Request {
     /// Reads all brokers and topics, with the eligible leader replicas. It is slower than
     /// [`Self::Metadata`].
     Topology,
+    /// Like [`Self::Topology`], for all brokers and only these topics.
+    TopologyOf(BTreeSet<TopicId>),
     /// Reads the positions of all brokers and controllers in the metadata log. The broker asks the
     /// active controller.
     Quorum,

@@ -127,6 +127,9 @@ struct FreshReadings<C> {
     forwarder: Forwarder<C>,
 }
 
+/// How many brokers a step asks for its partitions. Two must answer, and some may just have failed.
+const METADATA_SOURCES_MAX: usize = 6;
+
 /// A step that moves leaders begins in any case if this much of its time is left. A new intent
 /// would give it only twice as much.
 const ENOUGH_TO_BEGIN: Duration = Duration::from_millis(400);
@@ -231,9 +234,13 @@ impl<N: Network> StepSender<N> {
         }
     }
 
-    /// Reads the topology from two brokers outside `excluded`. Delays an incomplete result, because
-    /// the controller repeats the read-back at once.
-    pub async fn read_back(&self, excluded: &BTreeSet<BrokerId>) -> ReadBackResult {
+    /// Reads these topics from two brokers outside `excluded`. Without topics, it reads the brokers
+    /// and all topics. Delays an incomplete result, because the controller repeats it at once.
+    pub async fn read_back(
+        &self,
+        excluded: &BTreeSet<BrokerId>,
+        topics: &BTreeSet<TopicId>,
+    ) -> ReadBackResult {
         // An answer that came after the end of the intent has cost its connection.
         self.connect_to_slow_brokers(excluded).await;
 
@@ -242,7 +249,7 @@ impl<N: Network> StepSender<N> {
         let answers = self
             .read_metadata(
                 excluded,
-                &BTreeSet::new(),
+                topics,
                 topologies_wanted,
                 READ_BACK_TIMEOUT,
                 READ_BACK_TIMEOUT,
@@ -739,7 +746,23 @@ impl<N: Network> StepSender<N> {
             .by_preference(self.brokers(&preference.excluded), &preference.responsive)
     }
 
-    /// Asks all brokers that are not excluded at the same time. Returns the first `count` answers.
+    /// Returns the brokers that are most likely to send current metadata soon.
+    fn metadata_sources(&self, excluded: &BTreeSet<BrokerId>) -> BTreeSet<BrokerId> {
+        let known = &self.client.known;
+        let now = self.client.network.now();
+
+        let mut peers = self.brokers(excluded);
+        peers.sort_by_cached_key(|peer| {
+            (
+                !known.answers(*peer),
+                known.lags(*peer, now),
+                known.round_trip(*peer),
+            )
+        });
+        peers.into_iter().take(METADATA_SOURCES_MAX).collect()
+    }
+
+    /// Asks several brokers at the same time. Returns the first `count` answers.
     ///
     /// The first answer may take all of `within`. The others must arrive soon after it, or before
     /// `others_within` has passed since the start.
@@ -753,7 +776,7 @@ impl<N: Network> StepSender<N> {
     ) -> Vec<(BrokerId, Arc<Topology>)> {
         let others_until = self.client.network.now().plus(others_within);
         let mut requests: FuturesUnordered<_> = self
-            .brokers(excluded)
+            .metadata_sources(excluded)
             .into_iter()
             .map(|peer| self.read_metadata_from(peer, topics, within))
             .collect();

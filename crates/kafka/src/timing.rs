@@ -58,14 +58,15 @@ impl Default for PollIntervals {
 /// default limit.
 pub const PARTITIONS_PER_PAGE: usize = 2_000;
 
-/// From 20,000 partitions on, metadata is requested less often than once a second.
-const PARTITION_METADATA_INTERVAL: Duration = Duration::from_micros(50);
+/// More than 10,000 partitions are read less often than once a second.
+const PARTITION_METADATA_INTERVAL: Duration = Duration::from_micros(100);
 
 /// Two readings must fit into the time after which metadata is too old to act on (5 s).
 const METADATA_INTERVAL_MAX: Duration = Duration::from_millis(2500);
 
 impl PollIntervals {
-    /// Returns the time until the next regular metadata request.
+    /// Returns the time until the next regular metadata request, after one for this many
+    /// partitions.
     ///
     /// It grows with the number of partitions, because an answer for 200,000 partitions has
     /// megabytes.
@@ -217,7 +218,7 @@ mod tests {
                 .as_millis()
         };
         assert_eq!(
-            [0, 20_000, 30_000, 200_000].map(after),
+            [0, 10_000, 15_000, 200_000].map(after),
             [1000, 1000, 1500, 2500]
         );
     }

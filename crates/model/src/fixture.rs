@@ -25,7 +25,9 @@ use crate::failover::fast_failover::FastFailover;
 use crate::failover::finding::{Ballot, CatchUpResult, Finding, Vote};
 use crate::failover::finding_kind::FindingKind;
 use crate::failover::maintenance::Maintenances;
-use crate::failover::observation::{ClientTraffic, MetadataLagState, QuorumReading, Reachability};
+use crate::failover::observation::{
+    ClientTraffic, MetadataLagState, QuorumReading, Reachability, ReadScope,
+};
 use crate::failover::outcome::{
     FailoverStage, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus, TimelineEntry,
 };
@@ -278,6 +280,7 @@ fn snapshot() -> Snapshot {
         topology: Arc::new(topology),
         topology_age: Duration::from_millis(40),
         topology_sources: [].into(),
+        topology_scope: ReadScope::Cluster,
         loads: BTreeMap::new(),
         log_ends: PerReplica::default(),
         fresh_log_ends: PerReplica::default(),

@@ -37,12 +37,12 @@ struct RestartEffect {
 }
 
 impl Monitor {
-    /// Returns whether the cluster metadata was read or confirmed after this time.
+    /// Returns whether the metadata of all partitions was read after this time.
     pub fn has_metadata_since(&self, at: Timestamp) -> bool {
         self.readings
             .topology
             .as_ref()
-            .is_some_and(|current| at <= current.confirmed_at)
+            .is_some_and(|current| at <= current.cluster_read_at)
     }
 
     /// Returns whether the broker may be restarted now, and if not, why.
@@ -72,13 +72,13 @@ impl Monitor {
             .readings
             .topology
             .as_ref()
-            .filter(|current| asked_at <= current.confirmed_at)
+            .filter(|current| asked_at <= current.cluster_read_at)
         else {
             let age = self
                 .readings
                 .topology
                 .as_ref()
-                .map(|current| now.since(current.confirmed_at));
+                .map(|current| now.since(current.cluster_read_at));
             return no(RestartObjection::OldMetadata { age });
         };
 

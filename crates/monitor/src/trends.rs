@@ -16,6 +16,7 @@ use tanist_model::answer::trend::{Measure, POINTS, STEP_MS, Trend, TrendsView};
 use tanist_model::basics::chain::sha256;
 use tanist_model::basics::ids::{BrokerId, Digest, TopicId};
 use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::LOG_DIRS_INTERVAL_MAX;
 use tanist_model::kafka::topology::Topology;
 use tanist_model::operator::query::TrendQuery;
 use tanist_observe::readings::BrokerLogDirs;
@@ -23,8 +24,8 @@ use tanist_observe::readings::BrokerLogDirs;
 /// How many topics, and how many groups, have series. Together they then need about 16 MB.
 const TRACKED_MAX: usize = 10_000;
 
-/// Two readings of the log directories have failed by then.
-const RATES_AGE_MAX: Duration = Duration::from_secs(90);
+/// A reading of the log directories can be late.
+const RATES_AGE_MAX: Duration = LOG_DIRS_INTERVAL_MAX.saturating_add(Duration::from_secs(30));
 
 const BROKER_MEASURES: [Measure; 3] = [
     Measure::AnswerMicroseconds,

@@ -78,6 +78,9 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         topology_sources: topology
             .map(|current| current.sources.clone())
             .unwrap_or_default(),
+        topology_scope: topology
+            .map(|current| current.scope.clone())
+            .unwrap_or_default(),
         loads: loads(readings),
         log_ends: readings.log_ends_since(inputs.now.minus(policy.limits.log_end_age_max)),
         fresh_log_ends: PerReplica::default(),

@@ -4,6 +4,9 @@
 //! that has just fallen behind looks healthy in them. So Tanist's leader asks all followers at once
 //! at the first sign of a failure, while the nodes still vote (decision 4).
 //!
+//! A leader that still answers is asked too, for all its partitions. Since its last regular
+//! reading, producers with acks=1 may have added records that a failover would delete.
+//!
 //! The answers are kept apart from the regular readings, and stay as they are while the failure
 //! lasts. Otherwise each regular reading could change a plan that waits for an approval.
 
@@ -113,7 +116,8 @@ impl FreshLogEnds {
 
         let unreachable: BTreeSet<BrokerId> = tracker.unreachable_brokers().collect();
         let mut probes = Vec::new();
-        for (follower, partitions) in self.add_missing_partitions() {
+        let answering = self.answering_leaders(snapshot, policy);
+        for (follower, partitions) in self.add_missing_partitions(&answering) {
             if unreachable.contains(&follower) {
                 continue;
             }
@@ -130,13 +134,28 @@ impl FreshLogEnds {
             self.deadlines
                 .insert((self.last_read, follower), now.plus(timeout));
 
+            // The guard compares all logs of a leader that answers with those of its followers.
+            let requests = if answering.is_empty() {
+                busy_partitions_first(partitions, follower, snapshot)
+            } else {
+                vec![partitions]
+            };
             probes.push(ProbeRequest::FreshLogEnds {
                 read: self.last_read,
                 follower,
-                requests: busy_partitions_first(partitions, follower, snapshot),
+                requests,
             });
         }
         probes
+    }
+
+    /// Returns the failing leaders with a gray failure.
+    fn answering_leaders(&self, snapshot: &Snapshot, policy: &Policy) -> BTreeSet<BrokerId> {
+        let mut leaders: BTreeSet<BrokerId> = self.leaders.keys().copied().collect();
+        leaders.retain(|leader| {
+            broker_observations(*leader, snapshot, policy).any(|seen| seen.gray_failure.is_some())
+        });
+        leaders
     }
 
     /// Notes which leaders are failing. Returns those whose followers must be asked now.
@@ -176,8 +195,11 @@ impl FreshLogEnds {
     }
 
     /// Begins a read of the partitions that failing brokers lead, and that were not asked for yet.
-    /// Returns them by in-sync follower.
-    fn add_missing_partitions(&mut self) -> BTreeMap<BrokerId, Vec<PartitionId>> {
+    /// Returns them by in-sync follower, and by leader if that is `answering`.
+    fn add_missing_partitions(
+        &mut self,
+        answering: &BTreeSet<BrokerId>,
+    ) -> BTreeMap<BrokerId, Vec<PartitionId>> {
         self.last_read += 1;
 
         let mut by_follower: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
@@ -196,8 +218,10 @@ impl FreshLogEnds {
                 ends: BTreeMap::new(),
             };
             self.partitions.insert(*id, asked);
-            for follower in partition.isr.iter().filter(|member| **member != leader) {
-                by_follower.entry(*follower).or_default().push(*id);
+            for &member in &partition.isr {
+                if member != leader || answering.contains(&leader) {
+                    by_follower.entry(member).or_default().push(*id);
+                }
             }
         }
         by_follower
@@ -208,6 +232,7 @@ impl FreshLogEnds {
         for (id, end) in &reading.log_ends {
             if let Some(asked) = self.partitions.get_mut(id)
                 && asked.read == reading.read
+                && asked.leader != reading.follower
             {
                 asked.ends.insert(reading.follower, *end);
                 self.answers = None;
@@ -232,8 +257,10 @@ impl FreshLogEnds {
             .filter(|(_, leader)| leader.finding.is_some())
             .map(|(broker, _)| *broker)
             .collect();
-        self.deadlines.retain(|(_, follower), deadline| {
-            now < *deadline && ineligible_broker(*follower, &failed, snapshot, policy).is_none()
+        let answering = self.answering_leaders(snapshot, policy);
+        self.deadlines.retain(|(_, asked), deadline| {
+            let could_lead = ineligible_broker(*asked, &failed, snapshot, policy).is_none();
+            now < *deadline && (could_lead || answering.contains(asked))
         });
 
         let since = self.waiting_since.take().unwrap_or(now);

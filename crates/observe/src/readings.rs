@@ -30,7 +30,7 @@ use tanist_model::change::recovery::SurvivingCopy;
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::observation::{
     BrokerSettings, CopiesReading, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading,
-    ProbeError, ProbeKind, ProbeRequest, QuorumReading, TopicSettings, TopologyReading,
+    ProbeError, ProbeKind, ProbeRequest, QuorumReading, ReadScope, TopicSettings, TopologyReading,
 };
 use tanist_model::failover::snapshot::{BrokerLoad, broker_loads};
 use tanist_model::kafka::lost_records::{LeaderEpochEnd, LostRecords};
@@ -119,6 +119,10 @@ pub struct CurrentTopology {
     pub sources: BTreeSet<BrokerId>,
     /// When it was requested.
     pub confirmed_at: Timestamp,
+    /// The partitions for which the sources and that time hold.
+    pub scope: ReadScope,
+    /// When all partitions were last requested.
+    pub cluster_read_at: Timestamp,
     /// The load of each broker, without bytes.
     pub loads: Arc<BTreeMap<BrokerId, BrokerLoad>>,
 }
@@ -295,11 +299,12 @@ impl Readings {
     /// If it is older than the newest metadata, only later elections count. The result must not
     /// depend on the order in which two brokers answer.
     pub fn note_topology(&mut self, reading: &TopologyReading) {
-        let (topology, sources, confirmed_at) = match &self.topology {
+        let (topology, sources, confirmed_at, scope) = match &self.topology {
             Some(known) if reading.sent_at < known.confirmed_at => (
                 known.topology.completed_by(&reading.topology),
                 known.sources.clone(),
                 known.confirmed_at,
+                known.scope.clone(),
             ),
             known => {
                 self.probe_errors.remove(&ProbeKind::Metadata);
@@ -308,7 +313,12 @@ impl Readings {
                     Some(known) => reading.topology.completed_by(&known.topology),
                     None => Arc::clone(&reading.topology),
                 };
-                (completed, reading.sources.clone(), reading.sent_at)
+                (
+                    completed,
+                    reading.sources.clone(),
+                    reading.sent_at,
+                    reading.scope.clone(),
+                )
             }
         };
 
@@ -340,10 +350,16 @@ impl Readings {
             }
         }
 
+        let cluster_read_at = match &self.topology {
+            Some(known) if scope != ReadScope::Cluster => known.cluster_read_at,
+            _ => confirmed_at,
+        };
         let before = self.topology.replace(CurrentTopology {
             topology,
             sources,
             confirmed_at,
+            scope,
+            cluster_read_at,
             loads,
         });
         if let Some(before) = before {

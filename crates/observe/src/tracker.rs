@@ -26,16 +26,12 @@ use self::metadata_lag::MetadataLagTracker;
 use super::readings::{CurrentTopology, Readings};
 use tanist_failover::policy::{DetectPolicy, METADATA_LAG_AGE_MAX, Policy};
 use tanist_model::answer::status::DetectionView;
-use tanist_model::basics::ids::{BrokerId, Listener, NodeId, PartitionId};
+use tanist_model::basics::ids::{BrokerId, Listener, NodeId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, ConnectionEvent, Fact, Observation, PingOutcome, ProbeError,
     ProbeKind, ProbeRequest, Reachability, Report,
 };
-
-/// The most partitions that one extra offset probe names. Above this number, a request for all
-/// partitions is smaller.
-const PROBE_PARTITIONS_MAX: usize = 1000;
 
 /// Turns the observations of one node into its [`Report`] about all brokers, and keeps its
 /// [`Readings`] of the cluster.
@@ -213,7 +209,7 @@ impl BrokerTracker {
             if !self.metadata_lags.lag_of(*broker, now).state.is_lagging()
                 && check.start_probe_if_due(now)
             {
-                due.push((*broker, partitions_to_probe(check.led_partitions())));
+                due.push((*broker, check.led_partitions().clone()));
             }
         }
 
@@ -554,15 +550,6 @@ impl BrokerTracker {
         self.connections
             .get(&broker)
             .is_some_and(BrokerConnection::was_late)
-    }
-}
-
-/// Returns the partitions to request. An empty set means all.
-fn partitions_to_probe(wanted: &BTreeSet<PartitionId>) -> BTreeSet<PartitionId> {
-    if wanted.len() <= PROBE_PARTITIONS_MAX {
-        wanted.clone()
-    } else {
-        BTreeSet::new()
     }
 }
 

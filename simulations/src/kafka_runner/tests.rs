@@ -165,7 +165,9 @@ impl ActuatorTest {
     fn read_back(&mut self) {
         self.operations += 1;
         let operation = OperationId(self.operations);
-        self.give(|actuator, context| actuator.read_back(context, operation, BTreeSet::new()));
+        self.give(|actuator, context| {
+            actuator.read_back(context, operation, BTreeSet::new(), BTreeSet::new())
+        });
     }
 
     fn open_connections(&mut self) {

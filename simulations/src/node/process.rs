@@ -410,7 +410,8 @@ impl Process {
                 Effect::ReadBack {
                     operation,
                     excluded,
-                } => self.kafka.read_back(context, operation, excluded),
+                    topics,
+                } => self.kafka.read_back(context, operation, excluded, topics),
                 Effect::TransferLeadership { to } => self
                     .queue
                     .push_back(QueuedInput::Raft(Input::TransferLeadership { to })),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::tcp::{lock, pong};
+use super::tcp::{lock, on_other_thread, pong};
 use super::topology::{registrations, to_model};
 use super::wire::{
     Altered, Answer, Api, ClusterView, Configured, Connection, EndOffset, Endpoint, LogDir, Order,
@@ -212,17 +212,11 @@ impl Exchange {
         let names = Arc::clone(&lock(&self.directory).topics);
         Ok(match request {
             Request::Ping => Reply::Pong(pong(&open.ping(within).await?, open)),
-            Request::Topology
-                if open
-                    .features()
-                    .agreed(Api::DescribeTopicPartitions)
-                    .is_some() =>
-            {
-                let (cluster, topics) =
-                    tokio::join!(self.describe_cluster(), open.eligibility(&[], within));
-                self.topology(Some(cluster?), topics?.body)
+            Request::Topology => self.read_topology(None).await?,
+            Request::TopologyOf(topics) => {
+                let named = topics.iter().filter_map(|id| names.name(*id).ok());
+                self.read_topology(Some(named.collect())).await?
             }
-            Request::Topology => self.read_metadata(&BTreeSet::new(), &names).await?,
             Request::Metadata(topics) => self.read_metadata(&topics, &names).await?,
             Request::LeaderEpochEnds(queries) => self.read_leader_epochs(queries, &names).await?,
             Request::DescribeCluster => {
@@ -491,22 +485,58 @@ impl Exchange {
             }
         };
         let (cluster, answer) = tokio::join!(cluster, self.open.topology(filter, self.within));
-        Ok(self.topology(cluster?, answer?.body.topics))
+        let topology = self.topology(cluster?, answer?.body.topics).await;
+        Ok(Reply::Metadata(topology))
     }
 
-    /// Converts an answer and stores the names of its topics. With `cluster`, it must contain all
-    /// topics.
-    fn topology(&self, cluster: Option<ClusterView>, topics: Vec<TopicView>) -> Reply {
-        let topology = to_model(cluster.as_ref(), topics);
-        let mut directory = lock(&self.directory);
-        topology
-            .topics
-            .iter()
-            .for_each(|(id, topic)| directory.learn_topic(*id, &topic.name));
-        if cluster.is_some() {
-            directory.forget_topics_except(&topology);
+    /// Reads the brokers, and the `named` topics or all.
+    async fn read_topology(&self, named: Option<Vec<String>>) -> Result<Reply, CallError> {
+        let (cluster, topics) = tokio::join!(
+            self.describe_cluster(),
+            self.describe_topics(named.as_deref())
+        );
+        let topology = self.topology(Some(cluster?), topics?).await;
+
+        if named.is_none() {
+            lock(&self.directory).forget_topics_except(&topology);
         }
-        Reply::Metadata(Arc::new(topology))
+        Ok(Reply::Metadata(topology))
+    }
+
+    async fn describe_topics(&self, named: Option<&[String]>) -> Result<Vec<TopicView>, CallError> {
+        let open = &*self.open;
+        if open
+            .features()
+            .agreed(Api::DescribeTopicPartitions)
+            .is_none()
+        {
+            let filter = named.map_or(TopicFilter::All, TopicFilter::Named);
+            return Ok(open.topology(filter, self.within).await?.body.topics);
+        }
+        let Some(named) = named else {
+            return Ok(open.eligibility(&[], self.within).await?.body);
+        };
+
+        // The request for each page repeats all names, so a long list is split.
+        let mut topics = Vec::new();
+        for chunk in named.chunks(TOPICS_PER_REQUEST) {
+            topics.extend(open.eligibility(chunk, self.within).await?.body);
+        }
+        Ok(topics)
+    }
+
+    /// Converts an answer and stores the names of its topics.
+    async fn topology(
+        &self,
+        cluster: Option<ClusterView>,
+        topics: Vec<TopicView>,
+    ) -> Arc<Topology> {
+        let topology = on_other_thread(move || to_model(cluster.as_ref(), topics)).await;
+        let mut directory = lock(&self.directory);
+        for (id, topic) in &topology.topics {
+            directory.learn_topic(*id, &topic.name);
+        }
+        Arc::new(topology)
     }
 
     async fn list_offsets(

@@ -224,6 +224,10 @@ impl Network for TcpNetwork {
         tokio::spawn(vital(self.stop.clone().run_until_cancelled_owned(task)));
     }
 
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        on_other_thread(work).await
+    }
+
     /// Waits while the queue is full.
     async fn report(&self, fact: Fact) {
         // The receiver is only closed while the probe is being dropped.
@@ -238,6 +242,18 @@ impl Network for TcpNetwork {
 
     fn leads(&self, term: Term) -> bool {
         *self.role.borrow() == NodeRole::Leader(term)
+    }
+}
+
+/// Runs `work` outside of the threads that keep time. If it panics, so does the caller.
+pub(super) async fn on_other_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is stopping, and drops this task next.
+        Err(_) => std::future::pending().await,
     }
 }
 

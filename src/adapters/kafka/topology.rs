@@ -10,6 +10,8 @@ use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic,
 /// has no brokers.
 pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) -> Topology {
     let mut topology = Topology::default();
+    let mut partitions =
+        Vec::with_capacity(topics.iter().map(|topic| topic.partitions.len()).sum());
     for topic in topics.into_iter().filter(|topic| topic.error.is_none()) {
         let id = TopicId(*topic.id.as_bytes());
         topology.topics.insert(
@@ -22,15 +24,17 @@ pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) ->
         );
 
         for partition in topic.partitions {
-            topology.partitions.insert(
+            partitions.push((
                 PartitionId {
                     topic: id,
                     number: partition.index,
                 },
                 to_partition(partition),
-            );
+            ));
         }
     }
+    // A map that is built at once has full nodes, and needs half the memory.
+    topology.partitions = partitions.into_iter().collect();
 
     if let Some(cluster) = cluster {
         topology.cluster = ClusterId(cluster.cluster_id.clone());

@@ -17,7 +17,7 @@ use tanist_model::basics::ids::{
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
     Fact, LogDirsReading, LogEnd, Observation, OffsetsReading, PingOutcome, QuorumReading,
-    TopologyReading,
+    ReadScope, TopologyReading,
 };
 use tanist_model::fixture::history;
 use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
@@ -120,6 +120,7 @@ fn observations() -> Vec<Fact> {
         topology: Arc::clone(&topology),
         sources: [].into(),
         sent_at: NOW,
+        scope: ReadScope::Cluster,
     };
     vec![
         Fact::Topology(topology_reading),

@@ -19,7 +19,7 @@ use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::change::plan::{ChangePlan, ChangePreview};
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::failover::observation::{
-    Fact, MetadataLagState, Observation, Reachability, TopologyReading,
+    Fact, MetadataLagState, Observation, Reachability, ReadScope, TopologyReading,
 };
 use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topic, Topology};
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
@@ -99,6 +99,7 @@ fn site(topology: Topology) -> Site {
         topology: Arc::new(topology),
         sources: [].into(),
         sent_at: NOW,
+        scope: ReadScope::Cluster,
     };
     monitor.with(|monitor| {
         monitor.note(&Observation {

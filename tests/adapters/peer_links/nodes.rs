@@ -21,7 +21,9 @@ use tanist_failover::policy::Policy;
 use tanist_kafka::ApplyError;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::status::StatusView;
-use tanist_model::basics::ids::{BrokerId, ClusterId, Listener, NodeId, Person, RequestId, Term};
+use tanist_model::basics::ids::{
+    BrokerId, ClusterId, Listener, NodeId, Person, RequestId, Term, TopicId,
+};
 use tanist_model::failover::observation::{Observation, ProbeRequest};
 use tanist_model::failover::plan::Step;
 use tanist_model::operator::request::{OperatorRequest, RequestBody};
@@ -53,7 +55,11 @@ impl Actuator for NoKafka {
         }
     }
 
-    async fn read_back(&self, _excluded: &BTreeSet<BrokerId>) -> ReadBackResult {
+    async fn read_back(
+        &self,
+        _excluded: &BTreeSet<BrokerId>,
+        _topics: &BTreeSet<TopicId>,
+    ) -> ReadBackResult {
         ReadBackResult {
             topologies: Vec::new(),
             topologies_wanted: 2,

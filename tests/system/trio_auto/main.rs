@@ -20,6 +20,7 @@ mod faults;
 mod gray;
 mod harmless;
 mod lag;
+mod large;
 mod last_copy;
 mod late_requests;
 mod limits;
@@ -354,6 +355,13 @@ const MANY_LAST_COPIES: Group = Group {
     ..LAST_COPY
 };
 
+const LARGE: Group = Group {
+    name: "large",
+    cluster: ClusterOptions::large,
+    trio: |_| mode_auto(),
+    cases: &[case!(large::failover_beside_ten_thousand_partitions)],
+};
+
 const KAFKA_4_0: Group = Group {
     name: "kafka-4.0",
     cluster: || releases::cluster("4.0.0"),
@@ -410,6 +418,7 @@ fn main() -> ExitCode {
         MANY_LAST_COPIES,
         KAFKA_4_0,
         KAFKA_4_2,
+        LARGE,
     ] {
         runner.add_group(group);
     }

@@ -18,7 +18,7 @@ use tanist_model::change::plan::{
 };
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
-use tanist_model::failover::observation::TopologyReading;
+use tanist_model::failover::observation::{ReadScope, TopologyReading};
 use tanist_model::kafka::topology::{Partition, Topic, Topology};
 use tanist_observe::readings::Readings;
 
@@ -151,6 +151,7 @@ impl Cluster {
             topology,
             sources,
             sent_at,
+            scope: ReadScope::Cluster,
         });
         self.readings.topology = fresh.topology;
     }

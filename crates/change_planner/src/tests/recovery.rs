@@ -13,7 +13,8 @@ use tanist_model::change::recovery::{Loss, RecoveryObstacle, RecoveryScope, Surv
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::observation::{
-    CopiesReading, CopyAnswer, Fact, LogEnd, Observation, OffsetsReading, TopologyReading,
+    CopiesReading, CopyAnswer, Fact, LogEnd, Observation, OffsetsReading, ReadScope,
+    TopologyReading,
 };
 use tanist_model::fixture::b;
 use tanist_model::kafka::topology::{
@@ -105,6 +106,7 @@ impl Trial {
             topology: Arc::new(self.topology.clone()),
             sources: [b(2), b(3)].into(),
             sent_at: self.now,
+            scope: ReadScope::Cluster,
         }));
     }
 

@@ -33,6 +33,7 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::copying::CopyObstacle;
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::ReadScope;
 use tanist_model::failover::outcome::StepRefusal;
 use tanist_model::failover::plan::{Origin, OriginalAssignment, Plan};
 use tanist_model::failover::review::{HoldReason, ProceedReason, ReviewOutcome};
@@ -76,6 +77,11 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
         return;
     }
     if remove_left_rates(round) == NextRequest::Sent {
+        return;
+    }
+
+    // The next step and the end of a change can depend on any partition.
+    if snapshot.topology_scope != ReadScope::Cluster {
         return;
     }
 

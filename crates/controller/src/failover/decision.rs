@@ -9,6 +9,7 @@ use super::review::{
 };
 use super::story::{count_inaction, is_would_act_recorded, parent_plan};
 use crate::context::StepContext;
+use crate::event::Effect;
 use crate::records::{IncidentRef, RecordWriter};
 use crate::state::State;
 use tanist_failover::detect::ClusterHealth;
@@ -24,7 +25,7 @@ use tanist_model::change::plan::{ChangeStep, ReplicaChange};
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
 use tanist_model::failover::finding::{Ballot, Finding};
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::observation::Reachability;
+use tanist_model::failover::observation::{ProbeRequest, Reachability, ReadScope};
 use tanist_model::failover::plan::{
     Action, Origin, OriginalAssignment, Plan, PlanDigest, Step, StepCondition,
 };
@@ -230,6 +231,21 @@ impl DecisionContext<'_, '_> {
         self.snapshot.topology_age > ended_ago && ended_ago < topology_age_max
     }
 
+    /// Returns whether the partitions of a failed broker are about to be read. Without metadata,
+    /// the wait ends, so that the audit log says why Tanist does not act.
+    pub(crate) fn awaits_partitions(&self, evaluated: &EvaluatedFinding) -> bool {
+        let finding = &evaluated.finding;
+        let is_unread = !self.snapshot.topology_scope.covers(&[finding.broker])
+            || evaluated
+                .planned
+                .ruling()
+                .is_some_and(names_unread_partitions);
+
+        finding.kind.needs_failover()
+            && is_unread
+            && !self.snapshot.missing.contains(&MissingData::Topology)
+    }
+
     fn opens_incident(&mut self, finding: &Finding) -> bool {
         // Operators know that a broker in maintenance is down. If it still is when the maintenance
         // ends, they must know.
@@ -266,6 +282,15 @@ impl DecisionContext<'_, '_> {
     pub(crate) fn decide(&mut self, incident: IncidentRef, proposal: &Proposal) {
         let state = self.step.state;
         let snapshot = self.snapshot;
+
+        // For example, a failback can restore a partition that has lost its replica on that broker.
+        if proposal.ruling().is_some_and(names_unread_partitions)
+            && !snapshot.missing.contains(&MissingData::Topology)
+        {
+            let watch = ProbeRequest::Watch(ReadScope::Cluster);
+            return self.step.effects.push(Effect::Probe(watch));
+        }
+
         let proposed = proposal.plan().map(|(_, digest)| digest);
         let executable = proposal.executable_plan();
         // For a part of a joint plan, `record_waiting` does this.
@@ -555,6 +580,10 @@ impl DecisionContext<'_, '_> {
         self.records
             .write(incident, Body::IncidentClosed { resolution });
     }
+}
+
+fn names_unread_partitions(ruling: &GuardRuling) -> bool {
+    matches!(ruling, GuardRuling::Held(why) if why.contains(&Objection::PartitionsNotRead))
 }
 
 fn has_no_attempts_left(state: &State, plan: &Plan) -> bool {

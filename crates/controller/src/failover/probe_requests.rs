@@ -8,16 +8,20 @@ use crate::event::{Effect, PeerMessage};
 use tanist_failover::detect::{ClusterHealth, Contact};
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::ProbeRequest;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::observation::{ProbeRequest, ReadScope};
 use tanist_model::failover::snapshot::Snapshot;
 
 /// How often all nodes ping a broker about which they disagree. The regular pings come four times
 /// as often.
 const CONFLICT_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the leader waits for requested metadata before it asks other brokers. Except in the
-/// largest clusters, a healthy broker has answered by then.
+/// How long the leader waits for requested metadata before it asks other brokers. A healthy
+/// broker has answered by then.
 const TOPOLOGY_REQUEST_INTERVAL: Duration = Duration::from_millis(250);
+
+/// In a large cluster, it waits this long for each partition. Requests would pile up otherwise.
+const TOPOLOGY_WAIT_PER_PARTITION: Duration = Duration::from_micros(10);
 
 /// The extra probes that the leader requested last.
 #[derive(Debug, Default)]
@@ -28,6 +32,8 @@ pub(crate) struct ProbeRequests {
     topology_requested_at: BTreeMap<BrokerId, Timestamp>,
     /// How many requests for that metadata were sent before the last one.
     topology_retries: usize,
+    /// Whether the newest metadata lacks partitions that a plan may need.
+    awaits_partitions: bool,
 }
 
 impl ProbeRequests {
@@ -41,10 +47,53 @@ impl ProbeRequests {
         request_log_ends(context, health, snapshot);
         self.probe_conflicting_views(context, health);
         self.request_topology(context, health, snapshot);
+        self.watch_partitions(context, health, snapshot);
     }
 
     pub(crate) fn awaits_topology(&self) -> bool {
-        !self.topology_requested_at.is_empty()
+        !self.topology_requested_at.is_empty() || self.awaits_partitions
+    }
+
+    /// Keeps the readings fresh on which the next plans depend: those of a failed broker until its
+    /// failback, and those of the whole cluster during a change.
+    fn watch_partitions(
+        &mut self,
+        context: &mut StepContext<'_>,
+        health: &ClusterHealth,
+        snapshot: &Snapshot,
+    ) {
+        let state = context.state;
+        let mut brokers = health.brokers_where(|broker| {
+            broker
+                .finding
+                .as_ref()
+                .is_some_and(|found| found.kind.needs_failover())
+        });
+        for (broker, outage) in state.outages() {
+            // A person can isolate a broker that only lags.
+            let may_get_plan = outage.cause.needs_failover()
+                || outage.cause == FindingKind::MetadataLagging
+                || outage.has_had_plan();
+            if may_get_plan {
+                brokers.insert(broker);
+            }
+        }
+
+        self.awaits_partitions = brokers
+            .iter()
+            .any(|broker| !snapshot.topology_scope.covers(&[*broker]));
+        if !brokers.is_empty() {
+            context
+                .effects
+                .push(Effect::Probe(ProbeRequest::Watch(ReadScope::Brokers(
+                    brokers,
+                ))));
+        }
+        if state.changes.values().any(|change| change.is_active()) {
+            context
+                .effects
+                .push(Effect::Probe(ProbeRequest::Watch(ReadScope::Cluster)));
+        }
     }
 
     /// Lets all nodes ping the brokers about which they disagree.
@@ -92,7 +141,7 @@ impl ProbeRequests {
 
         let is_requested = awaited.iter().all(|broker| {
             tracker_has_requested(*broker, context, health, snapshot)
-                || self.has_requested_recently(*broker, now)
+                || self.has_requested_recently(*broker, now, snapshot)
         });
         if is_requested {
             return;
@@ -122,11 +171,21 @@ impl ProbeRequests {
         }));
     }
 
-    fn has_requested_recently(&self, broker: BrokerId, now: Timestamp) -> bool {
+    fn has_requested_recently(
+        &self,
+        broker: BrokerId,
+        now: Timestamp,
+        snapshot: &Snapshot,
+    ) -> bool {
         self.topology_requested_at
             .get(&broker)
-            .is_some_and(|at| now.since(*at) < TOPOLOGY_REQUEST_INTERVAL)
+            .is_some_and(|at| now.since(*at) < topology_request_interval(snapshot))
     }
+}
+
+fn topology_request_interval(snapshot: &Snapshot) -> Duration {
+    let partitions = u32::try_from(snapshot.topology.partitions.len()).unwrap_or(u32::MAX);
+    TOPOLOGY_REQUEST_INTERVAL.max(TOPOLOGY_WAIT_PER_PARTITION.saturating_mul(partitions))
 }
 
 /// Asks the followers of failing leaders for their log ends.
@@ -156,7 +215,8 @@ fn tracker_has_requested(
     };
 
     // Metadata from before the failure does not help.
-    requested_ago < TOPOLOGY_REQUEST_INTERVAL && requested_ago <= health.of(broker).unreachable_for
+    requested_ago < topology_request_interval(snapshot)
+        && requested_ago <= health.of(broker).unreachable_for
 }
 
 /// Returns for how long this node's view of a broker is unchanged, if it calls it unreachable.

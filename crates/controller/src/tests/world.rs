@@ -24,7 +24,7 @@ use tanist_model::basics::ids::{
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
     ConnectionEvent, Fact, FreshLogEndsReading, LogDirState, LogDirsReading, LogEnd, Observation,
-    OffsetsReading, PingOutcome, ProbeError, ProbeKind, ProbeRequest, QuorumReading,
+    OffsetsReading, PingOutcome, ProbeError, ProbeKind, ProbeRequest, QuorumReading, ReadScope,
     TopologyReading,
 };
 use tanist_model::failover::outcome::StepStatus;
@@ -492,6 +492,7 @@ impl World {
             topology,
             sources: BTreeSet::new(),
             sent_at,
+            scope: ReadScope::Cluster,
         }));
     }
 

@@ -19,6 +19,7 @@ use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, LogEnd, MetadataLag, MetadataLagState, Reachability,
+    ReadScope,
 };
 use tanist_model::failover::outlook::BrokerFailure;
 use tanist_model::failover::plan::{Action, Plan};
@@ -332,6 +333,9 @@ fn without_shutdown(mut evaluated: EvaluatedFinding) -> EvaluatedFinding {
 /// Returns the snapshot in which each node has seen the failure.
 fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     let mut snapshot = dry_run.cluster.snapshot.clone();
+    // At a real failure, Tanist reads the partitions of the failed brokers.
+    snapshot.topology_scope = ReadScope::Cluster;
+
     let constraints = &mut snapshot.constraints;
     // A running plan ends within seconds. An isolation comes later than the failover.
     constraints.in_flight = None;

@@ -201,7 +201,7 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
             .records_per_s
             .saturating_mul(AT_RISK_SECONDS_MAX)
             .max(AT_RISK_RECORDS_MIN);
-        let records = if topic.lacks_log_ends {
+        let records = if topic.lacks_log_ends && topic.records <= limit {
             None
         } else {
             Some(topic.records)
@@ -224,8 +224,12 @@ fn lacking_records(
     target: BrokerId,
     context: &GuardContext<'_>,
 ) -> Option<u64> {
-    let leader_end = context.snapshot.log_ends.get(id, leader)?;
-    let target_end = context.snapshot.log_ends.get(id, target)?;
+    let snapshot = context.snapshot;
+    let leader_end = snapshot.log_ends.get(id, leader)?;
+    let target_end = snapshot
+        .log_ends
+        .get(id, target)
+        .or_else(|| snapshot.fresh_log_ends.get(id, target))?;
     Some(leader_end.offset.0.saturating_sub(target_end.offset.0))
 }
 

@@ -408,6 +408,14 @@ fn single_metadata_source() {
 }
 
 #[test]
+fn partitions_not_read() {
+    assert_eq!(
+        objections(&refused(""), "only-brokers-read\n"),
+        [Objection::PartitionsNotRead]
+    );
+}
+
+#[test]
 fn only_member() {
     let partitions = [partition(7)].into_iter().collect();
     let only = [Objection::OnlyMember {
@@ -522,6 +530,7 @@ fn test_of(objection: &Objection) -> fn() {
         Objection::NoMajority { .. } => no_majority,
         Objection::ControllerUnreachable => controller_unreachable,
         Objection::StaleSnapshot { .. } => stale_snapshot,
+        Objection::PartitionsNotRead => partitions_not_read,
         Objection::SingleMetadataSource(_) => single_metadata_source,
         Objection::ReassignmentInProgress(_) => reassignment_in_progress,
         Objection::Maintenance(_) => maintenance,

@@ -31,12 +31,13 @@ impl<N: Network> Client<N> {
     pub(super) fn leaderless_logs(
         &self,
         broker: BrokerId,
+        asked: &[PartitionId],
         reading: Option<&OffsetsReading>,
     ) -> Option<LeaderlessLogs> {
         let topology = self.known.topology()?;
-        let epochs: BTreeMap<PartitionId, LeaderEpoch> = topology
-            .partitions
+        let epochs: BTreeMap<PartitionId, LeaderEpoch> = asked
             .iter()
+            .filter_map(|id| topology.partitions.get_key_value(id))
             .filter(|(_, partition)| {
                 partition.leader.is_none() && partition.replicas.contains(&broker)
             })

@@ -81,6 +81,11 @@ impl<N: Network> Client<N> {
                     let brokers = self.known.brokers();
                     reading.log_ends.retain(|id, _| brokers.contains(id));
                     self.known.learn_log_followers(&reading);
+                    self.schedule().note_metadata_log(
+                        reading.controller_log_end,
+                        reading.sent_at,
+                        self.network.now(),
+                    );
                     return self.network.report(Fact::Quorum(reading)).await;
                 }
                 Some(Some(other)) => error = error_of(other),

@@ -6,15 +6,33 @@ use std::time::Duration;
 
 use super::error_of;
 use crate::rate_limiter::DEFERRED_RETRY_AFTER;
+use crate::read_schedule::Turns;
 use crate::{Client, Network, Purpose, Reply, Request};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
-    Fact, FreshLogEndsReading, OffsetsReading, ProbeError, ProbeKind,
+    Fact, FreshLogEndsReading, LOG_DIRS_INTERVAL_MAX, LogEnd, OffsetsReading, ProbeError, ProbeKind,
 };
 use tanist_model::kafka::lost_records::{EpochEndsReading, EpochQuery};
-use tanist_model::kafka::topology::Partition;
 
 const TOPOLOGY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A broker needs about 10 ms for the offsets of this many replicas.
+const IDLE_REPLICAS_PER_ROUND: usize = 1_000;
+
+/// The time between two readings of the log directories, for each replica. A broker needs 20 µs for
+/// one, so a trio costs it 0.6 % of a core.
+const LOG_DIRS_INTERVAL_PER_REPLICA: Duration = Duration::from_millis(10);
+
+/// What the regular readings have last shown of each replica of one broker.
+type LastLogEnds = BTreeMap<PartitionId, LastLogEnd>;
+
+#[derive(Debug, Clone, Copy)]
+struct LastLogEnd {
+    end: LogEnd,
+    /// Whether the reading before has shown the same.
+    is_unchanged: bool,
+}
 
 impl<N: Network> Client<N> {
     async fn wait_for_topology(&self) {
@@ -23,11 +41,13 @@ impl<N: Network> Client<N> {
         }
     }
 
-    /// Reads the log ends of all replicas of a broker regularly.
+    /// Reads the log ends of a broker regularly. If it has many replicas, the idle ones take turns.
     pub(super) async fn watch_log_ends(self: Arc<Self>, broker: BrokerId) {
         self.wait_for_topology().await;
         let mut unreadable_before = 0;
         let mut copies = Arc::default();
+        let mut turns = Turns::new(IDLE_REPLICAS_PER_ROUND);
+        let mut last_ends = LastLogEnds::new();
         loop {
             self.wait_for_takeover().await;
             let due_at = self.network.now();
@@ -37,18 +57,19 @@ impl<N: Network> Client<N> {
             }
 
             let began = self.network.now();
-            let hosted = self.partitions_where(|partition| partition.replicas.contains(&broker));
-            let led = self.partitions_where(|partition| partition.leader == Some(broker));
-            let replicas = hosted.len();
-            let reading = self.request_offsets(broker, hosted, led).await;
-            let leaderless = self.leaderless_logs(broker, reading.as_ref());
+            let asked = self.replicas_to_read(broker, &turns, &mut last_ends);
+            let led = self.led_by(broker, &asked);
+            let reading = self.request_offsets(broker, asked.clone(), led).await;
+            let leaderless = self.leaderless_logs(broker, &asked, reading.as_ref());
 
             if let Some(reading) = reading {
-                let unreadable = replicas.saturating_sub(reading.log_ends.len());
+                turns.advance();
+                self.note_log_ends(&asked, &reading, &mut last_ends);
+                let unreadable = asked.len().saturating_sub(reading.log_ends.len());
                 self.network.report(Fact::Offsets(reading)).await;
 
                 // Replicas in a failed log directory have no log end. The regular reading of the
-                // directories would show the failure or the repair up to 30 s later.
+                // directories would show the failure or the repair much later.
                 let is_repaired = unreadable == 0 && unreadable_before > 0;
                 if unreadable > unreadable_before || is_repaired {
                     self.known.count_request(broker, self.network.now());
@@ -65,18 +86,89 @@ impl<N: Network> Client<N> {
         }
     }
 
-    fn partitions_where(&self, matches: impl Fn(&Partition) -> bool) -> Vec<PartitionId> {
+    /// Returns the replicas of the next round. Leaves out only those that are known to be idle and
+    /// healthy, and that no plan needs.
+    fn replicas_to_read(
+        &self,
+        broker: BrokerId,
+        turns: &Turns,
+        last_ends: &mut LastLogEnds,
+    ) -> Vec<PartitionId> {
+        let now = self.network.now();
         let topology = self.known.topology().unwrap_or_default();
-        topology
-            .partitions
-            .iter()
-            .filter(|(_, partition)| matches(partition))
-            .map(|(id, _)| *id)
-            .collect()
+        let hosted = self.known.hosted(broker);
+        if last_ends.len() > hosted.len() {
+            last_ends.retain(|id, _| hosted.binary_search(id).is_ok());
+        }
+
+        let mut schedule = self.schedule();
+        let watched = schedule.watched_brokers(now);
+        let mut wanted = Vec::new();
+        for (position, id) in hosted.iter().enumerate() {
+            let Some(partition) = topology.partitions.get(id) else {
+                continue;
+            };
+
+            let is_idle = last_ends.get(id).is_some_and(|last| {
+                let epoch = last.end.leader_epoch;
+                last.is_unchanged && epoch.is_none_or(|epoch| epoch == partition.leader_epoch)
+            });
+            let is_healthy = partition.leader.is_some()
+                && partition.isr.contains(&broker)
+                && !partition.reassigning;
+            let may_wait = is_idle
+                && is_healthy
+                && !schedule.may_have_traffic(id, now)
+                && partition.isr.is_disjoint(&watched);
+
+            if !may_wait || turns.includes(position, hosted.len()) {
+                wanted.push(*id);
+            }
+        }
+        wanted
     }
 
-    /// Reads the log ends of these partitions once, from all brokers that are not excluded. Reads
-    /// all partitions if `partitions` is empty.
+    /// Notes which partitions have traffic, so that the next rounds read all their replicas.
+    fn note_log_ends(
+        &self,
+        asked: &[PartitionId],
+        reading: &OffsetsReading,
+        last_ends: &mut LastLogEnds,
+    ) {
+        let mut schedule = self.schedule();
+        for id in asked {
+            let Some(&end) = reading.log_ends.get(id) else {
+                last_ends.remove(id);
+                continue;
+            };
+
+            let before = last_ends.get(id).map(|last| last.end);
+            let is_unchanged = before == Some(end);
+            last_ends.insert(*id, LastLogEnd { end, is_unchanged });
+
+            let high_watermark = reading.high_watermarks.get(id);
+            if before.is_some_and(|before| before.offset != end.offset)
+                || high_watermark.is_some_and(|copied| *copied != end.offset)
+                || reading.withheld.contains(id)
+            {
+                schedule.note_traffic(*id, reading.sent_at);
+            }
+        }
+    }
+
+    /// Returns those of these partitions that the broker leads.
+    fn led_by(&self, broker: BrokerId, partitions: &[PartitionId]) -> Vec<PartitionId> {
+        let topology = self.known.topology().unwrap_or_default();
+        let mut led = partitions.to_vec();
+        led.retain(|id| {
+            let partition = topology.partitions.get(id);
+            partition.is_some_and(|partition| partition.leader == Some(broker))
+        });
+        led.sort_unstable();
+        led
+    }
+
+    /// Reads the log ends of these partitions once, from all brokers that are not excluded.
     pub(super) fn probe_log_ends(
         self: &Arc<Self>,
         excluded: &BTreeSet<BrokerId>,
@@ -105,16 +197,8 @@ impl<N: Network> Client<N> {
     /// Reads the log ends of these partitions from one broker, and the high watermarks of those
     /// that it leads.
     pub(super) async fn probe_sample(&self, broker: BrokerId, partitions: BTreeSet<PartitionId>) {
-        let topology = self.known.topology().unwrap_or_default();
-        let mut led = Vec::new();
-        for id in &partitions {
-            if let Some(partition) = topology.partitions.get(id)
-                && partition.leader == Some(broker)
-            {
-                led.push(*id);
-            }
-        }
-        let hosted = partitions.into_iter().collect();
+        let hosted: Vec<PartitionId> = partitions.into_iter().collect();
+        let led = self.led_by(broker, &hosted);
 
         // The regular probes give way to it, so the broker gets no more requests than otherwise.
         self.known.count_request(broker, self.network.now());
@@ -132,12 +216,22 @@ impl<N: Network> Client<N> {
     ) {
         for partitions in requests {
             self.known.count_request(follower, self.network.now());
+            let led = self.led_by(follower, &partitions);
             let mut answer = self
-                .request_offsets(follower, partitions.clone(), Vec::new())
+                .request_offsets(follower, partitions.clone(), led.clone())
                 .await;
             if answer.is_none() {
                 // One broken connection must not hide a lag.
-                answer = self.request_offsets(follower, partitions, Vec::new()).await;
+                answer = self
+                    .request_offsets(follower, partitions, led.clone())
+                    .await;
+            }
+
+            // The records that only a leader has must be counted before the failover goes on.
+            if let Some(answer) = &answer
+                && !led.is_empty()
+            {
+                self.network.report(Fact::Sample(answer.clone())).await;
             }
 
             let log_ends = answer.map(|answer| answer.log_ends).unwrap_or_default();
@@ -189,6 +283,8 @@ impl<N: Network> Client<N> {
     /// Reads the log directories and the settings of a broker regularly.
     pub(super) async fn watch_log_dirs(self: Arc<Self>, broker: BrokerId) {
         self.wait_for_topology().await;
+        let mut dirs_due_at = Timestamp(0);
+        let mut has_read_dirs = false;
         loop {
             self.wait_for_takeover().await;
             let due_at = self.network.now();
@@ -197,7 +293,16 @@ impl<N: Network> Client<N> {
                 self.wait_for_takeover().await;
             }
 
-            let mut error = self.read_log_dirs(broker).await;
+            let mut error = None;
+            if self.network.now() >= dirs_due_at {
+                error = self.read_log_dirs(broker).await;
+
+                // The second reading comes soon, because rates need two.
+                if error.is_none() && has_read_dirs {
+                    dirs_due_at = due_at.plus(self.log_dirs_interval(broker));
+                }
+                has_read_dirs = error.is_none();
+            }
             if error.is_none_or(ProbeError::is_refusal) {
                 error = self.read_broker_settings(broker).await;
             }
@@ -206,6 +311,13 @@ impl<N: Network> Client<N> {
                 .sleep(self.intervals.next_background(error))
                 .await;
         }
+    }
+
+    fn log_dirs_interval(&self, broker: BrokerId) -> Duration {
+        let replicas = u32::try_from(self.known.hosted(broker).len()).unwrap_or(u32::MAX);
+        LOG_DIRS_INTERVAL_PER_REPLICA
+            .saturating_mul(replicas)
+            .min(LOG_DIRS_INTERVAL_MAX)
     }
 
     /// Returns the error that it has reported, if any.

@@ -1,5 +1,4 @@
-//! Reads the topology from two brokers at a time and, less often, reassignments and the settings of
-//! topics.
+//! Reads the topology from two brokers at a time. `read_schedule.rs` says how much of it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,12 +8,28 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
 use super::error_of;
+use crate::read_schedule::pages;
 use crate::timing::{BROKERS_PER_QUERY, SECOND_REPLY_WITHIN};
-use crate::{Client, Network, Purpose, Reply, Request, TopicSettings};
+use crate::{Client, Network, Purpose, Reply, Request};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind, TopologyReading};
-use tanist_model::kafka::topology::{Partition, Topology, has_same_brokers};
+use tanist_model::failover::observation::{
+    Fact, ProbeError, ProbeKind, ReadScope, TopologyReading,
+};
+use tanist_model::kafka::topology::{BrokerState, Partition, Registration, Topology};
+
+/// Before the first reading, the size of the cluster is not known.
+const ASSUMED_PAGES: u32 = 100;
+
+/// What some brokers have answered to the same request.
+struct BrokerViews {
+    sources: BTreeSet<BrokerId>,
+    sent_at: Timestamp,
+    /// Those of brokers that lag in the metadata log come last.
+    all: Vec<Arc<Topology>>,
+    /// Without those.
+    current: Vec<Arc<Topology>>,
+}
 
 impl<N: Network> Client<N> {
     /// Reads the topology regularly.
@@ -33,27 +48,108 @@ impl<N: Network> Client<N> {
             };
 
             let brokers = self.known.candidate_brokers(offset, &BTreeSet::new());
-            match found {
+            let partitions = match found {
                 Err(error) if brokers.is_empty() => {
-                    self.report_error(None, ProbeKind::Metadata, error).await
+                    self.report_error(None, ProbeKind::Metadata, error).await;
+                    0
                 }
-                _ => Arc::clone(&self).probe_topology(brokers).await,
-            }
+                _ => {
+                    Arc::clone(&self)
+                        .probe_topology(brokers, self.regular_scope())
+                        .await
+                }
+            };
 
-            let partitions = self
-                .known
-                .topology()
-                .map_or(0, |topology| topology.partitions.len());
             self.network
                 .sleep(self.intervals.next_metadata(partitions))
                 .await;
         }
     }
 
-    /// Reads the topology once, from the first of these brokers.
-    pub(super) async fn probe_topology(self: Arc<Self>, mut brokers: Vec<BrokerId>) {
+    fn regular_scope(&self) -> ReadScope {
+        let now = self.network.now();
+        let partitions = self.known.partition_count();
+        let are_brokers_busy = !self.known.takeover_remaining(now).is_zero();
+
+        let mut schedule = self.schedule();
+        if !are_brokers_busy && schedule.is_cluster_due(partitions, now) {
+            ReadScope::Cluster
+        } else {
+            schedule.watched_scope(now)
+        }
+    }
+
+    /// Lets the next readings cover these partitions, and reads them at once if the last ones may
+    /// have left them out.
+    pub(super) fn watch(self: &Arc<Self>, scope: &ReadScope) {
+        let now = self.network.now();
+        let is_new = self.schedule().watch(scope, now);
+        if !is_new || pages(self.known.partition_count()) == 1 {
+            return;
+        }
+
+        let watched = self.schedule().watched_brokers(now);
+        let mut brokers = self.known.candidate_brokers(0, &BTreeSet::new());
+        brokers.sort_by_key(|broker| (!self.known.answers(*broker), watched.contains(broker)));
+        let scope = self.schedule().watched_scope(now);
+        self.spawn(|client| client.probe_topology(brokers, scope));
+    }
+
+    /// Reads at least this part of the topology once, from the first of these brokers. Returns for
+    /// how many partitions it has asked.
+    pub(super) async fn probe_topology(
+        self: Arc<Self>,
+        brokers: Vec<BrokerId>,
+        scope: ReadScope,
+    ) -> usize {
         self.watch_new_brokers();
 
+        if let Some((topics, partitions)) = self.topics_to_name(&scope) {
+            let request = Request::TopologyOf(topics.clone());
+            let Some(views) = self.ask_two(brokers.clone(), request, partitions).await else {
+                return partitions;
+            };
+            if self.report_views(views, scope, Some(topics)).await {
+                return partitions;
+            }
+        }
+
+        let partitions = self.known.partition_count();
+        if let Some(views) = self.ask_two(brokers, Request::Topology, partitions).await {
+            self.report_views(views, ReadScope::Cluster, None).await;
+        }
+        self.known.partition_count()
+    }
+
+    /// Returns the topics of a scope, and how many partitions they have. `None` if the whole cluster
+    /// needs no more requests than they do.
+    fn topics_to_name(&self, scope: &ReadScope) -> Option<(BTreeSet<TopicId>, usize)> {
+        let ReadScope::Brokers(brokers) = scope else {
+            return None;
+        };
+
+        let topology = self.known.topology()?;
+        let topics: BTreeSet<TopicId> = brokers
+            .iter()
+            .flat_map(|broker| self.known.hosted(*broker))
+            .map(|id| id.topic)
+            .collect();
+        let partitions = topics
+            .iter()
+            .flat_map(|topic| topology.partitions_of(*topic))
+            .count();
+
+        (pages(partitions) < pages(topology.partitions.len())).then_some((topics, partitions))
+    }
+
+    /// Sends a request for this many partitions to two of these brokers. If neither answers,
+    /// reports why.
+    async fn ask_two(
+        &self,
+        mut brokers: Vec<BrokerId>,
+        request: Request,
+        partitions: usize,
+    ) -> Option<BrokerViews> {
         let sent_at = self.network.now();
 
         // Two brokers that lag would agree on old ISRs, and on being active themselves.
@@ -66,11 +162,17 @@ impl<N: Network> Client<N> {
             brokers.swap(0, position);
         }
 
-        let second_reply_within = self.second_reply_within(&brokers);
+        let timeout = self.intervals.request_timeout;
+        let first_reply_within = match self.known.topology() {
+            Some(_) => timeout * pages(partitions),
+            None => timeout * ASSUMED_PAGES,
+        };
+        let second_reply_within =
+            timeout.min(self.second_reply_within(&brokers) * pages(partitions));
         let mut replies: FuturesUnordered<_> = brokers
             .into_iter()
             .take(BROKERS_PER_QUERY)
-            .map(|broker| self.read_topology(broker, sent_at))
+            .map(|broker| self.read_topology(broker, request.clone(), sent_at))
             .collect();
 
         let mut sources = BTreeSet::new();
@@ -80,7 +182,7 @@ impl<N: Network> Client<N> {
         loop {
             // After the first answer, wait only briefly for the second one.
             let limit = if views.is_empty() {
-                self.intervals.request_timeout
+                first_reply_within
             } else {
                 second_reply_within
             };
@@ -101,39 +203,91 @@ impl<N: Network> Client<N> {
             }
         }
 
-        let Some(merged) = Topology::merge_answers(views) else {
-            return self.report_error(None, ProbeKind::Metadata, error).await;
-        };
-
-        // A broker that lags still shows deleted topics, for as long as its disk hangs. So only the
-        // others say which topics exist. If none of them has answered, the last reading does.
-        if current_views.is_empty() {
-            current_views.extend(self.known.topology());
+        if views.is_empty() {
+            self.report_error(None, ProbeKind::Metadata, error).await;
+            return None;
         }
 
-        // Most readings equal the last one. The same pointer saves each reader a pass over them.
-        let read = self.complete(without_deleted_topics(merged, current_views));
-        let topology = match self.known.topology() {
-            Some(known) if known == read => known,
-            _ => read,
+        Some(BrokerViews {
+            sources,
+            sent_at,
+            all: views,
+            current: current_views,
+        })
+    }
+
+    /// Stores and reports the answers about the `named` topics, or about all. Returns `false` if
+    /// they do not fit to the rest of the known topology.
+    async fn report_views(
+        self: &Arc<Self>,
+        views: BrokerViews,
+        scope: ReadScope,
+        named: Option<BTreeSet<TopicId>>,
+    ) -> bool {
+        let sources = views.sources.clone();
+        let sent_at = views.sent_at;
+
+        let _merging = self.merging.lock().await;
+        let client = Arc::clone(self);
+        let merged = self
+            .network
+            .compute(move || client.merge_views(views, named.as_ref()));
+        let Some(topology) = merged.await else {
+            return false;
         };
-        self.learn_topology(&topology);
+
         self.watch_new_brokers();
         if let Some(source) = sources.first() {
             self.probe_new_topics(*source, &topology);
         }
 
-        self.network
-            .report(Fact::Topology(TopologyReading {
-                topology,
-                sources,
-                sent_at,
-            }))
-            .await;
+        let reading = TopologyReading {
+            topology,
+            sources,
+            sent_at,
+            scope,
+        };
+        self.network.report(Fact::Topology(reading)).await;
+        true
     }
 
-    /// Returns how long the first topology waits for the second. The guard needs both, so a broker
-    /// that is known to be slow gets time for its two requests, and for one that is before them.
+    fn merge_views(
+        &self,
+        mut views: BrokerViews,
+        named: Option<&BTreeSet<TopicId>>,
+    ) -> Option<Arc<Topology>> {
+        let known = self.known.topology();
+        let merged = Topology::merge_answers(views.all)?;
+
+        // A broker that lags still shows deleted topics, for as long as its disk hangs. So only the
+        // others say which topics exist. If none of them has answered, the last reading does.
+        if views.current.is_empty() {
+            views.current.extend(known.clone());
+        } else if named.is_none() {
+            self.schedule().note_cluster_read(views.sent_at);
+        }
+
+        let mut read = without_deleted_topics(merged, views.current);
+        if let Some(topics) = named {
+            read = with_new_partitions(known.clone()?, topics, &read)?;
+        }
+        let read = self.complete(read);
+
+        // Most readings equal the last one. The same pointer saves each reader a pass over them.
+        let topology = match &known {
+            Some(known) if *known == read => Arc::clone(known),
+            _ => {
+                self.schedule().note_change(self.network.now());
+                read
+            }
+        };
+        self.learn_topology(&topology);
+        Some(topology)
+    }
+
+    /// Returns how long the first topology waits for each page of the second. The guard needs both,
+    /// so a broker that is known to be slow gets time for its two requests, and for one that is
+    /// before them.
     fn second_reply_within(&self, brokers: &[BrokerId]) -> Duration {
         let slowest = brokers
             .iter()
@@ -152,48 +306,40 @@ impl<N: Network> Client<N> {
     async fn read_topology(
         &self,
         broker: BrokerId,
+        request: Request,
         sent_at: Timestamp,
     ) -> (BrokerId, Result<Reply, ProbeError>) {
         // Kafka needs two requests for it.
         self.known.count_request(broker, sent_at);
         self.known.count_request(broker, sent_at);
 
-        let reply = self
-            .probe(broker, Purpose::Topology, Request::Topology)
-            .await;
-        (broker, reply)
-    }
-
-    /// Reads the settings of new topics at once. After a start, all topics are new.
-    ///
-    /// Without `min.insync.replicas`, a partition gets no fast failover. The regular reading gives
-    /// way to other requests, and pauses when a broker fails, which is just when the value is
-    /// needed. This one does neither. It is repeated with each reading of the topology until a
-    /// broker has answered. A refusal is an answer too, so a missing right costs one request.
-    fn probe_new_topics(self: &Arc<Self>, broker: BrokerId, topology: &Topology) {
-        let new = self.known.take_new_topics(topology);
-        if new.is_empty() {
-            return;
-        }
-
-        self.known.count_request(broker, self.network.now());
-        self.spawn(async move |client| {
-            let error = client.read_topic_settings(broker, new.clone()).await;
-            if error.is_some_and(|error| !error.is_refusal()) {
-                client.known.keep_new_topics(&new);
-            }
-        });
+        let purpose = match request {
+            Request::TopologyOf(_) => Purpose::NamedTopics,
+            _ => Purpose::Topology,
+        };
+        (broker, self.probe(broker, purpose, request).await)
     }
 
     /// Adds `min.insync.replicas` and the reassignments, which metadata does not contain.
     fn complete(&self, mut topology: Arc<Topology>) -> Arc<Topology> {
-        if let Some(before) = self.known.topology() {
+        if let Some(before) = self.known.topology()
+            && !Arc::ptr_eq(&before, &topology)
+        {
             self.known
                 .add_reassigning(partitions_with_new_replicas(&before, &topology));
         }
 
         let min_isr = self.known.min_isr();
         let reassigning = self.known.reassigning_in(&topology, self.network.now());
+
+        // If this is the known topology, a change would copy it.
+        let mut topics = topology.topics.iter();
+        let mut partitions = topology.partitions.iter();
+        if topics.all(|(id, topic)| topic.min_isr == min_isr.get(id).copied())
+            && partitions.all(|(id, partition)| partition.reassigning == reassigning.contains(id))
+        {
+            return topology;
+        }
 
         let completed = Arc::make_mut(&mut topology);
         for (id, topic) in &mut completed.topics {
@@ -205,161 +351,44 @@ impl<N: Network> Client<N> {
 
         topology
     }
+}
 
-    /// Reads reassignments and the settings of topics regularly. Reads missing settings again soon,
-    /// and the reassignments as soon as a partition has other replicas.
-    ///
-    /// A throttle stops writes when a partition begins a new leader epoch, and an unknown one makes
-    /// the leader look cut off. So the settings of such a topic are read at once too.
-    pub(super) async fn watch_reassignments_and_settings(self: Arc<Self>) {
-        let mut list_due_at = self.network.now();
-        let mut settings_due_at = list_due_at;
-        let mut listed_for = Arc::<Topology>::default();
-        let mut settings_read_for = Arc::<Topology>::default();
-        for offset in 1.. {
-            let began = self.network.now();
-            if let Some(topology) = self.known.topology()
-                && let Some(broker) = self
-                    .known
-                    .candidate_brokers(offset, &BTreeSet::new())
-                    .into_iter()
-                    // A broker that lags would bring old settings back.
-                    .min_by_key(|id| (!self.known.answers(*id), self.known.lags(*id, began)))
-                && self.known.takeover_remaining(began).is_zero()
-            {
-                let is_list_due = began >= list_due_at;
-                let may_differ = !self.known.reassigning().is_empty()
-                    || has_other_replicas(&listed_for, &topology);
-                if is_list_due || may_differ {
-                    let error = self.read_reassignments(broker).await;
-                    if error.is_none() {
-                        listed_for = Arc::clone(&topology);
-                    }
-                    if is_list_due {
-                        list_due_at = began.plus(self.intervals.next_background(error));
-                    }
-                } else {
-                    listed_for = Arc::clone(&topology);
-                }
-
-                let are_all_due = began >= settings_due_at;
-                let min_isr = self.known.min_isr();
-                let mut wanted: BTreeSet<_> = topology
-                    .topics
-                    .keys()
-                    .filter(|id| are_all_due || !min_isr.contains_key(id))
-                    .copied()
-                    .collect();
-                let moved = moved_topics(&settings_read_for, &topology);
-                wanted.extend(&moved);
-
-                let now = self.network.now();
-                if wanted.is_empty() {
-                    settings_read_for = topology;
-                } else if self.known.may_ask(broker, settings_due_at, now) || !moved.is_empty() {
-                    let error = self.read_topic_settings(broker, wanted).await;
-                    if error.is_none_or(ProbeError::is_refusal) {
-                        settings_read_for = topology;
-                    }
-                    if are_all_due {
-                        settings_due_at = began.plus(self.intervals.next_background(error));
-                    }
-                }
-            }
-
-            self.wait_for_next(began, self.intervals.metadata).await;
-        }
+/// Returns the known topology with the partitions of a reading of the `named` topics.
+///
+/// Returns `None` if one of these topics is gone, or if a broker has another state. Other topics
+/// have then changed too. For example, a broker that has shut down would still seem to lead them.
+fn with_new_partitions(
+    mut known: Arc<Topology>,
+    named: &BTreeSet<TopicId>,
+    read: &Topology,
+) -> Option<Arc<Topology>> {
+    let has_same_topics =
+        read.topics.keys().eq(named) && named.iter().all(|topic| known.topics.contains_key(topic));
+    if !has_same_topics || !listed_brokers(read).eq(listed_brokers(&known)) {
+        return None;
     }
 
-    /// Asks the first of these brokers for the reassignments in progress, until one of them has
-    /// answered.
-    pub(super) async fn probe_reassignments(self: Arc<Self>, brokers: Vec<BrokerId>) {
-        let mut answers: FuturesUnordered<_> = brokers
-            .into_iter()
-            .take(BROKERS_PER_QUERY)
-            .map(|broker| self.read_reassignments(broker))
-            .collect();
-
-        while let Some(error) = answers.next().await {
-            if error.is_none() {
-                break;
-            }
-        }
-    }
-
-    /// Reads the reassignments in progress from one broker. Returns the error that it has
-    /// reported, if any.
-    async fn read_reassignments(&self, broker: BrokerId) -> Option<ProbeError> {
-        let sent_at = self.network.now();
-        self.known.count_request(broker, sent_at);
-
-        match self
-            .probe(broker, Purpose::Background, Request::ListReassignments)
-            .await
-        {
-            Ok(Reply::Reassignments(partitions)) => {
-                self.known.learn_reassigning(&partitions, sent_at);
-                self.network
-                    .report(Fact::Reassignments {
-                        sent_at,
-                        partitions,
-                    })
-                    .await;
-                None
-            }
-            other => {
-                let error = error_of(other);
-                self.report_error(Some(broker), ProbeKind::Reassignments, error)
-                    .await;
-                Some(error)
-            }
-        }
-    }
-
-    /// Returns why there are no settings, if there are none.
-    async fn read_topic_settings(
-        self: &Arc<Self>,
-        broker: BrokerId,
-        topics: BTreeSet<TopicId>,
-    ) -> Option<ProbeError> {
-        // Without an answer, another broker is asked for the missing values in a later round.
-        let reply = self
-            .probe(broker, Purpose::Background, Request::TopicSettings(topics))
-            .await;
-        let Ok(Reply::TopicSettings(settings)) = reply else {
-            let error = error_of(reply);
-            self.report_error(Some(broker), ProbeKind::TopicSettings, error)
-                .await;
-            return Some(error);
+    for (id, partition) in &read.partitions {
+        let old = known.partitions.get(id);
+        let new = Partition {
+            reassigning: old.is_some_and(|old| old.reassigning),
+            ..partition.clone()
         };
-
-        self.learn_topic_settings(settings);
-        None
-    }
-
-    /// Stores and reports the settings of some topics. Returns those with a new throttle.
-    pub(crate) fn learn_topic_settings(
-        self: &Arc<Self>,
-        settings: TopicSettings,
-    ) -> BTreeSet<TopicId> {
-        // A topic only names the throttled replicas. Their limits are settings of the brokers.
-        let newly_throttled = self.known.learn_topic_settings(&settings);
-        if !newly_throttled.is_empty() {
-            for broker in self.known.brokers() {
-                self.known.count_request(broker, self.network.now());
-                self.spawn(async move |client| client.read_broker_settings(broker).await);
-            }
+        if old != Some(&new) {
+            Arc::make_mut(&mut known).partitions.insert(*id, new);
         }
-
-        // A step must not wait for room in the queue of facts.
-        let fact = Fact::TopicSettings {
-            effective: Arc::new(settings.effective),
-            own: Arc::new(settings.own),
-        };
-        self.spawn(async move |client| client.network.report(fact).await);
-
-        newly_throttled
     }
+    Some(known)
+}
+
+/// Leaves out the brokers that only lists of replicas name.
+fn listed_brokers(topology: &Topology) -> impl Iterator<Item = (&BrokerId, &Registration)> {
+    topology.brokers.iter().filter(|(_, broker)| {
+        !matches!(
+            broker.state,
+            BrokerState::Unregistered | BrokerState::Unknown
+        )
+    })
 }
 
 /// Removes the topics that none of the current views has. Without such a view, all topics stay.
@@ -383,31 +412,6 @@ fn without_deleted_topics(
     }
 
     topology
-}
-
-/// Returns whether partitions were added or deleted, or whether one of them has other replicas.
-fn has_other_replicas(before: &Topology, now: &Topology) -> bool {
-    let mut pairs = before.partitions.values().zip(now.partitions.values());
-    before.partitions.len() != now.partitions.len()
-        || pairs.any(|(old, new)| !has_same_brokers(&old.replicas, &new.replicas))
-}
-
-/// Returns the topics in which a partition has a new leader epoch or other replicas.
-fn moved_topics(before: &Arc<Topology>, now: &Arc<Topology>) -> BTreeSet<TopicId> {
-    let mut moved = BTreeSet::new();
-    if Arc::ptr_eq(before, now) {
-        return moved;
-    }
-
-    for (id, new) in &now.partitions {
-        if let Some(old) = before.partitions.get(id)
-            && (old.leader_epoch != new.leader_epoch
-                || !has_same_brokers(&old.replicas, &new.replicas))
-        {
-            moved.insert(id.topic);
-        }
-    }
-    moved
 }
 
 /// Returns the partitions with a new replica that is not in sync yet. They count as being

@@ -25,6 +25,9 @@ pub const PING_INTERVAL: Duration = Duration::from_millis(250);
 /// Time between two regular readings of a broker's log ends.
 pub const LOG_END_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The longest time between two regular readings of a broker's log directories.
+pub const LOG_DIRS_INTERVAL_MAX: Duration = Duration::from_mins(2);
+
 /// The slowest round trip to the surviving brokers with which a failover works. Two of them, the
 /// commit and the controller's work must fit into the 0.8 s of an intent (decision 2).
 pub const ROUND_TRIP_MAX: Duration = Duration::from_millis(330);
@@ -172,8 +175,11 @@ pub enum ProbeRequest {
     Quorum {
         excluded: BTreeSet<BrokerId>,
     },
+    /// Lets the regular readings of the next seconds cover these partitions, also in a large
+    /// cluster. Repeat it for as long as a plan may need them.
+    Watch(ReadScope),
     /// The topology and the reassignments in progress, requested from brokers that are not
-    /// excluded.
+    /// excluded. It covers at least the partitions of the excluded brokers.
     Topology {
         excluded: BTreeSet<BrokerId>,
         /// How many such requests have gone unanswered. Each attempt goes to other brokers.
@@ -188,13 +194,13 @@ pub enum ProbeRequest {
     /// `ListOffsets`, sent to all brokers that are not excluded.
     Offsets {
         excluded: BTreeSet<BrokerId>,
-        /// Empty means all partitions.
         partitions: BTreeSet<PartitionId>,
     },
     /// The log ends of a few partitions on each of these brokers, with the high watermarks of those
     /// that it leads.
     Sample(BTreeMap<BrokerId, BTreeSet<PartitionId>>),
-    /// The log ends of a follower whose leader is failing.
+    /// The log ends of a follower whose leader is failing, or of that leader itself. The answer of
+    /// a leader is also a [`Fact::Sample`].
     FreshLogEnds {
         /// The answers repeat this number.
         read: u64,
@@ -286,6 +292,28 @@ pub struct TopologyReading {
     /// The brokers that have answered. For each partition, the higher leader epoch counts.
     pub sources: BTreeSet<BrokerId>,
     pub sent_at: Timestamp,
+    /// All other partitions are from earlier readings.
+    pub scope: ReadScope,
+}
+
+/// Which partitions a reading of the topology covers. It always covers the states of all brokers.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ReadScope {
+    #[default]
+    Cluster,
+    /// The partitions with a replica on one of these brokers.
+    Brokers(BTreeSet<BrokerId>),
+}
+
+impl ReadScope {
+    /// Returns whether it covers the partitions with these replicas.
+    pub fn covers(&self, replicas: &[BrokerId]) -> bool {
+        match self {
+            Self::Cluster => true,
+            Self::Brokers(brokers) => replicas.iter().any(|replica| brokers.contains(replica)),
+        }
+    }
 }
 
 /// An answer to `DescribeQuorum`: the active controller, and how far others follow its log.

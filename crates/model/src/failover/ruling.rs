@@ -68,6 +68,8 @@ pub enum Objection {
     ControllerUnreachable,
     /// Only this broker supplied the metadata, although others could have been asked.
     SingleMetadataSource(BrokerId),
+    /// The newest metadata does not cover all partitions of the plan.
+    PartitionsNotRead,
     StaleSnapshot {
         #[serde(with = "Millis", rename = "age_ms")]
         age: Duration,
@@ -157,6 +159,7 @@ impl Objection {
                 | Self::PlanInFlight(_)
                 | Self::ClusterStateChanged
                 | Self::StaleSnapshot { .. }
+                | Self::PartitionsNotRead
                 | Self::SingleMetadataSource(_)
                 | Self::MayHaltControllers(_)
                 | Self::OpenRequest { .. }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::broker_record::{BrokerOutage, BrokerRecord, EARLIER_OUTAGES_KEPT_FOR, Eligibility};
 use super::copying::{CopyObstacle, Cure, ExhaustedThrottle};
 use super::fast_failover::KafkaRelease;
-use super::observation::{LogEnd, ProbeError, ProbeKind, Report};
+use super::observation::{LogEnd, ProbeError, ProbeKind, ReadScope, Report};
 use crate::basics::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, TopicId};
 use crate::basics::json::is_default;
 use crate::basics::time::{LogTime, Millis};
@@ -36,10 +36,14 @@ pub struct Snapshot {
     pub topology_age: Duration,
     /// The brokers that have sent the topology.
     pub topology_sources: BTreeSet<BrokerId>,
+    /// The partitions for which the age and the sources hold. No plan may name others.
+    #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
+    pub topology_scope: ReadScope,
     /// The load of each broker in the whole cluster. `topology` may contain only the partitions
     /// that the decision affects.
     pub loads: BTreeMap<BrokerId, BrokerLoad>,
-    /// From the regular readings, which are some seconds old.
+    /// From the regular readings, which are some seconds old. Idle replicas of large brokers can
+    /// be missing.
     pub log_ends: PerReplica<LogEnd>,
     /// The log ends of in-sync followers, read after the first sign that their leader has failed.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::{Fact, Observation, ProbeKind};
+use tanist_model::failover::observation::{Fact, LOG_DIRS_INTERVAL_MAX, Observation, ProbeKind};
 
-/// A reading is missing after this time. The rarest ones are due every 30 s.
+/// A reading is missing after this time. Most are due every 30 s, or more often.
 const ANSWER_GAP_MAX: Duration = Duration::from_mins(1);
 
 /// The time of the last answer to each reading. The broker is `None` if any broker can answer.
@@ -40,8 +40,12 @@ impl AnswerTimes {
 
     /// Returns whether a reading has had no answer for too long, or none at all.
     pub fn is_missing(&self, probe: ProbeKind, broker: Option<BrokerId>, now: Timestamp) -> bool {
+        let gap_max = match probe {
+            ProbeKind::LogDirs => LOG_DIRS_INTERVAL_MAX + ANSWER_GAP_MAX / 2,
+            _ => ANSWER_GAP_MAX,
+        };
         self.0
             .get(&(probe, broker))
-            .is_none_or(|at| now.since(*at) > ANSWER_GAP_MAX)
+            .is_none_or(|at| now.since(*at) > gap_max)
     }
 }

@@ -112,7 +112,9 @@ impl ReplicaLogEnd {
             steady_since: if is_steady {
                 self.growth.steady_since
             } else {
+                // The last reading of an idle log can be a minute old.
                 self.requested_at
+                    .max(fresh.requested_at.minus(LOG_END_INTERVAL * 2))
             },
             grew_after: Some(self.requested_at),
             still_since: fresh.requested_at,

@@ -73,6 +73,8 @@ impl GrayFailures {
                     self.without_writes.insert(reading.broker, evidence);
                 }
             }
+            // A failover may wait only for this reading of its leader.
+            Fact::Sample(_) => self.acks_one_records = readings.acks_one_records(),
             Fact::Forwarded { broker, sent_at } => {
                 if let Some(lag) = self.lags.get_mut(broker) {
                     lag.note_forwarded(*sent_at, observation.at);

@@ -27,7 +27,7 @@ pub(super) struct TopicsPage {
 
 impl Connection {
     /// Reads the partitions of these topics, or of all topics if `names` is empty. A topic that
-    /// spans several pages occurs once per page.
+    /// spans several pages occurs once per page. The time limit applies to each page.
     pub async fn eligibility(
         &self,
         names: &[String],
@@ -41,9 +41,8 @@ impl Connection {
                 return Ok(result);
             };
 
-            let remaining = within.saturating_sub(result.asked_at.elapsed());
             let page = result.add_times(
-                self.eligibility_page(names, Some(&position), remaining)
+                self.eligibility_page(names, Some(&position), within)
                     .await?,
             );
             result.body.extend(page.topics);

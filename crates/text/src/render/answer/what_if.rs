@@ -348,9 +348,9 @@ pub fn explanation(view: &WhatIfView) -> Vec<Text> {
     lines.extend(about_fault(view));
     if view.unread_replicas > 0 {
         lines.push(text!(
-            "The leaders are not certain, because Tanist has not read the log ends of {} yet. \
-             Ask again in a few seconds.",
-            count_text(view.unread_replicas, "new replica")
+            "The leaders are not certain, because Tanist has no recent log ends of {}. It reads \
+             them at a real failure.",
+            count_text(view.unread_replicas, "new or idle replica")
         ));
     }
 

@@ -85,6 +85,9 @@ pub(in crate::render) fn objection(objection: &Objection, names: &TopicNames) ->
                 duration_text(*limit)
             )
         }
+        Objection::PartitionsNotRead => {
+            "Tanist must first read the metadata of these partitions again".to_owned()
+        }
         Objection::SingleMetadataSource(broker) => {
             format!(
                 "only {broker} has supplied the cluster metadata, and a second broker must \

@@ -1,0 +1,237 @@
+//! Reads what the metadata does not contain: reassignments and the settings of topics.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+
+use super::error_of;
+use crate::read_schedule::Turns;
+use crate::timing::BROKERS_PER_QUERY;
+use crate::{Client, Network, Purpose, Reply, Request, TopicSettings};
+use tanist_model::basics::ids::{BrokerId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
+use tanist_model::kafka::topology::{Topology, has_same_brokers};
+
+/// A broker needs up to 70 ms for the settings of this many topics.
+const TOPICS_PER_READING: usize = 250;
+
+impl<N: Network> Client<N> {
+    /// Reads the settings of new topics at once. After a start, all topics are new.
+    ///
+    /// Without `min.insync.replicas`, a partition gets no fast failover. The regular reading gives
+    /// way to other requests, and pauses when a broker fails, which is just when the value is
+    /// needed. This one does neither. It is repeated with each reading of the topology until a
+    /// broker has answered. A refusal is an answer too, so a missing right costs one request.
+    pub(super) fn probe_new_topics(self: &Arc<Self>, broker: BrokerId, topology: &Topology) {
+        let new = self.known.take_new_topics(topology);
+        if new.is_empty() {
+            return;
+        }
+
+        self.known.count_request(broker, self.network.now());
+        self.spawn(async move |client| {
+            let error = client.read_topic_settings(broker, new.clone()).await;
+            if error.is_some_and(|error| !error.is_refusal()) {
+                client.known.keep_new_topics(&new);
+            }
+        });
+    }
+
+    /// Reads reassignments and the settings of topics regularly. Reads missing settings again soon,
+    /// and the reassignments as soon as a partition has other replicas.
+    ///
+    /// A throttle stops writes when a partition begins a new leader epoch, and an unknown one makes
+    /// the leader look cut off. So the settings of such a topic are read at once too.
+    pub(super) async fn watch_reassignments_and_settings(self: Arc<Self>) {
+        let mut list_due_at = self.network.now();
+        let mut settings_due_at = list_due_at;
+        let mut listed_for = Arc::<Topology>::default();
+        let mut settings_read_for = Arc::<Topology>::default();
+        let mut turns = Turns::new(TOPICS_PER_READING);
+        let mut last_round_at = Timestamp(0);
+        for offset in 1.. {
+            let began = self.network.now();
+            if let Some(topology) = self.known.topology()
+                && let Some(broker) = self
+                    .known
+                    .candidate_brokers(offset, &BTreeSet::new())
+                    .into_iter()
+                    // A broker that lags would bring old settings back.
+                    .min_by_key(|id| (!self.known.answers(*id), self.known.lags(*id, began)))
+                && self.known.takeover_remaining(began).is_zero()
+            {
+                let is_list_due = began >= list_due_at;
+                let may_differ = !self.known.reassigning().is_empty()
+                    || has_other_replicas(&listed_for, &topology);
+                if is_list_due || may_differ {
+                    let error = self.read_reassignments(broker).await;
+                    if error.is_none() {
+                        listed_for = Arc::clone(&topology);
+                    }
+                    if is_list_due {
+                        list_due_at = began.plus(self.intervals.next_background(error));
+                    }
+                } else {
+                    listed_for = Arc::clone(&topology);
+                }
+
+                let is_round_due = began >= settings_due_at;
+                let may_have_changed = self.schedule().may_be_outdated(last_round_at, began);
+                let min_isr = self.known.min_isr();
+                let mut wanted = BTreeSet::new();
+                for (position, id) in topology.topics.keys().enumerate() {
+                    let is_in_round =
+                        may_have_changed || turns.includes(position, topology.topics.len());
+                    if (is_round_due && is_in_round) || !min_isr.contains_key(id) {
+                        wanted.insert(*id);
+                    }
+                }
+                let moved = moved_topics(&settings_read_for, &topology);
+                wanted.extend(&moved);
+
+                let now = self.network.now();
+                if wanted.is_empty() {
+                    settings_read_for = topology;
+                } else if self.known.may_ask(broker, settings_due_at, now) || !moved.is_empty() {
+                    let error = self.read_topic_settings(broker, wanted).await;
+                    if error.is_none_or(ProbeError::is_refusal) {
+                        settings_read_for = topology;
+                    }
+                    if is_round_due && error.is_none() {
+                        last_round_at = began;
+                        turns.advance();
+                    }
+                    if is_round_due {
+                        settings_due_at = began.plus(self.intervals.next_background(error));
+                    }
+                }
+            }
+
+            self.wait_for_next(began, self.intervals.metadata).await;
+        }
+    }
+
+    /// Asks the first of these brokers for the reassignments in progress, until one of them has
+    /// answered.
+    pub(super) async fn probe_reassignments(self: Arc<Self>, brokers: Vec<BrokerId>) {
+        let mut answers: FuturesUnordered<_> = brokers
+            .into_iter()
+            .take(BROKERS_PER_QUERY)
+            .map(|broker| self.read_reassignments(broker))
+            .collect();
+
+        while let Some(error) = answers.next().await {
+            if error.is_none() {
+                break;
+            }
+        }
+    }
+
+    /// Reads the reassignments in progress from one broker. Returns the error that it has
+    /// reported, if any.
+    async fn read_reassignments(&self, broker: BrokerId) -> Option<ProbeError> {
+        let sent_at = self.network.now();
+        self.known.count_request(broker, sent_at);
+
+        match self
+            .probe(broker, Purpose::Background, Request::ListReassignments)
+            .await
+        {
+            Ok(Reply::Reassignments(partitions)) => {
+                self.known.learn_reassigning(&partitions, sent_at);
+                self.network
+                    .report(Fact::Reassignments {
+                        sent_at,
+                        partitions,
+                    })
+                    .await;
+                None
+            }
+            other => {
+                let error = error_of(other);
+                self.report_error(Some(broker), ProbeKind::Reassignments, error)
+                    .await;
+                Some(error)
+            }
+        }
+    }
+
+    /// Returns why there are no settings, if there are none.
+    async fn read_topic_settings(
+        self: &Arc<Self>,
+        broker: BrokerId,
+        topics: BTreeSet<TopicId>,
+    ) -> Option<ProbeError> {
+        let topics: Vec<TopicId> = topics.into_iter().collect();
+        for some in topics.chunks(TOPICS_PER_READING) {
+            // Without an answer, another broker is asked for the missing values in a later round.
+            let request = Request::TopicSettings(some.iter().copied().collect());
+            let reply = self.probe(broker, Purpose::Background, request).await;
+            let Ok(Reply::TopicSettings(settings)) = reply else {
+                let error = error_of(reply);
+                self.report_error(Some(broker), ProbeKind::TopicSettings, error)
+                    .await;
+                return Some(error);
+            };
+
+            self.learn_topic_settings(settings);
+        }
+        None
+    }
+
+    /// Stores and reports the settings of some topics. Returns those with a new throttle.
+    pub(crate) fn learn_topic_settings(
+        self: &Arc<Self>,
+        settings: TopicSettings,
+    ) -> BTreeSet<TopicId> {
+        // A topic only names the throttled replicas. Their limits are settings of the brokers.
+        let newly_throttled = self.known.learn_topic_settings(&settings);
+        if !newly_throttled.is_empty() {
+            for broker in self.known.brokers() {
+                self.known.count_request(broker, self.network.now());
+                self.spawn(async move |client| client.read_broker_settings(broker).await);
+            }
+        }
+
+        // A step must not wait for room in the queue of facts.
+        let fact = Fact::TopicSettings {
+            effective: Arc::new(settings.effective),
+            own: Arc::new(settings.own),
+        };
+        self.spawn(async move |client| client.network.report(fact).await);
+
+        newly_throttled
+    }
+}
+
+/// Returns whether partitions were added or deleted, or whether one of them has other replicas.
+fn has_other_replicas(before: &Topology, now: &Topology) -> bool {
+    if std::ptr::eq(before, now) {
+        return false;
+    }
+
+    let mut pairs = before.partitions.values().zip(now.partitions.values());
+    before.partitions.len() != now.partitions.len()
+        || pairs.any(|(old, new)| !has_same_brokers(&old.replicas, &new.replicas))
+}
+
+/// Returns the topics in which a partition has a new leader epoch or other replicas.
+fn moved_topics(before: &Arc<Topology>, now: &Arc<Topology>) -> BTreeSet<TopicId> {
+    let mut moved = BTreeSet::new();
+    if Arc::ptr_eq(before, now) {
+        return moved;
+    }
+
+    for (id, new) in &now.partitions {
+        if let Some(old) = before.partitions.get(id)
+            && (old.leader_epoch != new.leader_epoch
+                || !has_same_brokers(&old.replicas, &new.replicas))
+        {
+            moved.insert(id.topic);
+        }
+    }
+    moved
+}
