@@ -201,9 +201,9 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
         loop {
             // The order matters after this loop was delayed. Events of the Raft log come before
             // observations, so that the controller learns of a new term before it decides again.
-            // Ticks come last, because they turn silence into timeouts: an answer that still waits
+            // Ticks come late, because they turn silence into timeouts: an answer that still waits
             // in the queue must count first. A late tick also worsens this node's health score, and
-            // a node in poor health does not vote.
+            // a node in poor health does not vote. So the requests of people come after the tick.
             tokio::select! {
                 biased;
                 () = &mut stop => return StopReason::Requested,
@@ -234,7 +234,6 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                     );
                 }
                 Some(planned) = self.inputs.planned.recv() => self.step(planned),
-                Some(question) = self.inputs.requests.recv() => self.handle_request(question),
                 Some(file) = self.inputs.pause_file.recv() => self.step(Event::PauseFile(file)),
                 Some(()) = self.inputs.history_rebuilt.recv() => self.step(Event::HistoryRebuilt),
                 Ok(()) = self.inputs.audit_report.changed() => {
@@ -262,6 +261,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                     self.step(Event::Tick);
                     self.confirm_recorded_refusals();
                 }
+                Some(question) = self.inputs.requests.recv() => self.handle_request(question),
             }
         }
     }

@@ -34,6 +34,7 @@ pub mod config;
 mod demo;
 pub mod driver;
 mod node;
+mod own_thread;
 mod places;
 pub mod ports;
 pub mod server;

@@ -49,6 +49,7 @@ use crate::command_language::output::OutputFormat;
 use crate::config::sections::Peer;
 use crate::config::{self, Settings};
 use crate::driver::{Driver, HistoryUpdate, Inputs, Outputs, PendingRequest, Ports, StopReason};
+use crate::own_thread::OwnThread;
 use crate::server::access::{Access, IdentityProvider, Sessions, StartToken, Visitor};
 use crate::server::http::HttpServer;
 use crate::server::page::site::SiteOptions;
@@ -213,7 +214,10 @@ pub(super) async fn run_node(
         reviewer: Arc::new(model.clone()),
     };
 
-    let (observations, monitor, monitoring) = start_monitor();
+    // An answer can pass over all partitions, and holds the monitor's lock meanwhile. So no task
+    // that uses the monitor may run on the threads that keep time.
+    let answers = OwnThread::start("answers").context("cannot start the thread for answers")?;
+    let (observations, monitor, monitoring) = answers.host(start_monitor);
     let parts = SharedParts {
         settings,
         ledger: started.handle.clone(),
@@ -229,8 +233,8 @@ pub(super) async fn run_node(
         mode: modes.clone(),
     };
     let mut background = vec![monitoring];
-    parts.start_recorders(&mut background);
-    let (problems, logins) = parts.start_checks(&mut background);
+    answers.host(|| parts.start_recorders(&mut background));
+    let (problems, logins) = answers.host(|| parts.start_checks(&mut background));
     background.push(tokio::spawn(follow_mode(Arc::clone(&parts.client), modes)));
 
     let (inputs, outputs, ends) = parts.connect_driver(observations, mode, logins).await?;
@@ -240,7 +244,7 @@ pub(super) async fn run_node(
     }
     let driver = Driver::new(controller, ports, inputs, outputs, now);
 
-    let updates = monitor_records(ends.history_updates, parts.monitor.clone());
+    let updates = answers.host(|| monitor_records(ends.history_updates, parts.monitor.clone()));
     let updates = log_records(updates, checkpoint.index);
     let reader = parts.history_reader(cluster, problems, &ends.notifier);
     let handler = parts.request_handler(reader, ends.questions, ends.groups, people.clone());
@@ -255,7 +259,9 @@ pub(super) async fn run_node(
     let pause = tokio::spawn(pause_file::watch(pause_path, pause_seen, ends.pause_file));
     let history = parts.start_history(updates, started.history, ends.history_rebuilt, checkpoint);
     let pages = parts.into_monitoring_pages(Arc::clone(&handler));
-    let answering = tokio::spawn(answer_about_replicas(handler, ends.monitor_requests));
+    let answering = answers
+        .handle
+        .spawn(answer_about_replicas(handler, ends.monitor_requests));
 
     let (stop_api, api_stopped) = oneshot::channel::<()>();
     let mut access = access(settings, people);
@@ -265,7 +271,8 @@ pub(super) async fn run_node(
         site.watch_arguments = Some(watching.arguments);
         http = http.with_private_metrics(access.clone());
     }
-    let (socket, http) = start_servers(socket, http, access, site, pages, api_stopped.map(drop));
+    let (socket, http) =
+        answers.host(|| start_servers(socket, http, access, site, pages, api_stopped.map(drop)));
 
     let handed_over = async {
         // The node also stops if this task has panicked.

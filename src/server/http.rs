@@ -24,7 +24,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::runtime::{self, Runtime};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_io_timeout::TimeoutStream;
 use tokio_rustls::TlsAcceptor;
@@ -33,6 +32,7 @@ use tower::ServiceExt as _;
 use super::access::Access;
 use super::metrics::TextFormat;
 use super::tls::{Acceptors, certificate_name};
+use crate::own_thread::OwnThread;
 use crate::places::Places;
 use tanist_model::basics::ids::Person;
 use tanist_model::operator::access::{Login, LoginKind};
@@ -74,31 +74,8 @@ pub struct HttpServer {
     tls: Option<Acceptors>,
     /// Who may read the metrics. `None` means everybody.
     metrics_access: Option<Access>,
-    thread: WebThread,
-}
-
-/// The thread of all connections. However much strangers ask, the rest of the node keeps its own
-/// threads.
-struct WebThread(Option<Runtime>);
-
-impl WebThread {
-    fn start() -> io::Result<Self> {
-        let runtime = runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name("web")
-            .enable_all()
-            .build()?;
-        Ok(Self(Some(runtime)))
-    }
-}
-
-impl Drop for WebThread {
-    fn drop(&mut self) {
-        // Otherwise the runtime waits for its tasks, which is not allowed here.
-        if let Some(runtime) = self.0.take() {
-            runtime.shutdown_background();
-        }
-    }
+    /// For all connections. However much strangers ask, the rest of the node keeps its own threads.
+    thread: OwnThread,
 }
 
 impl HttpServer {
@@ -108,7 +85,7 @@ impl HttpServer {
             listener: TcpListener::bind(address).await?,
             tls: None,
             metrics_access: None,
-            thread: WebThread::start()?,
+            thread: OwnThread::start("web")?,
         })
     }
 
@@ -176,9 +153,7 @@ impl HttpServer {
         let mut tasks = JoinSet::new();
         let mut places: Places<AbortHandle> =
             Places::new(CONNECTIONS_MAX, CONNECTIONS_PER_MACHINE_MAX);
-        let Some(thread) = self.thread.0.as_ref().map(Runtime::handle) else {
-            return;
-        };
+        let thread = &self.thread.handle;
 
         loop {
             let Ok((stream, address)) = self.listener.accept().await else {
