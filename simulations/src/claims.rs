@@ -347,7 +347,7 @@ impl Claim {
 
         matches!(fault.kind, FaultKind::Kill | FaultKind::Hang)
             && do_all_serve
-            && u32::try_from(real.refusals.len()).is_ok_and(|hit| hit <= DEFINITE_PARTITIONS_MAX)
+            && real.meter.affected_partitions(real.now) <= u64::from(DEFINITE_PARTITIONS_MAX)
             && !self.may_be_throttled
             && fault.ended_at.is_none()
             && real.faults.trio_changed_at.plus(AFTEREFFECTS_MAX) < fault.began_at

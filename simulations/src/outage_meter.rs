@@ -175,6 +175,11 @@ impl OutageMeter {
         &self.refusals
     }
 
+    /// Returns how many partitions have refused writes, also idle ones.
+    pub(crate) fn affected_partitions(&self, now: Timestamp) -> u64 {
+        self.acks_all_unavailable.outage(now).partitions
+    }
+
     /// Returns the times in which any partition refused writes.
     pub(crate) fn outages(&self, now: Timestamp) -> impl Iterator<Item = (Timestamp, Timestamp)> {
         self.outages
