@@ -92,6 +92,9 @@ pub struct Kafka {
     topics_created: u64,
     stored_settings: BTreeMap<SettingOwner, BTreeMap<String, String>>,
     lost_ranges: Vec<state::LostRange>,
+    /// Records that only the leader had acknowledged (`acks=1`) and that were lost when another
+    /// broker became leader.
+    lost_unreplicated: u64,
     unclean_elections: Vec<state::UncleanElection>,
     /// All replicas that partitions have lost, except for those that were still being added.
     removed_replicas: Vec<state::RemovedReplica>,

@@ -231,10 +231,7 @@ pub(super) struct Partition {
     /// The log up to the last record that was acknowledged with `acks=all`.
     pub(super) acknowledged_log: Log,
     pub(super) unreplicated: Vec<UnreplicatedRange>,
-    /// Records that only the leader had acknowledged (`acks=1`) and that were lost when another
-    /// broker became leader.
-    pub(super) lost_unreplicated: u64,
-    /// Those of them that a follower had copied.
+    /// The lost `acks=1` records that a follower had copied.
     pub(super) lost_although_copied: u64,
     /// Single records from clients, by offset and leader epoch.
     pub(super) records: BTreeMap<(u64, LeaderEpoch), RecordId>,

@@ -494,11 +494,7 @@ impl Truth<'_> {
     ///
     /// Records below the high watermark are not counted. Only an unclean election can lose them.
     pub fn lost_unreplicated(&self) -> u64 {
-        self.kafka
-            .partitions
-            .iter()
-            .map(|partition| partition.lost_unreplicated)
-            .sum()
+        self.kafka.lost_unreplicated
     }
 
     /// Returns how many of all lost `acks=1` records a follower had copied.

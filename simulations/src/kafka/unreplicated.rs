@@ -38,7 +38,7 @@ impl Kafka {
         if partition.replicas.iter().any(newer) {
             // Another broker already leads in a newer epoch. The old leader will drop these records
             // once it hears of that.
-            partition.lost_unreplicated = partition.lost_unreplicated.saturating_add(records);
+            self.lost_unreplicated = self.lost_unreplicated.saturating_add(records);
             return;
         }
 
@@ -74,7 +74,7 @@ impl Kafka {
             let kept = log
                 .epoch_end(range.epoch)
                 .map_or(range.from, |end| end.clamp(range.from, range.to));
-            partition.lost_unreplicated = partition
+            self.lost_unreplicated = self
                 .lost_unreplicated
                 .saturating_add(range.to.saturating_sub(kept));
 
