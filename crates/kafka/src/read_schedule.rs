@@ -91,8 +91,8 @@ impl ReadSchedule {
         self.changed_at = now;
     }
 
-    /// Returns whether a reading from this time may lack a change of metadata or settings.
-    pub(super) fn may_be_outdated(&self, read_at: Timestamp, now: Timestamp) -> bool {
+    /// Returns whether a reading from this time may lack a change.
+    fn may_be_outdated(&self, read_at: Timestamp, now: Timestamp) -> bool {
         let is_log_known = self
             .metadata_log
             .is_some_and(|log| now.since(log.read_at) < LOG_READING_GAP_MAX);

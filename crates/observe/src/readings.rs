@@ -351,6 +351,7 @@ impl Readings {
         }
 
         let cluster_read_at = match &self.topology {
+            // Of an older reading, only the elections count, so it confirms nothing.
             Some(known) if scope != ReadScope::Cluster => known.cluster_read_at,
             _ => confirmed_at,
         };

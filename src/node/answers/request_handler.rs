@@ -57,8 +57,7 @@ const RULE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 const CLUSTER_NAME_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a restart check waits for new metadata. Tanist reads or confirms it every 0.25 to 1 s,
-/// unless the settings say otherwise.
+/// How long a restart check waits for new metadata. Tanist then reads it every 1 to 2.5 s.
 const NEW_METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 const NEW_METADATA_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const NO_METADATA: OperatorResponse = OperatorResponse::Refused(RequestRefusal::NoMetadata);

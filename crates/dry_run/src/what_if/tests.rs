@@ -120,7 +120,7 @@ fn new_replica_is_eligible_before_its_log_end_is_read() {
     assert_eq!(leaders(&partly_read), leaders(&cluster(SIX)));
     assert!(
         verdict(&partly_read, "b1", BrokerFailure::Crash)
-            .contains("not read the log ends of 4 new replicas yet")
+            .contains("no recent log ends of 4 new or idle replicas")
     );
 
     partly_read

@@ -12,6 +12,7 @@ use tanist_model::failover::plan::{
     Action, CandidateResult, Move, Origin, Plan, Precondition, Step,
 };
 use tanist_model::failover::ruling::Objection;
+use tanist_model::failover::snapshot::MissingData;
 use tanist_model::kafka::topology::Partition;
 
 pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
@@ -149,13 +150,16 @@ struct TopicAtRisk {
     records: u64,
     records_per_s: u64,
     lacks_log_ends: bool,
+    /// Whether a leader tells its log ends, but has not told those of these partitions yet.
+    awaits_leader: bool,
 }
 
 /// Checks how many acks=1 records the plan may lose: for each topic, those of live leaders that the
 /// new leaders lack.
 ///
 /// If the leader is dead, they are lost in any case. For an undo, the plan shows the number to the
-/// operator. A failback is never urgent, so an unknown number is an objection.
+/// operator. A failback is never urgent, so an unknown number is an objection. So is a partition
+/// that only seemed idle, as long as its leader can be asked.
 fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let failed_broker_runs = plan
         .failed_brokers()
@@ -178,6 +182,12 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
             continue;
         };
 
+        let snapshot = context.snapshot;
+        let tells_log_ends = plan
+            .failed_brokers()
+            .any(|(broker, kind)| broker == leader && kind.is_gray())
+            && !snapshot.missing.contains(&MissingData::LogEnds(leader));
+
         for id in moved.partitions.iter() {
             let unreplicated = lacking_records(&id, leader, target, context);
             let per_s = context
@@ -188,6 +198,7 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
 
             let topic = topics.entry(id.topic).or_default();
             topic.partitions.push(id);
+            topic.awaits_leader |= tells_log_ends && snapshot.log_ends.get(&id, leader).is_none();
             topic.records_per_s = topic.records_per_s.saturating_add(per_s);
             match unreplicated {
                 Some(records) => topic.records = topic.records.saturating_add(records),
@@ -206,7 +217,9 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
         } else {
             Some(topic.records)
         };
-        if records.map_or(needs_log_ends, |records| records > limit) {
+        if records.map_or(needs_log_ends || topic.awaits_leader, |records| {
+            records > limit
+        }) {
             let partitions = topic.partitions.into_iter().collect();
             objections.insert(Objection::AtRisk {
                 partitions,

@@ -7,15 +7,14 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
 use super::error_of;
-use crate::read_schedule::Turns;
 use crate::timing::BROKERS_PER_QUERY;
 use crate::{Client, Network, Purpose, Reply, Request, TopicSettings};
 use tanist_model::basics::ids::{BrokerId, TopicId};
-use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind};
 use tanist_model::kafka::topology::{Topology, has_same_brokers};
 
-/// A broker needs up to 70 ms for the settings of this many topics.
+/// A broker needs up to 70 ms for the settings of this many topics. All topics are read in each
+/// round, because invariant 8 can depend on the result.
 const TOPICS_PER_READING: usize = 250;
 
 impl<N: Network> Client<N> {
@@ -50,8 +49,6 @@ impl<N: Network> Client<N> {
         let mut settings_due_at = list_due_at;
         let mut listed_for = Arc::<Topology>::default();
         let mut settings_read_for = Arc::<Topology>::default();
-        let mut turns = Turns::new(TOPICS_PER_READING);
-        let mut last_round_at = Timestamp(0);
         for offset in 1.. {
             let began = self.network.now();
             if let Some(topology) = self.known.topology()
@@ -78,17 +75,14 @@ impl<N: Network> Client<N> {
                     listed_for = Arc::clone(&topology);
                 }
 
-                let is_round_due = began >= settings_due_at;
-                let may_have_changed = self.schedule().may_be_outdated(last_round_at, began);
+                let are_all_due = began >= settings_due_at;
                 let min_isr = self.known.min_isr();
-                let mut wanted = BTreeSet::new();
-                for (position, id) in topology.topics.keys().enumerate() {
-                    let is_in_round =
-                        may_have_changed || turns.includes(position, topology.topics.len());
-                    if (is_round_due && is_in_round) || !min_isr.contains_key(id) {
-                        wanted.insert(*id);
-                    }
-                }
+                let mut wanted: BTreeSet<_> = topology
+                    .topics
+                    .keys()
+                    .filter(|id| are_all_due || !min_isr.contains_key(id))
+                    .copied()
+                    .collect();
                 let moved = moved_topics(&settings_read_for, &topology);
                 wanted.extend(&moved);
 
@@ -100,11 +94,7 @@ impl<N: Network> Client<N> {
                     if error.is_none_or(ProbeError::is_refusal) {
                         settings_read_for = topology;
                     }
-                    if is_round_due && error.is_none() {
-                        last_round_at = began;
-                        turns.advance();
-                    }
-                    if is_round_due {
+                    if are_all_due {
                         settings_due_at = began.plus(self.intervals.next_background(error));
                     }
                 }

@@ -228,6 +228,11 @@ impl<N: Network> Client<N> {
         let sent_at = views.sent_at;
 
         let _merging = self.merging.lock().await;
+        // Another reading may have shown meanwhile that these brokers have more topics.
+        if named.is_some() && named != self.topics_to_name(&scope).map(|(topics, _)| topics) {
+            return false;
+        }
+
         let client = Arc::clone(self);
         let merged = self
             .network

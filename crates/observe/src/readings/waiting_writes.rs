@@ -190,7 +190,7 @@ pub(crate) struct UncopiedRecords {
 }
 
 impl WaitingWrites {
-    /// Stores a reading of all partitions of the leader (`is_regular`), or of some. `logs` are the
+    /// Stores a regular reading of the leader, or a sample. `logs` are the
     /// leader's own, and contain this reading already.
     pub(super) fn note(
         &mut self,
@@ -325,11 +325,17 @@ impl WaitingWrites {
         let mut records: u64 = 0;
         let mut earlier_records_per_s: u64 = 0;
         let mut is_any_lack_known = false;
+        let has_stalled = self.0.values().any(|write| write.backlog.has_stalled);
         for (id, write) in &self.0 {
             let lacked = match write.lack_of_next_leader(id, topology, log_ends) {
                 Lack::Nothing => continue,
                 // Samples cover only some partitions of a leader, but its failover moves all.
-                Lack::NotKnown => write.records_after_high_watermark(),
+                Lack::NotKnown => {
+                    // A burst to an idle partition may first show in the last reading before the
+                    // failover. If other writes stand still, it must not count as copied.
+                    is_any_lack_known |= has_stalled && write.backlog.earlier_records_per_s == 0;
+                    write.records_after_high_watermark()
+                }
                 Lack::Records(lacked) => {
                     is_any_lack_known = true;
                     lacked
