@@ -73,8 +73,14 @@ impl GrayFailures {
                     self.without_writes.insert(reading.broker, evidence);
                 }
             }
-            // A failover may wait only for this reading of its leader.
-            Fact::Sample(_) => self.acks_one_records = readings.acks_one_records(),
+            // A failover may wait only for this reading of its leader. A count falls only together
+            // with the vote, or the plan would run just when the followers have caught up.
+            Fact::Sample(_) => {
+                for (leader, records) in readings.acks_one_records() {
+                    let count = self.acks_one_records.entry(leader).or_default();
+                    *count = records.max(*count);
+                }
+            }
             Fact::Forwarded { broker, sent_at } => {
                 if let Some(lag) = self.lags.get_mut(broker) {
                     lag.note_forwarded(*sent_at, observation.at);
