@@ -44,8 +44,9 @@ storage:
   size: 10Gi
   className: ""      # the default of the cluster
 
+# Enough for 30,000 partitions: see "Cost of a node" in BENCHMARKS.md.
 resources:
-  requests: { cpu: 100m, memory: 64Mi }
+  requests: { cpu: 100m, memory: 192Mi }
   limits: { memory: 1Gi }
 
 podLabels: {}
