@@ -288,9 +288,10 @@ impl State {
         }
 
         if let Some(outage) = &mut record.outage
-            && let Some(next) = phase_after(&outage.phase, transition)
+            && let Some(mut next) = phase_after(&outage.phase, transition)
         {
-            if matches!(next, Phase::TrialFailed(_)) {
+            if let Phase::TrialFailed(trial) = &mut next {
+                trial.failed_at = Some(at);
                 outage.failed_trials = outage.failed_trials.saturating_add(1);
             }
             outage.phase = next;
@@ -685,6 +686,7 @@ fn trial_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Trial>
         began_at: snapshot.taken_at,
         replicas_before: moved.leader.into_iter().chain(followers).collect(),
         needs_copy,
+        failed_at: None,
         is_taken_back: false,
         loss: None,
     })

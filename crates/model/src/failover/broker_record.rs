@@ -166,6 +166,8 @@ pub struct Trial {
     /// Whether the trial fails unless followers copy a new record. Otherwise, it fails only if they
     /// stay behind.
     pub needs_copy: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_at: Option<LogTime>,
     /// Tanist takes the partition back only once. If the broker leads it again, somebody wanted
     /// that.
     pub is_taken_back: bool,
@@ -285,7 +287,8 @@ impl BrokerRecord {
         }
     }
 
-    /// Returns when Tanist repeats a failed trial: after two, four and eight times `failback_after`.
+    /// Returns when Tanist repeats a trial: two, four and eight times `failback_after` after it
+    /// has failed.
     ///
     /// Returns `None` if only a person may start the next one, because a trial may delete records of
     /// producers with acks=1, or could prove nothing.
@@ -308,11 +311,8 @@ impl BrokerRecord {
             return None;
         }
 
-        Some(
-            trial
-                .began_at
-                .plus(failback_after.saturating_mul(2_u32.pow(failures.into()))),
-        )
+        let pause = failback_after.saturating_mul(2_u32.pow(failures.into()));
+        Some(trial.failed_at?.plus(pause))
     }
 }
 
