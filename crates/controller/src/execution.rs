@@ -66,6 +66,7 @@ pub(super) struct PlanExecution {
     term: Term,
     /// The failed brokers, if the plan answers findings.
     pub(super) failed: BTreeSet<BrokerId>,
+    pub(super) began_at: Timestamp,
     /// No step is sent after this time.
     valid_until: Timestamp,
     /// How long the intent and each extension are valid after they were proposed.
@@ -142,7 +143,7 @@ impl PlanExecution {
             plan,
             term,
             failed,
-
+            began_at: now,
             valid_until: time_limit(now, valid_for, commit_time),
             valid_for,
             commit_time,

@@ -380,7 +380,12 @@ impl Leader {
         }
 
         let memory = self.memories.entry(id).or_default();
-        memory.back_off_after(context.now.at, &execution.plan, &outcome);
+        memory.back_off_after(
+            execution.began_at,
+            context.now.at,
+            &execution.plan,
+            &outcome,
+        );
         self.write_outcome(context, id, outcome);
     }
 

@@ -122,8 +122,14 @@ impl IncidentMemory {
         self.last_plan = Some((outcome.plan, now, pause));
     }
 
-    /// Sets the pause before the next plan, after a plan has ended.
-    pub(crate) fn back_off_after(&mut self, now: Timestamp, plan: &Plan, outcome: &Outcome) {
+    /// Sets the pause before the next plan, after one that has run from `began_at` until `now`.
+    pub(crate) fn back_off_after(
+        &mut self,
+        began_at: Timestamp,
+        now: Timestamp,
+        plan: &Plan,
+        outcome: &Outcome,
+    ) {
         if !outcome.changed_nothing() {
             self.note_last_plan(now, plan, outcome);
         }
@@ -161,7 +167,15 @@ impl IncidentMemory {
             Some((_, last)) => last.saturating_mul(2).clamp(min, max),
             None => min,
         };
-        *backoff = Some((now.plus(pause), pause));
+
+        // A plan that has waited in vain for Kafka's controller has had its pause. The next one
+        // should be waiting already when a new controller is elected.
+        let since = if outcome.changed_nothing() {
+            began_at
+        } else {
+            now
+        };
+        *backoff = Some((since.plus(pause), pause));
     }
 
     pub(crate) fn awaits_review(&self) -> bool {
