@@ -1,9 +1,8 @@
-//! Whether a failover could work now. `status` and dry runs tell people; no decision depends on it.
+//! Whether a failover could work now. People are told; no decision depends on it.
 
 use tanist_failover::policy::Policy;
 use tanist_model::answer::status::FailoverObstacle;
 use tanist_model::basics::ids::NodeId;
-use tanist_model::failover::observation::Reachability;
 use tanist_model::failover::snapshot::Snapshot;
 
 /// Returns what would keep this leader from replacing a broker that failed now.
@@ -47,12 +46,7 @@ pub fn are_survivors_too_slow(node: NodeId, failures: usize, snapshot: &Snapshot
         .brokers
         .values()
         .filter(|seen| seen.gray_failure.is_none())
-        .filter(|seen| {
-            matches!(
-                seen.reachability,
-                Reachability::Reachable | Reachability::Late | Reachability::Recovering
-            )
-        })
+        .filter(|seen| seen.reachability.answers())
         .partition(|seen| seen.is_too_slow_for_plans);
 
     !slow.is_empty() && fast.len() <= failures

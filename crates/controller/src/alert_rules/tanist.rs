@@ -8,17 +8,19 @@ use super::problem::{AlertProblem, END_AFTER, KAFKA_CONTROLLERS, LOGIN, Situatio
 use crate::node_records::settings_differences;
 use tanist_failover::policy::Mode;
 use tanist_failover::timing::PERSISTENT_AFTER;
+use tanist_model::answer::status::FailoverObstacle;
 use tanist_model::audit::record::ChangesDenied;
 use tanist_model::basics::ids::{BrokerId, NodeId};
 use tanist_model::failover::observation::{ProbeError, ProbeKind, Reachability, Report};
 use tanist_model::failover::snapshot::MissingData;
 use tanist_model::kafka::login::LoginProblems;
 use tanist_model::settings::alert_level::AlertLevel;
+use tanist_observe::readiness::failover_obstacle;
 use tanist_text::render::alerts::{
     AlertText, audit_copies_differ, audit_log_rebuilt, audit_records_lost,
     broken_certificate_files, certificate_expired, certificate_expires, changes_denied,
-    controller_unreachable, duplicate_node, faulted_node, login_failed, missing_readings, over,
-    paused_for_long, silent_node, slow_commits, two_trios,
+    controller_unreachable, duplicate_node, faulted_node, login_failed, missing_readings,
+    nodes_abstain, over, paused_for_long, silent_node, slow_commits, two_trios,
 };
 use tanist_text::render::audit::access::settings_differ;
 
@@ -137,12 +139,36 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
         ));
     }
 
+    problems.extend(abstention_problem(situation));
     problems.extend(missing_readings_problem(situation));
     problems.extend(raft_log_problems(situation));
     problems.extend(other_trio_problem(situation));
     problems.extend(duplicate_node_problems(situation));
     problems.extend(audit_problems(situation));
     problems
+}
+
+/// Describes that too few nodes vote. They also abstain if most brokers have failed, but the
+/// incidents of these brokers say so.
+fn abstention_problem(situation: Situation<'_>) -> Option<AlertProblem> {
+    let Situation {
+        snapshot,
+        policy,
+        minority,
+        ..
+    } = situation;
+    let brokers = &snapshot.reports.get(&snapshot.taken_by)?.report.brokers;
+    let failed = brokers.iter().filter(|(broker, seen)| {
+        seen.reachability.is_unreachable() && snapshot.outage(**broker).is_some()
+    });
+    let have_most_failed = 2 * failed.count() > brokers.len();
+    if have_most_failed || minority.is_some() {
+        return None;
+    }
+
+    let obstacle = failover_obstacle(snapshot.taken_by, snapshot, policy)?;
+    (obstacle == FailoverObstacle::NodesAbstain)
+        .then(|| AlertProblem::ticket("nodes-abstain", nodes_abstain(), PERSISTENT_AFTER))
 }
 
 /// Describes the regular readings that this node lacks, unless another alert names the cause.

@@ -42,10 +42,6 @@ const TRANSIENT_FINDING_GRACE: Duration = Duration::from_secs(2);
 /// for the new active controller, takes a quarter of a second. A broker session takes at least 3 s.
 const METADATA_LAG_GRACE: Duration = Duration::from_millis(500);
 
-/// How long nodes may abstain before that opens an incident. After a short overload, a node's
-/// health score falls from 8 to below 4 in 5 s.
-const ABSTENTION_GRACE: Duration = Duration::from_secs(10);
-
 /// How often `observe` mode records what it would do. The scores change a little in each round.
 const WOULD_ACT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -256,10 +252,12 @@ impl DecisionContext<'_, '_> {
 
         let grace = match finding.kind {
             FindingKind::MetadataLagging => METADATA_LAG_GRACE,
-            FindingKind::Unknown | FindingKind::ConflictingViews
-                if has_only_abstentions(finding) =>
+            // The nodes have a problem, and not this broker. They get one alert of their own.
+            FindingKind::Unknown
+                if has_only_abstentions(finding) && self.answers_any_node(finding.broker) =>
             {
-                ABSTENTION_GRACE
+                self.transient_findings.remove(&finding.broker);
+                return false;
             }
             FindingKind::Unknown | FindingKind::ConflictingViews => TRANSIENT_FINDING_GRACE,
             _ => return true,
@@ -276,6 +274,17 @@ impl DecisionContext<'_, '_> {
         }
 
         now.since(*since) >= grace
+    }
+
+    /// Nodes that abstain count too, and so do late answers.
+    fn answers_any_node(&self, broker: BrokerId) -> bool {
+        let report_age_max = self.step.options.policy.limits.report_age_max;
+        self.snapshot
+            .reports
+            .values()
+            .filter(|received| received.age <= report_age_max)
+            .filter_map(|received| received.report.brokers.get(&broker))
+            .any(|seen| seen.reachability.answers())
     }
 
     /// Decides about a plan and records the result, unless the same decision is already recorded.

@@ -79,9 +79,9 @@ fn problem_raises_an_alert_if_it_lasts() {
 
     check(
         doubting,
+        8,
         15,
-        25,
-        "Ticket inc-4: the Tanist nodes cannot judge b1, b2 and b3",
+        "Ticket nodes-abstain: too few Tanist nodes vote, so Tanist cannot fail over",
     );
     let denied = "n2 sees b1 denied 60s\nn3 sees b1 denied 60s\n";
     check(

@@ -546,6 +546,11 @@ pub enum Reachability {
 }
 
 impl Reachability {
+    /// Returns whether the broker answers, even if late or only for a short time yet.
+    pub fn answers(self) -> bool {
+        matches!(self, Self::Reachable | Self::Late | Self::Recovering)
+    }
+
     /// Returns whether the broker refuses connections or has timed out. Being late is not enough.
     pub fn is_unreachable(self) -> bool {
         self.is_refused() || self == Self::TimedOut

@@ -69,6 +69,22 @@ text!("Check the disk of {node}, and start the Tanist nodes that are down."),
     )
 }
 
+/// Says that too few nodes are healthy enough to vote.
+pub fn nodes_abstain() -> AlertText {
+    AlertText::new(
+        "too few Tanist nodes vote, so Tanist cannot fail over".to_owned(),
+        vec![
+            "A node does not vote while it is overloaded or cannot reach most brokers. Kafka \
+             replaces failed leaders itself meanwhile, after about 10 s."
+                .into(),
+            text!(
+                "Check the CPU time, the disks and the network of the nodes. `{}` shows each of them.",
+                actions::status()
+            ),
+        ],
+    )
+}
+
 /// Says that a plan has expired because of slow commits.
 pub fn slow_commits() -> AlertText {
     AlertText::new(
