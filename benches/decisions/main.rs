@@ -182,6 +182,7 @@ fn report(count: i32, dead: Option<i32>) -> Report {
         acks_one_records: 0,
         healthy_for: None,
         is_catching_up: false,
+        failed_while_active: false,
         listener: Listener("CLIENTS".into()),
         reachability: if Some(broker) == dead {
             Reachability::Refused

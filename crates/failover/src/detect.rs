@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::policy::Policy;
 use super::votes::{self, VoteCount};
-use crate::timing::{COPIED_WITHIN, FENCED_WITHIN};
+use crate::timing::{COPIED_WITHIN, FENCED_WITHIN, KAFKA_FENCE_DELAY_MIN};
 pub use health::{BrokerHealth, ClusterHealth, Contact, Process};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::broker_record::BrokerOutage;
@@ -40,17 +40,12 @@ struct BrokerEvidence {
     is_topology_recent: bool,
     /// Whether it was in no ISR that it could have given up.
     was_catching_up: bool,
+    /// Whether a majority has seen it fail before Kafka fenced it.
+    failed_while_active: bool,
     is_just_unfenced: bool,
     /// What a majority sees although the broker answers, and for how long.
     gray_failure: Option<(FindingKind, Duration)>,
 }
-
-/// Kafka never fences a broker this soon after its last heartbeat.
-///
-/// So a broker that is out of all ISRs by then has completed a controlled shutdown, even if older
-/// metadata first made it look crashed. Before Kafka 4.0, brokers learn of a change up to half a
-/// second late.
-const KAFKA_FENCE_DELAY_MIN: Duration = Duration::from_secs(2);
 
 /// A broker that has fetched this many metadata records in time has run for some seconds.
 const RUNNING_RECORDS_MIN: u32 = 6;
@@ -486,7 +481,10 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
             .map_or(BrokerState::Unknown, |known| known.state),
         is_just_unfenced: snapshot.just_unfenced.contains(&broker),
         gray_failure: votes::gray_failure(broker, snapshot, policy),
-        was_catching_up: votes::is_catching_up(broker, snapshot, policy),
+        was_catching_up: votes::majority_sees(broker, snapshot, policy, |seen| seen.is_catching_up),
+        failed_while_active: votes::majority_sees(broker, snapshot, policy, |seen| {
+            seen.failed_while_active
+        }),
         votes,
     }
 }
@@ -497,7 +495,7 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
 /// more becomes known. After Tanist has taken a broker out of every ISR, this must not look like a
 /// controlled shutdown.
 fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Option<FindingKind> {
-    let can_be_shut_down = outage.is_none_or(|outage| may_be_shutdown(outage, evidence));
+    let can_be_shut_down = may_be_shutdown(outage, evidence);
     let found = FINDING_RULES
         .iter()
         .filter(|rule| can_be_shut_down || rule.kind != FindingKind::BrokerShutDown)
@@ -562,10 +560,22 @@ fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Opt
     }
 }
 
-/// Returns whether an open outage can still turn out to be a controlled shutdown.
-fn may_be_shutdown(outage: &BrokerOutage, evidence: &BrokerEvidence) -> bool {
-    // Kafka fences a dead broker after a while, which removes it from all ISRs too.
-    let had_led = outage.cause == FindingKind::LeaderUnreachable
-        && evidence.votes.unreachable_for >= KAFKA_FENCE_DELAY_MIN;
-    !outage.has_had_plan() && !had_led
+/// Returns whether a broker that is in no ISR can have left them by a controlled shutdown.
+///
+/// Kafka fences a dead broker after a while, which removes it from all ISRs too. That can happen
+/// before the nodes judge it, for example while they abstain or during a maintenance.
+fn may_be_shutdown(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> bool {
+    if outage.is_some_and(BrokerOutage::has_had_plan) {
+        return false;
+    }
+
+    match outage.map(|outage| outage.cause) {
+        None | Some(FindingKind::Unknown | FindingKind::ConflictingViews) => {
+            !evidence.failed_while_active
+        }
+        Some(FindingKind::LeaderUnreachable) => {
+            evidence.votes.unreachable_for < KAFKA_FENCE_DELAY_MIN
+        }
+        Some(_) => true,
+    }
 }

@@ -742,6 +742,7 @@ fn healthy_observation() -> BrokerObservation {
         slow_answers: None,
         is_too_slow_for_plans: false,
         is_catching_up: false,
+        failed_while_active: false,
     }
 }
 

@@ -13,6 +13,13 @@ pub const ROUND_INTERVAL: Duration = PING_INTERVAL;
 /// interval apart, and the reports about them another one.
 pub const NOTICED_TOGETHER_WITHIN: Duration = PING_INTERVAL.saturating_mul(2);
 
+/// Kafka never fences a broker this soon after its last heartbeat.
+///
+/// So a broker that is out of all ISRs by then has completed a controlled shutdown, even if older
+/// metadata first made it look crashed. Before Kafka 4.0, brokers learn of a change up to half a
+/// second late.
+pub const KAFKA_FENCE_DELAY_MIN: Duration = Duration::from_secs(2);
+
 /// By default, Kafka has fenced a dead broker after this time, and its partitions have new leaders.
 pub const FENCED_WITHIN: Duration = DEFAULT_SESSION_TIMEOUT.saturating_add(Duration::from_secs(1));
 

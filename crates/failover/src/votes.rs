@@ -405,10 +405,15 @@ pub fn long_pauses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> u3
     .unwrap_or(0)
 }
 
-/// Returns whether the broker has been in no ISR since it returned, according to a majority.
-pub(super) fn is_catching_up(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+/// Returns whether a majority has observed this sign of the broker.
+pub(super) fn majority_sees(
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+    sign: fn(&BrokerObservation) -> bool,
+) -> bool {
     broker_observations(broker, snapshot, policy)
-        .filter(|own| own.is_catching_up)
+        .filter(|own| sign(own))
         .count()
         >= votes_needed(snapshot)
 }

@@ -177,8 +177,12 @@ impl BrokerTracker {
     /// Must be called regularly, because silence causes no observation.
     pub fn tick(&mut self, now: Timestamp) -> TrackerUpdate {
         let before = self.current_state(now, AffectedBrokers::All);
-        for connection in self.connections.values_mut() {
+        let topology = self.readings.topology();
+        for (broker, connection) in &mut self.connections {
             connection.tick(now, &self.policy);
+            if topology.is_some_and(|topology| topology.is_active(*broker)) {
+                connection.note_active(now);
+            }
         }
 
         let (unreachable, all) = self.count_unreachable();

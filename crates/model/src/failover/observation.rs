@@ -503,6 +503,10 @@ pub struct BrokerObservation {
     /// Whether the broker has been in no ISR since it returned.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_catching_up: bool,
+    /// Whether it was still active seconds after it became unreachable. A controlled shutdown
+    /// fences a broker before it stops.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub failed_while_active: bool,
     /// Whether the broker has closed or refused a connection since its last answer. A process that
     /// hangs does neither.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

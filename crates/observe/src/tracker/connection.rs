@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use tanist_failover::policy::DetectPolicy;
+use tanist_failover::timing::KAFKA_FENCE_DELAY_MIN;
 use tanist_model::answer::status::DetectionView;
 use tanist_model::basics::ids::Listener;
 use tanist_model::basics::time::{Timestamp, truncate_to_ms};
@@ -67,6 +68,8 @@ pub(super) struct BrokerConnection {
     must_recover: bool,
     /// Whether the broker has been in no ISR since it returned.
     is_catching_up: bool,
+    /// See [`BrokerObservation::failed_while_active`].
+    failed_while_active: bool,
     /// The longest silence after which the broker answered on the same connection, and when it
     /// ended.
     longest_pause: (Duration, Timestamp),
@@ -94,6 +97,7 @@ impl BrokerConnection {
             answering_since: None,
             must_recover: false,
             is_catching_up: false,
+            failed_while_active: false,
             longest_pause: (Duration::ZERO, now),
             long_pauses: Vec::new(),
             new_connection_error: None,
@@ -156,6 +160,7 @@ impl BrokerConnection {
             slow_answers: self.slow_answers(),
             is_too_slow_for_plans: self.usual_response_time + self.muted_for > ROUND_TRIP_MAX,
             is_catching_up: self.is_catching_up,
+            failed_while_active: self.failed_while_active,
             was_closed: self.was_closed,
             gray_failure: None,
             acks_one_records: 0,
@@ -215,6 +220,12 @@ impl BrokerConnection {
         self.is_catching_up &= self.reachability.is_unreachable();
     }
 
+    /// Must be called regularly while the newest metadata shows the broker as active.
+    pub(super) fn note_active(&mut self, now: Timestamp) {
+        self.failed_while_active |=
+            self.reachability.is_unreachable() && now.since(self.since) >= KAFKA_FENCE_DELAY_MIN;
+    }
+
     pub(super) fn note_new_connection(&mut self, error: Option<ProbeError>) {
         self.new_connection_error = error;
     }
@@ -267,6 +278,7 @@ impl BrokerConnection {
                 / AVERAGE_COUNT;
         }
 
+        self.failed_while_active = false;
         self.is_catching_up |= self.reachability.is_unreachable();
         if self
             .answered_at
