@@ -311,7 +311,9 @@ pub fn prune(snapshot: &Snapshot, evaluated: &EvaluatedFinding) -> Snapshot {
             BTreeSet::new()
         }
         PlanningResult::NoPlan(_) | PlanningResult::Plan(_) => {
-            partitions_of(&evaluated.depends_on, &snapshot.topology)
+            let mut partitions = partitions_of(&evaluated.depends_on, &snapshot.topology);
+            partitions.retain(|id| !snapshot.topology_scope.postpones(id));
+            partitions
         }
     };
     retain_partitions(snapshot, needed)

@@ -411,10 +411,13 @@ fn check_partitions_are_read(step: &Step, snapshot: &Snapshot, objections: &mut 
     let are_read = match &step.action {
         Action::RemoveFromIsr { moves, .. }
         | Action::ReorderAndElect { moves }
-        | Action::ElectPreferred { moves } => {
-            moves.iter().all(|moved| scope.covers(&moved.old_replicas))
-        }
-        Action::Unregister { broker } | Action::Isolate { broker } => scope.covers(&[*broker]),
+        | Action::ElectPreferred { moves } => moves.iter().all(|moved| {
+            moved
+                .partitions
+                .iter()
+                .all(|id| scope.covers(&id, &moved.old_replicas))
+        }),
+        Action::Unregister { broker } | Action::Isolate { broker } => scope.covers_broker(*broker),
         Action::Change(change) => {
             let is_about_replicas =
                 !change.moved_partitions().is_empty() || !change.recoveries().is_empty();

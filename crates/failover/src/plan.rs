@@ -48,6 +48,9 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
     let moves_partitions = failover
         .as_ref()
         .is_ok_and(|plan| plan.risk <= Risk::Reversible);
+    if !moves_partitions && snapshot.topology_scope.has_only_busy_topics() {
+        return Err(NoPlan::TopologyUnknown);
+    }
     if moves_partitions
         || failover == Err(NoPlan::TopologyUnknown)
         || !isolate::is_due(finding, snapshot, policy)
@@ -434,6 +437,7 @@ impl<'a> PlanBuilder<'a> {
             let loses_leader = partition
                 .leader
                 .is_some_and(|leader| failed.contains(&leader))
+                && !self.snapshot.topology_scope.postpones(id)
                 && !self.keeps_leadership()
                 && self.finding.kind != FindingKind::WritesStuck;
             changed.contains(id) || (loses_leader && !self.is_reassigning(id, partition))

@@ -24,7 +24,7 @@ use super::peer_selector::rotation_offset;
 use super::request::Reply;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind, ProbeRequest, ReadScope};
+use tanist_model::failover::observation::{Fact, ProbeError, ProbeKind, ProbeRequest};
 
 impl<N: Network> Client<N> {
     /// Starts the regular probes.
@@ -53,15 +53,12 @@ impl<N: Network> Client<N> {
                     .known
                     .candidate_brokers(rotation_offset(attempt), &excluded);
 
-                // A failover must not wait for the whole cluster, even if a change needs that.
-                let now = self.network.now();
-                let scope = if excluded.is_empty() {
-                    self.schedule().watched_scope(now)
+                if excluded.is_empty() {
+                    let scope = self.schedule().watched_scope(self.network.now());
+                    self.spawn(|client| client.probe_topology(brokers.clone(), scope));
                 } else {
-                    self.schedule().watch(&ReadScope::Brokers(excluded), now);
-                    ReadScope::Brokers(self.schedule().watched_brokers(now))
-                };
-                self.spawn(|client| client.probe_topology(brokers.clone(), scope));
+                    self.probe_topics_of_failed(excluded, brokers.clone());
+                }
                 self.spawn(|client| client.probe_reassignments(brokers));
             }
             ProbeRequest::Reassignments { excluded, turn } => {

@@ -123,6 +123,8 @@ impl ReadSchedule {
                     .extend(brokers.iter().map(|broker| (*broker, until)));
                 is_new
             }
+            // They are read only once.
+            ReadScope::BusyTopics(_) => false,
         }
     }
 

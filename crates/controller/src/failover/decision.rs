@@ -231,7 +231,7 @@ impl DecisionContext<'_, '_> {
     /// the wait ends, so that the audit log says why Tanist does not act.
     pub(crate) fn awaits_partitions(&self, evaluated: &EvaluatedFinding) -> bool {
         let finding = &evaluated.finding;
-        let is_unread = !self.snapshot.topology_scope.covers(&[finding.broker])
+        let is_unread = !self.snapshot.topology_scope.covers_broker(finding.broker)
             || evaluated
                 .planned
                 .ruling()
@@ -239,7 +239,28 @@ impl DecisionContext<'_, '_> {
 
         finding.kind.needs_failover()
             && is_unread
+            && !self.may_begin_with_busy_topics(evaluated)
             && !self.snapshot.missing.contains(&MissingData::Topology)
+    }
+
+    /// Returns whether a plan for the busy topics of one unreachable broker can run at once.
+    ///
+    /// People and the language model should judge a whole failover, and mode `observe` should show
+    /// one. A broker that still runs might get no second plan, because only its busy partitions
+    /// prove its failure.
+    fn may_begin_with_busy_topics(&self, evaluated: &EvaluatedFinding) -> bool {
+        let planned = &evaluated.planned;
+        let kind = evaluated.finding.kind;
+        let is_known_to_run = kind.is_gray() || kind == FindingKind::ClientListenerUnreachable;
+
+        self.snapshot.topology_scope.has_only_busy_topics()
+            && self.step.options.policy.mode == Mode::Auto
+            && !failovers_wait(self.step)
+            && !is_known_to_run
+            && planned.ruling() == Some(&GuardRuling::Allowed)
+            && planned
+                .plan()
+                .is_some_and(|(plan, _)| plan.also_failed.is_empty())
     }
 
     fn opens_incident(&mut self, finding: &Finding) -> bool {

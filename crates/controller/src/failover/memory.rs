@@ -89,6 +89,8 @@ pub(super) struct FailoverChoice {
     pub(super) failed: BTreeSet<BrokerId>,
     pub(super) new_leaders: BTreeSet<BrokerId>,
     pub(super) risk: Risk,
+    /// The plan for the other topics then needs a review too.
+    pub(super) has_only_busy_topics: bool,
 }
 
 impl IncidentMemory {

@@ -81,7 +81,7 @@ impl ProbeRequests {
 
         self.awaits_partitions = brokers
             .iter()
-            .any(|broker| !snapshot.topology_scope.covers(&[*broker]));
+            .any(|broker| !snapshot.topology_scope.covers_broker(*broker));
         if !brokers.is_empty() {
             context
                 .effects

@@ -263,6 +263,7 @@ fn failover_choice(context: &StepContext<'_>, subject: PlanContext<'_>) -> Optio
         failed: plan.failed_brokers().map(|(broker, _)| broker).collect(),
         new_leaders: new_leaders(plan),
         risk: plan.risk,
+        has_only_busy_topics: subject.snapshot.topology_scope.has_only_busy_topics(),
     })
 }
 

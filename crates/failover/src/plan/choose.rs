@@ -106,7 +106,7 @@ pub(super) fn choose_leaders<'a>(
             continue;
         };
 
-        if only_stuck && !snapshot.needs_election(id) {
+        if snapshot.topology_scope.postpones(id) || (only_stuck && !snapshot.needs_election(id)) {
             continue;
         }
 

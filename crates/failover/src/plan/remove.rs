@@ -97,7 +97,8 @@ pub(super) fn removals<'a>(
         if partition.isr.len() == 1 || (keeps_leadership && partition.leader == Some(broker)) {
             continue;
         }
-        if only_stuck && !snapshot.is_cure(Cure::RemoveFromIsr(broker), id) {
+        let is_needless = only_stuck && !snapshot.is_cure(Cure::RemoveFromIsr(broker), id);
+        if is_needless || snapshot.topology_scope.postpones(id) {
             continue;
         }
 

@@ -95,6 +95,60 @@ impl<N: Network> Client<N> {
         self.spawn(|client| client.probe_topology(brokers, scope));
     }
 
+    /// Reads the topics of `failed` brokers from the first of `sources`. A failover must not wait
+    /// for the whole cluster, even if a change needs that.
+    ///
+    /// In a cluster with few brokers, each has nearly all topics. So the busy ones come first, unless
+    /// another broker has failed too: the guard would stop its plan after so small a reading.
+    pub(super) fn probe_topics_of_failed(
+        self: &Arc<Self>,
+        failed: BTreeSet<BrokerId>,
+        sources: Vec<BrokerId>,
+    ) {
+        let now = self.network.now();
+        let is_new = self.schedule().watch(&ReadScope::Brokers(failed), now);
+        let watched = self.schedule().watched_brokers(now);
+
+        self.spawn(async move |client| {
+            if is_new
+                && watched.len() == 1
+                && let Some(busy) = client.busy_topics_to_read_first(&watched)
+            {
+                Arc::clone(&client)
+                    .probe_topology(sources.clone(), ReadScope::BusyTopics(busy))
+                    .await;
+            }
+
+            let watched = client.schedule().watched_brokers(client.network.now());
+            client
+                .probe_topology(sources, ReadScope::Brokers(watched))
+                .await;
+        });
+    }
+
+    /// Returns the topics with traffic on these brokers. `None` if there are none, or if all their
+    /// topics need no more requests.
+    fn busy_topics_to_read_first(&self, brokers: &BTreeSet<BrokerId>) -> Option<BTreeSet<TopicId>> {
+        let topology = self.known.topology()?;
+        let mut replicas = self.hosted_by(brokers);
+        let all = topics_of(&replicas);
+
+        let now = self.network.now();
+        replicas.retain(|id| self.schedule().may_have_traffic(id, now));
+        let busy = topics_of(&replicas);
+
+        let is_faster =
+            pages(partition_count(&busy, &topology)) < pages(partition_count(&all, &topology));
+        (is_faster && !busy.is_empty()).then_some(busy)
+    }
+
+    fn hosted_by(&self, brokers: &BTreeSet<BrokerId>) -> Vec<PartitionId> {
+        brokers
+            .iter()
+            .flat_map(|broker| self.known.hosted(*broker))
+            .collect()
+    }
+
     /// Reads at least this part of the topology once, from the first of these brokers. Returns for
     /// how many partitions it has asked.
     pub(super) async fn probe_topology(
@@ -124,21 +178,14 @@ impl<N: Network> Client<N> {
     /// Returns the topics of a scope, and how many partitions they have. `None` if the whole cluster
     /// needs no more requests than they do.
     fn topics_to_name(&self, scope: &ReadScope) -> Option<(BTreeSet<TopicId>, usize)> {
-        let ReadScope::Brokers(brokers) = scope else {
-            return None;
+        let topics = match scope {
+            ReadScope::Cluster => return None,
+            ReadScope::Brokers(brokers) => topics_of(&self.hosted_by(brokers)),
+            ReadScope::BusyTopics(topics) => topics.clone(),
         };
 
         let topology = self.known.topology()?;
-        let topics: BTreeSet<TopicId> = brokers
-            .iter()
-            .flat_map(|broker| self.known.hosted(*broker))
-            .map(|id| id.topic)
-            .collect();
-        let partitions = topics
-            .iter()
-            .flat_map(|topic| topology.partitions_of(*topic))
-            .count();
-
+        let partitions = partition_count(&topics, &topology);
         (pages(partitions) < pages(topology.partitions.len())).then_some((topics, partitions))
     }
 
@@ -356,6 +403,17 @@ impl<N: Network> Client<N> {
 
         topology
     }
+}
+
+fn topics_of(partitions: &[PartitionId]) -> BTreeSet<TopicId> {
+    partitions.iter().map(|id| id.topic).collect()
+}
+
+fn partition_count(topics: &BTreeSet<TopicId>, topology: &Topology) -> usize {
+    topics
+        .iter()
+        .flat_map(|topic| topology.partitions_of(*topic))
+        .count()
 }
 
 /// Returns the known topology with the partitions of a reading of the `named` topics.

@@ -378,6 +378,13 @@ fn joint_failover<'a>(records: &[&'a Record]) -> Option<&'a JointFailover> {
     })
 }
 
+fn successors(decision: &Decision, outcome: &Outcome) -> BTreeSet<BrokerId> {
+    match (&decision.plan, &decision.finding) {
+        (Some(plan), Some(finding)) => outcome.successors_of(finding.broker, plan),
+        _ => BTreeSet::new(),
+    }
+}
+
 fn response(records: &[&Record]) -> IncidentResponse {
     if let Some(JointFailover { new_leaders, .. }) = joint_failover(records) {
         return IncidentResponse::MovedLeadership {
@@ -389,14 +396,17 @@ fn response(records: &[&Record]) -> IncidentResponse {
         .iter()
         .filter_map(|record| decision_of(&record.body))
         .collect();
+    let mut plans = failover_plans(records.iter().copied()).into_iter();
     let mut result = None;
-    for (decision, outcome) in failover_plans(records.iter().copied()) {
+    while let Some((decision, outcome)) = plans.next() {
         match (&decision.verdict, outcome) {
             (_, Some(outcome)) if outcome.has_worked() => {
-                let answered = decision.plan.as_ref().zip(decision.finding.as_ref());
-                let new_leaders = answered
-                    .map(|(plan, finding)| outcome.successors_of(finding.broker, plan))
-                    .unwrap_or_default();
+                let mut new_leaders = successors(decision, outcome);
+                if decision.snapshot.topology_scope.has_only_busy_topics() {
+                    let later = plans
+                        .filter_map(|(decision, outcome)| Some(successors(decision, outcome?)));
+                    new_leaders.extend(later.flatten());
+                }
                 return IncidentResponse::MovedLeadership { new_leaders };
             }
             (_, Some(outcome)) => result = Some(IncidentResponse::Failed(outcome.status)),

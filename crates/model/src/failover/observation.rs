@@ -304,15 +304,36 @@ pub enum ReadScope {
     Cluster,
     /// The partitions with a replica on one of these brokers.
     Brokers(BTreeSet<BrokerId>),
+    /// The topics with traffic on a broker that has just failed. Its other topics are read next.
+    BusyTopics(BTreeSet<TopicId>),
 }
 
 impl ReadScope {
-    /// Returns whether it covers the partitions with these replicas.
-    pub fn covers(&self, replicas: &[BrokerId]) -> bool {
+    /// Returns whether it covers a partition with these replicas.
+    pub fn covers(&self, id: &PartitionId, replicas: &[BrokerId]) -> bool {
+        match self {
+            Self::BusyTopics(topics) => topics.contains(&id.topic),
+            _ => replicas.iter().any(|replica| self.covers_broker(*replica)),
+        }
+    }
+
+    /// Returns whether it covers all partitions of a broker.
+    pub fn covers_broker(&self, broker: BrokerId) -> bool {
         match self {
             Self::Cluster => true,
-            Self::Brokers(brokers) => replicas.iter().any(|replica| brokers.contains(replica)),
+            Self::Brokers(brokers) => brokers.contains(&broker),
+            Self::BusyTopics(_) => false,
         }
+    }
+
+    /// Returns whether a failover from this reading is only the first of two plans.
+    pub fn has_only_busy_topics(&self) -> bool {
+        matches!(self, Self::BusyTopics(_))
+    }
+
+    /// Returns whether a failover leaves this partition to its second plan.
+    pub fn postpones(&self, id: &PartitionId) -> bool {
+        matches!(self, Self::BusyTopics(topics) if !topics.contains(&id.topic))
     }
 }
 

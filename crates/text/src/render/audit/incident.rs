@@ -200,10 +200,11 @@ pub(crate) fn measured_text(records: &[&Record], writes: WriteStop) -> String {
 }
 
 /// Returns the time from the broker's last sign of life until brokers showed all its successors.
-/// `None` unless the first failover that changed Kafka was completed.
+/// `None` unless the first failover for all its topics that changed Kafka was completed.
 fn new_leaders_after(failure: &[&Record]) -> Option<Duration> {
     let (decision, outcome) = failover_plans(failure.iter().copied())
         .into_iter()
+        .filter(|(decision, _)| !decision.snapshot.topology_scope.has_only_busy_topics())
         .find(|(_, outcome)| outcome.is_some_and(|outcome| !outcome.changed_nothing()))?;
     let outcome = outcome.filter(|outcome| outcome.status == OutcomeStatus::Done)?;
     if decision.finding.as_ref()?.partitions_led == 0 {
