@@ -798,7 +798,7 @@ mod tests {
                 partitions: 2,
                 ..PartitionCounts::default()
             };
-            OperatorResponse::Partitions(match last {
+            OperatorResponse::Partitions(Box::new(match last {
                 None => PartitionsView {
                     counts,
                     partitions: vec![partition(0, &[])],
@@ -809,7 +809,7 @@ mod tests {
                     partitions: vec![partition(1, &[PartitionProblem::Offline])],
                     ..PartitionsView::default()
                 },
-            })
+            }))
         })
         .await;
 

@@ -481,7 +481,13 @@ fn write_tanist(
     page.gauge(
         "tanist_observation_age_seconds",
         "Age of the data that this node has about the cluster",
-        [([("source", "metadata")], cluster.metadata_age.as_secs_f64())],
+        [
+            ([("source", "metadata")], cluster.metadata_age.as_secs_f64()),
+            (
+                [("source", "partitions")],
+                cluster.partitions_age.as_secs_f64(),
+            ),
+        ],
     )?;
 
     let mut findings: BTreeMap<FindingKind, u32> = FindingKind::VARIANTS

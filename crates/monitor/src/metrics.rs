@@ -37,6 +37,8 @@ pub struct ClusterMetrics {
     pub write_outages: Duration,
     /// Time since the metadata was last confirmed, or since this node started.
     pub metadata_age: Duration,
+    /// The same for a reading of all leaders and ISRs.
+    pub partitions_age: Duration,
     /// Whether Kafka's controller answers through a broker. `None` if this node cannot tell.
     pub reaches_controller: Option<bool>,
     /// Controllers that do not follow the active one. `None` if that one does not answer.
@@ -101,6 +103,8 @@ impl Monitor {
             response_times: self.response_times.clone(),
             failover_times,
             metadata_age,
+            partitions_age: current
+                .map_or(metadata_age, |current| now.since(current.cluster_read_at)),
             write_outages: self.write_outages.total,
             reaches_controller,
             controllers_behind: (reaches_controller == Some(true))

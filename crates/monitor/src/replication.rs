@@ -117,6 +117,7 @@ impl Monitor {
         let metadata_age = now.since(current.confirmed_at);
         Some(BrokersView {
             metadata_age,
+            partitions_age: now.since(current.cluster_read_at),
             brokers: current.loads.iter().map(view).collect(),
         })
     }
@@ -230,8 +231,9 @@ impl Monitor {
             .take(FOUND_TOPICS_MAX)
             .collect();
         view.metadata_age = now.since(current.confirmed_at);
+        view.partitions_age = now.since(current.cluster_read_at);
         view.problem = query.problem;
-        OperatorResponse::Partitions(view)
+        OperatorResponse::Partitions(Box::new(view))
     }
 
     pub(super) fn lags(&self, now: Timestamp, log_end_age_max: Duration) -> LagReader<'_> {
@@ -558,7 +560,7 @@ mod tests {
             page,
         };
         match monitor.partitions(&query, &StatusView::empty(), at(131), AGE_MAX) {
-            OperatorResponse::Partitions(view) => view,
+            OperatorResponse::Partitions(view) => *view,
             other => panic!("{other:?}"),
         }
     }

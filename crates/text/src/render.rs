@@ -19,7 +19,7 @@ pub use answer::doctor::{checkup, checkup_verdict};
 pub use answer::events::{event_rows, past_partition};
 pub use answer::impact::{add_leadership, impact_text, leadership_text};
 pub use answer::overview::{IncidentAnswers, Overview, Urgency, overview};
-pub use answer::replication::problem_text;
+pub use answer::replication::{age_note, problem_text};
 pub use answer::restart_check::restart_objections;
 pub use answer::risks::{largest_topics, listed_risk_text, risk_text, targets_text};
 pub use answer::{answer, answer_text, model_turn, other_commands, role_source};

@@ -320,6 +320,7 @@ fn page_shows_brokers_partitions_and_tanist() {
         tanist_quorum_nodes 1
         tanist_paused 0
         tanist_observation_age_seconds{source="metadata"} 0.0
+        tanist_observation_age_seconds{source="partitions"} 0.0
         tanist_findings{kind="BrokerRecovering"} 0
         tanist_findings{kind="BrokerShutDown"} 0
         tanist_findings{kind="LeaderUnreachable"} 0

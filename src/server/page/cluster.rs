@@ -13,7 +13,9 @@ use super::site::{Page, Site};
 use super::{single_node, what_if};
 use crate::server::access::Visitor;
 use tanist_model::answer::impact::Availability;
-use tanist_model::answer::replication::{BrokerReplicasView, BrokersView, PartitionCounts};
+use tanist_model::answer::replication::{
+    BrokerReplicasView, BrokersView, PartitionCounts, PartitionsView,
+};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::risk::RisksView;
 use tanist_model::answer::status::{BrokerView, NodeView, Quorum, StatusView};
@@ -40,11 +42,12 @@ struct ClusterData<'a> {
 }
 
 pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
-    let (partitions, brokers, risks) = tokio::join!(
+    let (counted, brokers, risks) = tokio::join!(
         partition_counts(site),
         site.ask(RequestBody::Brokers),
         risks(site)
     );
+    let partitions = counted.as_ref().map(|view| view.counts);
     let brokers = if let OperatorResponse::Brokers(view) = brokers {
         Some(view)
     } else {
@@ -71,6 +74,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
             section.part {
                 h2 { "Partitions" }
                 (partition_facts(data.partitions))
+                @if let Some(view) = &counted { (partitions::age_note(view, &site.visitor)) }
                 (partitions::search_form())
             }
             section.part { h2 { "Nodes" } (nodes(status)) }
@@ -93,15 +97,12 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     }
 }
 
-async fn partition_counts(site: &Site) -> Option<PartitionCounts> {
+async fn partition_counts(site: &Site) -> Option<PartitionsView> {
     let query = PartitionQuery {
         page: PartitionPage::Worst { limit: 0 },
         ..partitions::all()
     };
-    partitions::ask(site, &query)
-        .await
-        .ok()
-        .map(|view| view.counts)
+    partitions::ask(site, &query).await.ok()
 }
 
 pub(super) async fn risks(site: &Site) -> Option<Box<RisksView>> {

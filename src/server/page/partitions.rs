@@ -185,7 +185,7 @@ pub(super) fn partition_link(name: &str) -> Markup {
 
 pub(super) async fn ask(site: &Site, query: &PartitionQuery) -> Result<PartitionsView, PageError> {
     match site.ask(RequestBody::Partitions(query.clone())).await {
-        OperatorResponse::Partitions(view) => Ok(view),
+        OperatorResponse::Partitions(view) => Ok(*view),
         other => Err(PageError::Unanswered(Box::new(other))),
     }
 }
@@ -344,6 +344,7 @@ pub(super) fn list(
                 (search_form())
             }
             (problem_links(query, view.counts))
+            (age_note(view, visitor))
             @if view.partitions.iter().any(|partition| partition.leader.is_none()) {
                 p { (offer_recovery(recovery_scope(query), visitor)) }
             }
@@ -357,6 +358,15 @@ pub(super) fn list(
                     }
                 }
             } }
+        }
+    }
+}
+
+/// Says how old the figures are, unless they are fresh.
+pub(super) fn age_note(view: &PartitionsView, visitor: &Visitor) -> Markup {
+    html! {
+        @if let Some(note) = render::age_note(view.metadata_age, view.partitions_age) {
+            p.soft { (with_controls(&note, visitor)) }
         }
     }
 }

@@ -36,6 +36,9 @@ pub struct BrokersView {
     /// Time since the cluster metadata was last confirmed.
     #[serde(with = "Millis", rename = "metadata_age_ms")]
     pub metadata_age: Duration,
+    /// Time since all leaders and ISRs were read. In a large cluster, that can be a minute longer.
+    #[serde(with = "Millis", rename = "partitions_age_ms", default)]
+    pub partitions_age: Duration,
     pub brokers: Vec<BrokerReplicasView>,
 }
 
@@ -71,6 +74,9 @@ pub struct PartitionsView {
     /// Time since the cluster metadata was last confirmed.
     #[serde(with = "Millis", rename = "metadata_age_ms")]
     pub metadata_age: Duration,
+    /// Time since all leaders and ISRs were read. In a large cluster, that can be a minute longer.
+    #[serde(with = "Millis", rename = "partitions_age_ms", default)]
+    pub partitions_age: Duration,
     /// The problem that the request asked for.
     pub problem: Option<PartitionProblem>,
     /// All partitions of the requested topics, with or without this problem. Only the first page

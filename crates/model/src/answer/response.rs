@@ -48,7 +48,7 @@ pub enum OperatorResponse {
     Status(Box<StatusView>),
     Impacts(Vec<Impact>),
     Brokers(BrokersView),
-    Partitions(PartitionsView),
+    Partitions(Box<PartitionsView>),
     RestartCheck(RestartCheckView),
     Restart(Box<RestartView>),
     Plans(Vec<PlanView>),

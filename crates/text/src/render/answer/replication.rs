@@ -22,7 +22,7 @@ const METADATA_AGE_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) fn brokers(view: &BrokersView, style: Style) -> Text {
     let mut text = wrap(&brokers_summary(view), style);
-    text.push(&age_warning(view.metadata_age, style));
+    text.push(&age_warning(view.metadata_age, view.partitions_age, style));
     let head = [
         "broker",
         "rack",
@@ -106,22 +106,32 @@ pub(crate) fn lag_text(lag: Lag) -> String {
     )
 }
 
-fn age_warning(age: Duration, style: Style) -> Text {
+/// Says how old the leaders and ISRs of an answer are, and why. `None` if they are fresh.
+pub fn age_note(metadata_age: Duration, partitions_age: Duration) -> Option<Text> {
+    let age = metadata_age.max(partitions_age);
     if age <= METADATA_AGE_MAX {
-        return Text::default();
+        return None;
     }
+
     let age = duration_text(Duration::from_secs(age.as_secs()));
-    wrap(
-        &text!(
+    Some(if metadata_age > METADATA_AGE_MAX {
+        text!(
             "THIS IS {age} OLD, because Tanist cannot read the cluster's metadata: see `{}`",
             actions::status()
-        ),
-        style,
-    )
+        )
+    } else {
+        format!("Leaders and ISRs were read {age} ago. Tanist reads them again when Kafka shows a change.").into()
+    })
+}
+
+fn age_warning(metadata_age: Duration, partitions_age: Duration, style: Style) -> Text {
+    age_note(metadata_age, partitions_age)
+        .map(|note| wrap(&note, style))
+        .unwrap_or_default()
 }
 
 pub(crate) fn partitions(view: &PartitionsView, style: Style) -> Text {
-    let mut text = age_warning(view.metadata_age, style);
+    let mut text = age_warning(view.metadata_age, view.partitions_age, style);
     if let (Some(problem), []) = (view.problem, view.partitions.as_slice()) {
         text.push(&wrap(absence(problem), style));
         return text;

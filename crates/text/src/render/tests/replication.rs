@@ -59,7 +59,7 @@ fn healthy_brokers_are_one_sentence_and_a_table() {
 #[test]
 fn partitions_show_problem_and_replicas_that_are_behind() {
     shows(
-        &OperatorResponse::Partitions(partitions()),
+        &OperatorResponse::Partitions(Box::new(partitions())),
         expect![[r#"
             60 partitions: 1 has no leader that answers, 1 refuses acks=all writes, 3 are under-replicated and 2 have a
               lagging replica
@@ -102,7 +102,7 @@ fn empty_list_says_what_is_well() {
     };
 
     shows(
-        &OperatorResponse::Partitions(view),
+        &OperatorResponse::Partitions(Box::new(view)),
         expect![[r#"
         every partition has a leader
     "#]],
@@ -133,6 +133,7 @@ fn brokers() -> BrokersView {
     ];
     BrokersView {
         metadata_age: Duration::from_millis(200),
+        partitions_age: Duration::from_millis(200),
         brokers,
     }
 }
@@ -209,6 +210,7 @@ fn partitions() -> PartitionsView {
 
     PartitionsView {
         metadata_age: Duration::from_millis(200),
+        partitions_age: Duration::from_millis(200),
         counts,
         partitions,
         ..PartitionsView::default()
@@ -310,4 +312,15 @@ fn restart_check_names_what_speaks_against_it() {
               again.
         "#]],
     );
+}
+
+#[test]
+fn old_partitions_of_a_large_cluster_are_no_failure() {
+    let [fresh, old] = [1, 25].map(Duration::from_secs);
+    let note = format!("{:?}", crate::render::age_note(fresh, old));
+    assert!(
+        note.contains("read 25 s ago") && !note.contains("cannot"),
+        "{note}"
+    );
+    assert!(crate::render::age_note(fresh, fresh).is_none());
 }
