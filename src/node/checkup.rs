@@ -19,6 +19,7 @@ use crate::adapters::kafka::wire::{
 use crate::command_language::exit::{CommandError, ExitStatus};
 use tanist_failover::policy::Mode;
 use tanist_kafka::ReplicationFactorChange;
+use tanist_kafka::read_cost::{self, ClusterSize};
 use tanist_model::answer::advice::KafkaTimeout;
 use tanist_model::answer::checkup::{Ability, Access, Checkup, CheckupSettings};
 use tanist_model::answer::risk::NoOffsetsTopic;
@@ -136,6 +137,10 @@ pub(crate) async fn check(
         release: connection.features().release(),
         brokers: cluster.nodes.len(),
         topics: visible,
+        reading_load: topology
+            .as_ref()
+            .ok()
+            .map(|answer| read_cost::estimate(cluster_size(&answer.body))),
         partitions_per_broker: topology
             .map(|answer| partitions_per_broker(&answer.body))
             .unwrap_or_default(),
@@ -172,6 +177,16 @@ pub(crate) async fn broker_setting(
         .found
         .into_iter()
         .find_map(|setting| setting.value)
+}
+
+fn cluster_size(topology: &Topology) -> ClusterSize {
+    let partitions = topology.topics.iter().flat_map(|topic| &topic.partitions);
+    ClusterSize {
+        brokers: topology.brokers.len(),
+        topics: topology.topics.len(),
+        partitions: partitions.clone().count(),
+        replicas: partitions.map(|partition| partition.replicas.len()).sum(),
+    }
 }
 
 /// Returns the partitions of the broker that has the most replicas.

@@ -15,6 +15,7 @@ mod peer_selector;
 pub mod preflight;
 mod probe;
 mod rate_limiter;
+pub mod read_cost;
 mod read_schedule;
 mod recovery;
 mod request;

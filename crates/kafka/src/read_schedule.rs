@@ -10,10 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::timing::PARTITIONS_PER_PAGE;
+use crate::timing::{METADATA_INTERVAL_MAX, PARTITIONS_PER_PAGE};
 use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::observation::{LOG_END_INTERVAL, ReadScope};
+use tanist_model::failover::observation::{LOG_DIRS_INTERVAL_MAX, LOG_END_INTERVAL, ReadScope};
 
 /// The controller writes an empty record this often (`metadata.max.idle.interval.ms`, KIP-835).
 const NO_OP_INTERVAL: Duration = Duration::from_millis(500);
@@ -32,12 +32,22 @@ const SHOWN_WITHIN: Duration = Duration::from_secs(3);
 const QUIET_TIME_PER_PAGE: Duration = Duration::from_secs(2);
 const QUIET_TIME_MAX: Duration = Duration::from_mins(1);
 
-/// Longer than the pause between two readings of the topology.
-const WATCHED_FOR: Duration = Duration::from_secs(4);
+/// Longer than the pause between two readings of the topology, and the first of them.
+const WATCHED_FOR: Duration = METADATA_INTERVAL_MAX.saturating_add(Duration::from_millis(1500));
 
 /// A partition is read in each round for this long after a record, so that the pauses between
 /// bursts do not make it idle.
 const BUSY_FOR: Duration = Duration::from_mins(5);
+
+/// A broker needs about 10 ms for the offsets of this many replicas.
+const IDLE_REPLICAS_PER_ROUND: usize = 1_000;
+
+/// The time between two readings of the log directories, for each replica. A broker needs 20 µs for
+/// one, so a trio costs it 0.6 % of a core.
+const LOG_DIRS_INTERVAL_PER_REPLICA: Duration = Duration::from_millis(10);
+
+/// Each idle replica is read within this many rounds, however many a broker has.
+const IDLE_ROUNDS_MAX: usize = 12;
 
 /// What this node has reason to read, and until when.
 #[derive(Debug, Default)]
@@ -107,9 +117,8 @@ impl ReadSchedule {
 
     /// Returns whether a cluster with this many partitions must be read whole.
     pub(super) fn is_cluster_due(&self, partitions: usize, now: Timestamp) -> bool {
-        let quiet_time = QUIET_TIME_PER_PAGE.saturating_mul(pages(partitions) - 1);
         self.may_be_outdated(self.cluster_read_at, now)
-            || now.since(self.cluster_read_at) >= quiet_time.min(QUIET_TIME_MAX)
+            || now.since(self.cluster_read_at) >= quiet_time(partitions)
     }
 
     /// Lets the next readings cover these partitions. Returns whether that is new.
@@ -164,35 +173,26 @@ pub(super) fn pages(partitions: usize) -> u32 {
     u32::try_from(pages).unwrap_or(u32::MAX)
 }
 
-/// Spreads a long list over several rounds. Neighbours get different rounds, so each round sees
-/// some partitions of most topics.
-#[derive(Debug)]
-pub(super) struct Turns {
-    per_round: usize,
-    round: usize,
+/// Returns how long a cluster with this many partitions stays unread without a sign of a change.
+pub(super) fn quiet_time(partitions: usize) -> Duration {
+    QUIET_TIME_PER_PAGE
+        .saturating_mul(pages(partitions) - 1)
+        .min(QUIET_TIME_MAX)
 }
 
-impl Turns {
-    /// Each entry is read within this many rounds, however long the list is.
-    const ROUNDS_MAX: usize = 12;
+/// Returns over how many readings of its log ends a broker with this many replicas spreads the idle
+/// ones: at least one.
+pub(super) fn rounds_for_idle_replicas(replicas: usize) -> usize {
+    replicas
+        .div_ceil(IDLE_REPLICAS_PER_ROUND)
+        .clamp(1, IDLE_ROUNDS_MAX)
+}
 
-    pub(super) fn new(per_round: usize) -> Self {
-        Self {
-            per_round,
-            round: 0,
-        }
-    }
-
-    /// Returns whether this round includes a position of a list with `len` entries.
-    pub(super) fn includes(&self, position: usize, len: usize) -> bool {
-        let rounds = len.div_ceil(self.per_round).clamp(1, Self::ROUNDS_MAX);
-        position % rounds == self.round % rounds
-    }
-
-    /// Begins the next round. Call it only after an answer, or entries would miss their turn.
-    pub(super) fn advance(&mut self) {
-        self.round = self.round.wrapping_add(1);
-    }
+/// Returns the shortest time between two regular readings of a broker's log directories.
+pub(super) fn log_dirs_interval(replicas: usize) -> Duration {
+    LOG_DIRS_INTERVAL_PER_REPLICA
+        .saturating_mul(u32::try_from(replicas).unwrap_or(u32::MAX))
+        .min(LOG_DIRS_INTERVAL_MAX)
 }
 
 #[cfg(test)]
@@ -237,16 +237,10 @@ mod tests {
     }
 
     #[test]
-    fn each_entry_gets_its_turn() {
-        for (len, rounds) in [(10, 1), (11, 2), (1_000, 12)] {
-            let mut turns = Turns::new(10);
-            let mut read = Vec::new();
-            for _ in 0..rounds {
-                read.extend((0..len).filter(|position| turns.includes(*position, len)));
-                turns.advance();
-            }
-            read.sort_unstable();
-            assert!(read.into_iter().eq(0..len));
-        }
+    fn idle_replicas_wait_a_minute_at_most() {
+        assert_eq!(
+            [0, 1_000, 1_001, 100_000].map(rounds_for_idle_replicas),
+            [1, 1, 2, 12]
+        );
     }
 }

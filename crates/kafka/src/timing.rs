@@ -62,7 +62,7 @@ pub const PARTITIONS_PER_PAGE: usize = 2_000;
 const PARTITION_METADATA_INTERVAL: Duration = Duration::from_micros(100);
 
 /// Two readings must fit into the time after which metadata is too old to act on (5 s).
-const METADATA_INTERVAL_MAX: Duration = Duration::from_millis(2500);
+pub(crate) const METADATA_INTERVAL_MAX: Duration = Duration::from_millis(2500);
 
 impl PollIntervals {
     /// Returns the time until the next regular metadata request, after one for this many

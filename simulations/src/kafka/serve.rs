@@ -14,6 +14,7 @@ use super::spec::Version;
 use super::state::{Broker, DiskState, IncarnationId, PartitionIndex, ProcessState, Socket};
 use super::{Kafka, scale, timing};
 use tanist_kafka::FetchedEpochEnd;
+use tanist_kafka::read_cost;
 use tanist_kafka::timing::PARTITIONS_PER_PAGE;
 use tanist_model::basics::ids::{
     BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
@@ -127,12 +128,12 @@ impl Kafka {
             ClusterRequest::Shared(Request::Metadata(topics)) => {
                 let topics = Some(&topics).filter(|topics| !topics.is_empty());
                 let view = self.metadata_answer(id, topics, None, usize::MAX);
-                let work = scale(timing::METADATA_WORK, view.partitions.len());
+                let work = scale(read_cost::METADATA_WORK, view.partitions.len());
                 self.answer_reading(socket, id, Reply::Metadata(view), work);
             }
             ClusterRequest::DescribeTopicPartitions { topics, after } => {
                 let page = self.metadata_answer(id, topics.as_ref(), after, PARTITIONS_PER_PAGE);
-                let work = scale(timing::DESCRIBE_PARTITION_WORK, page.partitions.len());
+                let work = scale(read_cost::DESCRIBE_PARTITION_WORK, page.partitions.len());
                 self.answer_reading(socket, id, Reply::Metadata(page), work);
             }
             ClusterRequest::Shared(Request::LeaderEpochEnds(queries)) => {
@@ -339,7 +340,10 @@ impl Kafka {
             .filter_map(|(partition, _)| Some((*partition, self.high_watermark(id, *partition)?)))
             .collect();
 
-        let work = scale(timing::OFFSET_WORK, log_ends.len() + high_watermarks.len());
+        let work = scale(
+            read_cost::OFFSET_WORK,
+            log_ends.len() + high_watermarks.len(),
+        );
         let answer = Answer::Offsets {
             log_ends,
             high_watermarks,
@@ -366,7 +370,7 @@ impl Kafka {
             socket,
             id,
             answer,
-            scale(timing::TOPIC_SETTINGS_WORK, topics),
+            scale(read_cost::TOPIC_SETTINGS_WORK, topics),
         );
     }
 
@@ -531,7 +535,7 @@ impl Kafka {
             }
         }
 
-        let work = scale(timing::REPLICA_SIZE_WORK, dirs.replica_bytes.len());
+        let work = scale(read_cost::REPLICA_SIZE_WORK, dirs.replica_bytes.len());
         self.answer_reading(socket, id, Answer::LogDirs(dirs), work);
     }
 

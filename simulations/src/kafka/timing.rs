@@ -34,17 +34,6 @@ pub const PING_WORK: Range = micros(200, 900);
 /// A broker's work on a request about its own metadata or logs. Measured: a few milliseconds for
 /// some hundred partitions.
 pub(super) const LOCAL_WORK: Range = millis(1, 5);
-/// For each partition of `DescribeTopicPartitions`. Measured on Kafka 4.4.0, as the next four:
-/// 59 ms for 30,000.
-pub(super) const DESCRIBE_PARTITION_WORK: Duration = Duration::from_micros(2);
-/// For each partition of `Metadata`. Measured: 41 ms for 30,000.
-pub(super) const METADATA_WORK: Duration = Duration::from_nanos(1_400);
-/// For each log end or high watermark. Measured: 126 ms for 15,000.
-pub(super) const OFFSET_WORK: Duration = Duration::from_nanos(8_400);
-/// For each replica of `DescribeLogDirs`. Measured: 301 ms for 15,000.
-pub(super) const REPLICA_SIZE_WORK: Duration = Duration::from_micros(20);
-/// For each topic of `DescribeConfigs`. Measured: 348 ms for all keys of 1,200.
-pub(super) const TOPIC_SETTINGS_WORK: Duration = Duration::from_micros(290);
 /// From the server that receives a request to the queue of the active controller. Estimate: chosen
 /// so that, with [`QUORUM_WORK`], `DescribeQuorum` takes the measured 5–8 ms.
 pub const TO_CONTROLLER: Range = millis(1, 4);

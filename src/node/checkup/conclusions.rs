@@ -92,6 +92,7 @@ mod tests {
             brokers: 3,
             topics: 5,
             partitions_per_broker: 500,
+            reading_load: None,
             lacks_other_replicas: false,
             no_offsets_topic: None,
             unreachable: BTreeMap::new(),

@@ -6,7 +6,9 @@ use std::time::Duration;
 use expect_test::expect;
 
 use super::conclusions::conclude;
-use tanist_model::answer::checkup::{Ability, Access, Checkup, CheckupSettings, ModeSource};
+use tanist_model::answer::checkup::{
+    Ability, Access, Checkup, CheckupSettings, ModeSource, ReadingLoad,
+};
 use tanist_model::failover::fast_failover::{FastFailover, KafkaRelease};
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::settings::mode::Mode;
@@ -26,6 +28,10 @@ fn doctor_text(mode: Mode, exceptions: &[(Ability, Access)]) -> String {
         brokers: 3,
         topics: 12,
         partitions_per_broker: 500,
+        reading_load: Some(ReadingLoad {
+            idle_permille: 12,
+            busy_permille: 31,
+        }),
         lacks_other_replicas: false,
         no_offsets_topic: None,
         unreachable: BTreeMap::new(),
@@ -65,6 +71,7 @@ fn doctor_says_first_whether_tanist_is_ready() {
         Tanist is ready to move leadership (act.mode is "auto" on the running node).
         Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092
           and changed nothing.
+        Three Tanist nodes cost an average broker about 2 % of a core, or 4 % if all partitions get records.
 
         If a broker fails, running producers with default timeouts wait
         FAILURE                 WITHOUT TANIST  WITH TANIST  NEW CLIENTS: ACKS=ALL  OTHER REQUESTS
@@ -152,6 +159,7 @@ fn doctor_says_what_happens_if_a_failover_is_refused() {
         Tanist is ready to move leadership (act.mode is "auto" on the running node).
         Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092
           and changed nothing.
+        Three Tanist nodes cost an average broker about 2 % of a core, or 4 % if all partitions get records.
 
         If a broker fails, running producers with default timeouts wait
         FAILURE                 WITHOUT TANIST  WITH TANIST  NEW CLIENTS: ACKS=ALL  OTHER REQUESTS
@@ -206,6 +214,7 @@ fn doctor_says_what_happens_without_the_right_to_fail_over() {
           running node).
         Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092
           and changed nothing.
+        Three Tanist nodes cost an average broker about 2 % of a core, or 4 % if all partitions get records.
 
         If a broker fails, running producers with default timeouts wait
         FAILURE                 WITHOUT TANIST  WITH TANIST     NEW CLIENTS: ACKS=ALL  OTHER REQUESTS

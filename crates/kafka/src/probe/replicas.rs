@@ -6,23 +6,16 @@ use std::time::Duration;
 
 use super::error_of;
 use crate::rate_limiter::DEFERRED_RETRY_AFTER;
-use crate::read_schedule::Turns;
+use crate::read_schedule::{log_dirs_interval, rounds_for_idle_replicas};
 use crate::{Client, Network, Purpose, Reply, Request};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{
-    Fact, FreshLogEndsReading, LOG_DIRS_INTERVAL_MAX, LogEnd, OffsetsReading, ProbeError, ProbeKind,
+    Fact, FreshLogEndsReading, LogEnd, OffsetsReading, ProbeError, ProbeKind,
 };
 use tanist_model::kafka::lost_records::{EpochEndsReading, EpochQuery};
 
 const TOPOLOGY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-
-/// A broker needs about 10 ms for the offsets of this many replicas.
-const IDLE_REPLICAS_PER_ROUND: usize = 1_000;
-
-/// The time between two readings of the log directories, for each replica. A broker needs 20 µs for
-/// one, so a trio costs it 0.6 % of a core.
-const LOG_DIRS_INTERVAL_PER_REPLICA: Duration = Duration::from_millis(10);
 
 /// What the regular readings have last shown of each replica of one broker.
 type LastLogEnds = BTreeMap<PartitionId, LastLogEnd>;
@@ -46,7 +39,7 @@ impl<N: Network> Client<N> {
         self.wait_for_topology().await;
         let mut unreadable_before = 0;
         let mut copies = Arc::default();
-        let mut turns = Turns::new(IDLE_REPLICAS_PER_ROUND);
+        let mut round: usize = 0;
         let mut last_ends = LastLogEnds::new();
         loop {
             self.wait_for_takeover().await;
@@ -57,13 +50,14 @@ impl<N: Network> Client<N> {
             }
 
             let began = self.network.now();
-            let asked = self.replicas_to_read(broker, &turns, &mut last_ends);
+            let asked = self.replicas_to_read(broker, round, &mut last_ends);
             let led = self.led_by(broker, &asked);
             let reading = self.request_offsets(broker, asked.clone(), led).await;
             let leaderless = self.leaderless_logs(broker, &asked, reading.as_ref());
 
             if let Some(reading) = reading {
-                turns.advance();
+                // Without an answer, the same idle replicas have their turn again.
+                round = round.wrapping_add(1);
                 self.note_log_ends(&asked, &reading, &mut last_ends);
                 let unreadable = asked.len().saturating_sub(reading.log_ends.len());
                 self.network.report(Fact::Offsets(reading)).await;
@@ -91,7 +85,7 @@ impl<N: Network> Client<N> {
     fn replicas_to_read(
         &self,
         broker: BrokerId,
-        turns: &Turns,
+        round: usize,
         last_ends: &mut LastLogEnds,
     ) -> Vec<PartitionId> {
         let now = self.network.now();
@@ -103,6 +97,7 @@ impl<N: Network> Client<N> {
 
         let mut schedule = self.schedule();
         let watched = schedule.watched_brokers(now);
+        let rounds = rounds_for_idle_replicas(hosted.len());
         let mut wanted = Vec::new();
         for (position, id) in hosted.iter().enumerate() {
             let Some(partition) = topology.partitions.get(id) else {
@@ -121,7 +116,8 @@ impl<N: Network> Client<N> {
                 && !schedule.may_have_traffic(id, now)
                 && partition.isr.is_disjoint(&watched);
 
-            if !may_wait || turns.includes(position, hosted.len()) {
+            // Neighbours get different rounds, so each round sees some partitions of most topics.
+            if !may_wait || position % rounds == round % rounds {
                 wanted.push(*id);
             }
         }
@@ -299,7 +295,7 @@ impl<N: Network> Client<N> {
 
                 // The second reading comes soon, because rates need two.
                 if error.is_none() && has_read_dirs {
-                    dirs_due_at = due_at.plus(self.log_dirs_interval(broker));
+                    dirs_due_at = due_at.plus(log_dirs_interval(self.known.hosted(broker).len()));
                 }
                 has_read_dirs = error.is_none();
             }
@@ -311,13 +307,6 @@ impl<N: Network> Client<N> {
                 .sleep(self.intervals.next_background(error))
                 .await;
         }
-    }
-
-    fn log_dirs_interval(&self, broker: BrokerId) -> Duration {
-        let replicas = u32::try_from(self.known.hosted(broker).len()).unwrap_or(u32::MAX);
-        LOG_DIRS_INTERVAL_PER_REPLICA
-            .saturating_mul(replicas)
-            .min(LOG_DIRS_INTERVAL_MAX)
     }
 
     /// Returns the error that it has reported, if any.

@@ -30,6 +30,8 @@ pub struct Checkup {
     /// The partitions of the broker that has the most replicas. The more there are, the longer
     /// clients wait.
     pub partitions_per_broker: u64,
+    /// `None` if the partitions are not known.
+    pub reading_load: Option<ReadingLoad>,
     /// Whether no other broker could lead after a failure: there is none, or each partition has a
     /// single replica.
     pub lacks_other_replicas: bool,
@@ -50,6 +52,15 @@ pub struct Checkup {
     pub unneeded_topic_rights: Vec<String>,
     /// The settings that decide what Tanist does after a failure.
     pub settings: CheckupSettings,
+}
+
+/// The estimated CPU time that a trio costs an average broker, in thousandths of a core.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReadingLoad {
+    /// If no partition gets records.
+    pub idle_permille: u32,
+    /// If all of them do.
+    pub busy_permille: u32,
 }
 
 /// The settings of Tanist on which the results of `tanist doctor` depend.

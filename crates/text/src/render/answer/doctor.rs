@@ -10,7 +10,7 @@ use crate::render::formatting::{count_text, escape, join_and, table, table_text,
 use crate::render::kafka::timeouts::timeout_advice;
 use crate::{Text, ToText, actions, text};
 use tanist_model::answer::checkup::{
-    Ability, Access, Checkup, CheckupView, Improvement, ModeSource,
+    Ability, Access, Checkup, CheckupView, Improvement, ModeSource, ReadingLoad,
 };
 use tanist_model::answer::risk::Risk;
 use tanist_model::failover::outlook::{BrokerFailure, Outage};
@@ -36,6 +36,10 @@ pub fn checkup(view: &CheckupView, style: Style) -> Text {
         ),
         style,
     ));
+
+    if let Some(load) = checkup.reading_load {
+        text.push(&wrap(&reading_load(load), style));
+    }
 
     for (broker, address) in &checkup.unreachable {
         let problem = format!(
@@ -113,6 +117,17 @@ pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
         (Mode::Approve | Mode::Auto, _) => {
             "It is not known whether Tanist can move leadership on this cluster"
         }
+    }
+}
+
+fn reading_load(load: ReadingLoad) -> String {
+    let [idle, busy] =
+        [load.idle_permille, load.busy_permille].map(|permille| permille.div_ceil(10));
+    let cost = format!("Three Tanist nodes cost an average broker about {idle} % of a core");
+    if busy > idle {
+        format!("{cost}, or {busy} % if all partitions get records.")
+    } else {
+        format!("{cost}.")
     }
 }
 

@@ -1,0 +1,91 @@
+//! The CPU time that brokers need for Tanist's regular readings. The simulator charges it, and
+//! `tanist doctor` estimates a trio's load from it.
+//!
+//! The times were measured on Kafka 4.4.0, on slow cores and without the JVM's optimising compiler.
+
+use std::time::Duration;
+
+use crate::read_schedule::{log_dirs_interval, quiet_time, rounds_for_idle_replicas};
+use crate::timing::{BROKERS_PER_QUERY, PollIntervals};
+use tanist_model::answer::checkup::ReadingLoad;
+
+/// For each partition of `DescribeTopicPartitions`: 59 ms for 30,000.
+pub const DESCRIBE_PARTITION_WORK: Duration = Duration::from_micros(2);
+/// For each partition of `Metadata`: 41 ms for 30,000.
+pub const METADATA_WORK: Duration = Duration::from_nanos(1_400);
+/// For each log end or high watermark: 126 ms for 15,000.
+pub const OFFSET_WORK: Duration = Duration::from_nanos(8_400);
+/// For each replica of `DescribeLogDirs`: 301 ms for 15,000.
+pub const REPLICA_SIZE_WORK: Duration = Duration::from_micros(20);
+/// For each topic of `DescribeConfigs`: 348 ms for all keys of 1,200.
+pub const TOPIC_SETTINGS_WORK: Duration = Duration::from_micros(290);
+
+/// For a node's pings and other small requests: a trio cost five brokers 31 ms in each second.
+const BASE_WORK_PER_SECOND: Duration = Duration::from_millis(2);
+
+const NODES: u32 = 3;
+
+/// All figures are those of the whole cluster.
+#[derive(Debug, Clone, Copy)]
+pub struct ClusterSize {
+    pub brokers: usize,
+    pub topics: usize,
+    pub partitions: usize,
+    pub replicas: usize,
+}
+
+/// Estimates what a trio costs an average broker while no leader or ISR changes.
+pub fn estimate(size: ClusterSize) -> ReadingLoad {
+    let intervals = PollIntervals::default();
+    let [topics, partitions, replicas] =
+        [size.topics, size.partitions, size.replicas].map(|all| all.div_ceil(size.brokers.max(1)));
+
+    let topology = per_second(
+        DESCRIBE_PARTITION_WORK,
+        partitions * BROKERS_PER_QUERY,
+        quiet_time(size.partitions).max(intervals.metadata),
+    );
+    let settings = per_second(TOPIC_SETTINGS_WORK, topics, intervals.background);
+    let log_dirs = per_second(
+        REPLICA_SIZE_WORK,
+        replicas,
+        log_dirs_interval(replicas).max(intervals.background),
+    );
+
+    let permille_with = |offsets: usize| {
+        let log_ends = per_second(OFFSET_WORK, offsets, intervals.offsets);
+        let work = (BASE_WORK_PER_SECOND + topology + settings + log_dirs + log_ends) * NODES;
+        u32::try_from(work.as_millis()).unwrap_or(u32::MAX)
+    };
+
+    // Leaders also tell their high watermarks.
+    let offsets = replicas + partitions;
+    ReadingLoad {
+        idle_permille: permille_with(offsets / rounds_for_idle_replicas(replicas)),
+        busy_permille: permille_with(offsets),
+    }
+}
+
+fn per_second(work: Duration, count: usize, interval: Duration) -> Duration {
+    let count = u32::try_from(count).unwrap_or(u32::MAX);
+    let seconds = u32::try_from(interval.as_secs()).unwrap_or(u32::MAX);
+    work.saturating_mul(count) / seconds.max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `make bench-node` has measured 147 thousandths of a core for this cluster.
+    #[test]
+    fn estimate_is_close_to_the_benchmark() {
+        let load = estimate(ClusterSize {
+            brokers: 5,
+            topics: 1_200,
+            partitions: 30_000,
+            replicas: 30_300,
+        });
+        assert!((110..=185).contains(&(5 * load.idle_permille)), "{load:?}");
+        assert!(load.busy_permille > 2 * load.idle_permille, "{load:?}");
+    }
+}
