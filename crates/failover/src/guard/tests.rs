@@ -12,9 +12,12 @@ use tanist_model::basics::risk::Risk;
 use tanist_model::change::plan::{ChangeStage, ChangeStep, ReplicaChange};
 use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle, ExhaustedThrottle};
 use tanist_model::failover::finding::Finding;
+use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::ClientTraffic;
+use tanist_model::failover::observation::ReadScope;
 use tanist_model::failover::plan::{Action, Origin, OriginalAssignment, Plan};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
+use tanist_model::failover::snapshot::MissingData;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::topology::PartitionSet;
 
@@ -631,6 +634,36 @@ fn at_risk() {
 
     // If the leader is dead, the records are lost in any case.
     assert_eq!(objections(&refused(""), offsets), []);
+}
+
+#[test]
+fn gray_leader_must_tell_its_log_ends_while_it_can() {
+    let (mut plan, _, mut snapshot, policy) = allowed_plan(&cut_off_from_clients());
+    let broker = BrokerId(1);
+    plan.origin = Origin::Finding {
+        kind: FindingKind::FollowersCutOff,
+        broker,
+    };
+    snapshot.log_ends = Default::default();
+
+    for tells_other_log_ends in [true, false] {
+        snapshot.missing.clear();
+        if !tells_other_log_ends {
+            snapshot.missing.insert(MissingData::LogEnds(broker));
+        }
+        let objections = held(guard(&plan, None, &snapshot, &policy));
+        assert_eq!(names(&objections).contains(&"AtRisk"), tells_other_log_ends);
+    }
+}
+
+#[test]
+fn idle_topics_are_not_read_with_the_busy_ones() {
+    let (plan, finding, mut snapshot, policy) = allowed_plan(&refused(""));
+    snapshot.topology_scope = ReadScope::BusyTopics([].into());
+    assert_eq!(
+        held(guard(&plan, Some(&finding), &snapshot, &policy)),
+        [Objection::PartitionsNotRead]
+    );
 }
 
 #[test]
