@@ -32,6 +32,7 @@ pub mod error;
 pub mod hosts;
 pub mod link;
 pub mod options;
+pub mod readers;
 pub mod requests;
 pub mod secrets;
 pub mod trio;

@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::folder::Folder;
 use crate::options::ClusterOptions;
 use crate::trio::{NODE_IDS, Trio};
-use crate::{BrokerId, Fault, LabError, Listener, NodeId, audit_records};
+use crate::{BrokerId, Fault, LabError, Listener, NodeId, audit_records, readers};
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicView;
 
@@ -27,6 +27,8 @@ const SETTLE_TIME: Duration = Duration::from_secs(15);
 
 /// By then, Kafka has fenced the broker, and a failover would gain nothing.
 const FAILOVER_WITHIN: Duration = Duration::from_secs(10);
+
+const CROWD_TIME: Duration = Duration::from_secs(15);
 
 pub(super) struct GrowingCluster {
     cluster: Cluster,
@@ -76,7 +78,8 @@ impl GrowingCluster {
         Ok(())
     }
 
-    /// Watches the brokers without a trio and with one, kills a broker, and restores it.
+    /// Watches the brokers without a trio and with one, kills a broker, asks the trio questions,
+    /// and restores the broker.
     pub(super) async fn measure(
         &self,
         key: String,
@@ -108,6 +111,8 @@ impl GrowingCluster {
         }
 
         let request = self.crash(&trio, leader).await?;
+        let answer_times = readers::answer_times(&trio, leader % 3 + 1).await?;
+        let crowd = readers::crowd(&trio, leader, CROWD_TIME).await?;
         drop(trio);
         self.restore().await?;
 
@@ -120,6 +125,11 @@ impl GrowingCluster {
             brokers_alone_permille,
             brokers_with_trio_permille,
             nodes,
+            answer_ms: answer_times
+                .into_iter()
+                .map(|(question, took)| (question, millis(took)))
+                .collect(),
+            crowd: Some(crowd),
             request,
         })
     }

@@ -1,11 +1,14 @@
 //! The result of one run.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::usage::Memory;
 use crate::bench::environment::BenchEnvironment;
 use crate::bench::request_times::RequestTimes;
 use crate::bench::results::{self, RunConditions};
+use crate::readers::CrowdResult;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct NodeMeasurement {
@@ -19,6 +22,10 @@ pub(super) struct NodeMeasurement {
     pub(super) brokers_alone_permille: u64,
     pub(super) brokers_with_trio_permille: u64,
     pub(super) nodes: Vec<NodeUsage>,
+    /// How long a follower has needed for each question.
+    #[serde(default)]
+    pub(super) answer_ms: BTreeMap<String, u64>,
+    pub(super) crowd: Option<CrowdResult>,
     /// `None` if the crash got no failover.
     pub(super) request: Option<RequestTimes>,
 }

@@ -28,6 +28,8 @@ pub(super) fn table(measurements: &[&NodeMeasurement]) -> Table {
         "it sends",
         "it reads",
         "first sign to request",
+        "slowest answer",
+        "worst health score beside 100 readers",
     ]);
 
     let mut rows: BTreeMap<_, Vec<&NodeMeasurement>> = BTreeMap::new();
@@ -59,6 +61,8 @@ pub(super) fn table(measurements: &[&NodeMeasurement]) -> Table {
                 of_nodes(&runs, |node| node.read_bytes_per_s).div_ceil(1_000)
             ),
             request_time(&runs),
+            slowest_answer(&runs),
+            worst_health_score(&runs),
         ]);
     }
 
@@ -86,6 +90,19 @@ fn request_time(runs: &[&NodeMeasurement]) -> String {
         Some((ms, _)) if missed == 0 => format!("{ms} ms"),
         Some((ms, _)) => format!("{ms} ms, and no failover in {missed}"),
     }
+}
+
+fn slowest_answer(runs: &[&NodeMeasurement]) -> String {
+    let slowest = runs.iter().flat_map(|run| run.answer_ms.values()).max();
+    slowest.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms"))
+}
+
+fn worst_health_score(runs: &[&NodeMeasurement]) -> String {
+    let worst = runs
+        .iter()
+        .filter_map(|run| Some(run.crowd?.health_score_max))
+        .max();
+    worst.map_or_else(|| "-".to_owned(), |score| score.to_string())
 }
 
 fn percent(permille: u64) -> String {
