@@ -14,6 +14,8 @@ OPTIMISE := $(foreach crate,$(filter-out text,$(PURE)) sim,--config profile.dev.
 ASSERT := $(foreach crate,$(PURE),--config profile.release.package.tanist-$(crate).debug-assertions=true)
 # The faults of `bench-clients` that also measure new connections.
 PROBED_FAULTS := kill-probed,kill-probed-many,hang-probed,hang-probed-many
+# Its kills in clusters of other shapes. Each gets a command of its own, so that its runs share the cluster.
+OTHER_KILLS := kill-among-150 kill-among-10000 kill-among-30000 kill-replicated kill-with-controller
 
 .PHONY: help setup test check soak demo bless simulator checked scenarios simulate injected-bugs differential deny \
 	bench bench-clients bench-lag bench-node bench-sim release dist dist-test clean
@@ -83,6 +85,7 @@ bench-clients bench-node: release ## measures failovers (hours, needs root) and 
 	cargo build --locked --release --workspace
 	$(LAB) $@
 	$(if $(filter bench-clients,$@),$(LAB) $@ --row stock --row tuned --row tanist --fault $(PROBED_FAULTS))
+	$(if $(filter bench-clients,$@),for fault in $(OTHER_KILLS); do $(LAB) $@ --row stock --row tanist --fault $$fault; done)
 
 bench-lag: simulator ## measures the noise between healthy followers, and failovers beside one that lags (needs root)
 	@LLM=off tests/setup/setup.sh demo

@@ -52,9 +52,9 @@ pub struct ClientsArgs {
 /// How many runs are made, and which of them count.
 #[derive(Debug, Args)]
 struct RunArgs {
-    /// Number of runs for each fault and row
-    #[arg(long, default_value_t = 5)]
-    runs: u32,
+    /// Number of runs for each fault and row [default: 10 for kill, otherwise 5]
+    #[arg(long)]
+    runs: Option<u32>,
     /// Start no further run after this time, such as 70m
     #[arg(long, value_parser = humantime::parse_duration)]
     budget: Option<Duration>,

@@ -73,7 +73,7 @@ pub fn run(args: &LagArgs) -> Result<(), LabError> {
 }
 
 /// Returns the runs cluster by cluster, so that the programs take turns on the same brokers.
-fn planned_runs(faults: &[BrokerFault], rounds: u32) -> Vec<PlannedRun> {
+fn planned_runs(faults: &[BrokerFault], rounds: Option<u32>) -> Vec<PlannedRun> {
     let mut runs = plan::plan(&ROWS, faults, rounds);
 
     // `bench-clients` has the pauses with Kafka alone.
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn programs_take_turns_on_one_cluster() {
-        let runs = planned_runs(&[BrokerFault::Kill, BrokerFault::KillLarge], 2);
+        let runs = planned_runs(&[BrokerFault::Kill, BrokerFault::KillLarge], Some(2));
         assert!(runs.is_sorted_by_key(|run| run.cluster_kind()));
 
         let rows: Vec<Row> = runs.iter().map(|run| run.row).collect();
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn run_without_a_request_is_named() {
-        let runs = plan::plan(&[Row::Tanist], &[BrokerFault::Kill], 3);
+        let runs = plan::plan(&[Row::Tanist], &[BrokerFault::Kill], Some(3));
         let mut runs: Vec<Measurement> = runs.into_iter().map(measured).collect();
         for (run, sent_ms) in runs.iter_mut().zip([80, 60]) {
             run.request = Some(RequestTimes {

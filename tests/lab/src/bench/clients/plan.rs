@@ -14,6 +14,9 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// Leaders look for slow followers twice in each `replica.lag.time.max.ms`.
 const ISR_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
+/// librdkafka looks for a new leader this often.
+const LEADER_QUERY_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Who reacts to the fault, and with which settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
@@ -76,6 +79,19 @@ pub(super) enum BrokerFault {
     ClientFreeze,
     #[strum(to_string = "answers after 0.6 s")]
     ClientDelay,
+    #[strum(to_string = "is killed beside 150 partitions")]
+    #[value(name = "kill-among-150")]
+    KillAmong150,
+    #[strum(to_string = "is killed beside 10,000 partitions")]
+    #[value(name = "kill-among-10000")]
+    KillAmong10000,
+    #[strum(to_string = "is killed beside 30,000 partitions")]
+    #[value(name = "kill-among-30000")]
+    KillAmong30000,
+    #[strum(to_string = "is killed with 3,000 replicated partitions")]
+    KillReplicated,
+    #[strum(to_string = "is killed with the active controller")]
+    KillWithController,
     #[strum(to_string = "is killed with 2,000 idle partitions")]
     KillLarge,
     #[strum(to_string = "is killed while a follower lags")]
@@ -110,16 +126,71 @@ impl BrokerFault {
         }
     }
 
+    fn is_kill(self) -> bool {
+        self.injected_kind() == Some("kill")
+    }
+
+    /// Returns the name of the lab's fault. `None` for a lost host.
+    pub(super) fn injected_kind(self) -> Option<&'static str> {
+        Some(match self {
+            Self::HostLost | Self::ControllerHostLost => return None,
+            Self::Kill
+            | Self::KillAmong150
+            | Self::KillAmong10000
+            | Self::KillAmong30000
+            | Self::KillReplicated
+            | Self::KillWithController
+            | Self::KillLarge
+            | Self::KillWithLag
+            | Self::KillProbed
+            | Self::KillProbedMany => "kill",
+            Self::Hang | Self::HangProbed | Self::HangProbedMany => "hang",
+            Self::DiskFreeze | Self::DiskFreezeCrowded => "disk-freeze",
+            Self::ReplicationFreeze => "replication-freeze",
+            Self::FetchFreeze => "fetch-freeze",
+            Self::ClientFreeze => "client-freeze",
+            Self::ClientDelay => "client-delay",
+        })
+    }
+
+    fn idle_partitions(self) -> Option<IdlePartitions> {
+        match self {
+            Self::KillLarge => Some(IdlePartitions::LedByVictim(2_000)),
+            Self::KillReplicated => Some(IdlePartitions::Replicated(3_000)),
+            Self::KillAmong150 => Some(IdlePartitions::OnOtherBrokers(150)),
+            Self::KillAmong10000 => Some(IdlePartitions::OnOtherBrokers(10_000)),
+            Self::KillAmong30000 => Some(IdlePartitions::OnOtherBrokers(30_000)),
+            _ => None,
+        }
+    }
+
+    /// The pause after a kill is as short as the timers that it meets, so it varies most.
+    fn default_rounds(self) -> u32 {
+        if self == Self::Kill { 10 } else { 5 }
+    }
+
     pub(super) fn loses_host(self) -> bool {
         matches!(self, Self::HostLost | Self::ControllerHostLost)
     }
+}
+
+/// The partitions beside those of the clients, with their number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum IdlePartitions {
+    /// In one topic.
+    LedByVictim(usize),
+    /// In topics of 25, on all three brokers.
+    Replicated(u32),
+    /// In topics of 25 with one replica, on two more brokers.
+    OnOtherBrokers(u32),
 }
 
 /// Runs can share a cluster if they need the same kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ClusterKind {
     pub(super) has_hosts: bool,
-    pub(super) has_idle_partitions: bool,
+    pub(super) has_combined_nodes: bool,
+    pub(super) idle_partitions: Option<IdlePartitions>,
     pub(super) probed_partitions: Option<usize>,
     pub(super) has_short_sessions: bool,
     pub(super) has_recommended_timeouts: bool,
@@ -141,7 +212,9 @@ impl PlannedRun {
     pub(super) fn cluster_kind(self) -> ClusterKind {
         ClusterKind {
             has_hosts: self.fault.loses_host(),
-            has_idle_partitions: self.fault == BrokerFault::KillLarge,
+            has_combined_nodes: self.fault.loses_host()
+                || self.fault == BrokerFault::KillWithController,
+            idle_partitions: self.fault.idle_partitions(),
             probed_partitions: self.fault.probed_partitions(),
             has_short_sessions: self.row == Row::Tuned,
             has_recommended_timeouts: self.row.has_recommended_timeouts(),
@@ -157,6 +230,7 @@ impl PlannedRun {
 
         let readings = match self.fault {
             BrokerFault::Kill
+            | BrokerFault::KillWithController
             | BrokerFault::KillWithLag
             | BrokerFault::KillProbed
             | BrokerFault::KillProbedMany
@@ -177,6 +251,7 @@ impl PlannedRun {
         let period = match (self.row, self.fault) {
             (Row::Stock, BrokerFault::FetchFreeze) => ISR_CHECK_INTERVAL,
             (Row::Stock | Row::Tuned, _) => HEARTBEAT_INTERVAL,
+            (_, fault) if fault.is_kill() => LEADER_QUERY_INTERVAL,
             _ => LOG_END_INTERVAL,
         };
         period * (self.round * 618 % 1_000) / 1_000
@@ -205,15 +280,17 @@ impl PlannedRun {
     }
 }
 
-/// Returns the runs round by round, so that a stopped benchmark leaves a whole table.
-pub(super) fn plan(rows: &[Row], faults: &[BrokerFault], rounds: u32) -> Vec<PlannedRun> {
+/// Returns the runs round by round, so that a stopped benchmark leaves a whole table. Without a
+/// number of `rounds`, each fault gets its default.
+pub(super) fn plan(rows: &[Row], faults: &[BrokerFault], rounds: Option<u32>) -> Vec<PlannedRun> {
+    let rounds_of = |fault: &BrokerFault| rounds.unwrap_or(fault.default_rounds());
     let mut all = Vec::new();
-    for round in 1..=rounds {
+    for round in 1..=faults.iter().map(rounds_of).max().unwrap_or(0) {
         let mut runs: Vec<PlannedRun> = Vec::new();
         for &fault in faults {
             runs.extend(rows.iter().map(|&row| PlannedRun { row, fault, round }));
         }
-        runs.retain(|run| run.is_useful());
+        runs.retain(|run| run.is_useful() && round <= rounds_of(&run.fault));
         runs.sort_by_key(|run| run.cluster_kind());
 
         // A round begins on the last cluster of the round before. This also changes which runs get
@@ -233,7 +310,7 @@ mod tests {
 
     #[test]
     fn rounds_are_whole_and_share_clusters() {
-        let mut runs = plan(&Row::IN_README, &BrokerFault::IN_README, 2);
+        let mut runs = plan(&Row::IN_README, &BrokerFault::IN_README, Some(2));
         assert_eq!(runs.len(), 48);
         assert!(runs.is_sorted_by_key(|run| run.round));
 
@@ -242,8 +319,19 @@ mod tests {
     }
 
     #[test]
+    fn ten_kills_cover_the_timer_of_librdkafka() {
+        let runs = plan(&[Row::Tanist], &[BrokerFault::Kill], None);
+        let mut tenths: Vec<u128> = runs
+            .iter()
+            .map(|run| run.phase().as_millis() / 100)
+            .collect();
+        tenths.sort_unstable();
+        assert!(tenths.into_iter().eq(0..10));
+    }
+
+    #[test]
     fn five_rounds_meet_each_second_between_two_readings() {
-        let runs = plan(&[Row::Tanist], &[BrokerFault::FetchFreeze], 5);
+        let runs = plan(&[Row::Tanist], &[BrokerFault::FetchFreeze], None);
         let seconds: Vec<u64> = runs.iter().map(|run| run.phase().as_secs()).collect();
         assert_eq!(seconds, [3, 1, 4, 2, 0]);
     }

@@ -241,7 +241,7 @@ pub(super) mod tests {
 
     #[test]
     fn runs_of_two_commits_are_marked_on_both_pages() {
-        let runs = plan(&Row::IN_README, &BrokerFault::IN_README, 1);
+        let runs = plan(&Row::IN_README, &BrokerFault::IN_README, Some(1));
         let mut runs: Vec<Measurement> = runs.into_iter().map(measured).collect();
         let newer = runs.iter_mut().find(|run| run.run.row.has_trio()).unwrap();
         newer.conditions.origin = origin::Origin::today("12345678");
@@ -254,7 +254,7 @@ pub(super) mod tests {
 
     #[test]
     fn partial_results_say_how_many_runs_they_have() {
-        let runs = plan(&Row::IN_README, &BrokerFault::IN_README, 3);
+        let runs = plan(&Row::IN_README, &BrokerFault::IN_README, Some(3));
         let runs: Vec<Measurement> = runs.into_iter().map(measured).collect();
         let all: Vec<&Measurement> = runs.iter().collect();
 

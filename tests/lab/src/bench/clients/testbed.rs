@@ -12,8 +12,8 @@ use tokio::time;
 
 use super::applications::{Applications, JAVA_TOPIC, LIBRDKAFKA_TOPIC, PARTITIONS};
 use super::measurement::{Loss, Measurement, NewConnections};
-use super::plan::{BrokerFault, ClusterKind, PlannedRun, Row};
-use crate::admin::is_fully_in_sync;
+use super::plan::{BrokerFault, ClusterKind, IdlePartitions, PlannedRun, Row};
+use crate::admin::{IDLE_TOPIC_PARTITIONS, is_fully_in_sync};
 use crate::bench::environment::{BenchEnvironment, WARM_UP_TIMEOUT};
 use crate::bench::other_work::CpuTicks;
 use crate::bench::request_times::request_times;
@@ -30,8 +30,10 @@ use tanist::adapters::kafka::wire::{TopicPartition, TopicView};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::kafka::timeouts;
 
-/// The broker that fails, unless a host is lost.
+/// The broker that fails, unless the fault depends on the active controller.
 const VICTIM: BrokerId = BrokerId(1);
+/// The brokers with the partitions of the clients.
+pub(super) const BROKERS: [BrokerId; 3] = [VICTIM, BrokerId(2), BrokerId(3)];
 /// The topic for new connections. The victim leads all of its partitions.
 const PROBED_TOPIC: &str = "probed";
 
@@ -74,24 +76,41 @@ impl BenchTestbed {
         environment: &BenchEnvironment,
     ) -> Result<Self, LabError> {
         let lab = Testbed::start(cluster_options(kind, environment)).await?;
-        let brokers = lab.cluster.brokers();
 
         let mut plans = Vec::new();
         for name in [LIBRDKAFKA_TOPIC, JAVA_TOPIC] {
-            plans.push(TopicPlan::spread(name, PARTITIONS.into(), &brokers));
+            plans.push(TopicPlan::spread(name, PARTITIONS.into(), &BROKERS));
         }
         for (name, _) in INTERNAL_TOPICS {
-            plans.push(TopicPlan::spread(name, brokers.len(), &brokers));
+            plans.push(TopicPlan::spread(name, BROKERS.len(), &BROKERS));
         }
-        if kind.has_idle_partitions {
-            plans.push(TopicPlan::led_by("idle", VICTIM, 2_000, &brokers));
+        match kind.idle_partitions {
+            Some(IdlePartitions::LedByVictim(count)) => {
+                plans.push(TopicPlan::led_by("idle", VICTIM, count, &BROKERS))
+            }
+            Some(IdlePartitions::Replicated(count)) => {
+                for number in 0..count / IDLE_TOPIC_PARTITIONS {
+                    let name = format!("idle-{number}");
+                    plans.push(TopicPlan::spread(
+                        &name,
+                        IDLE_TOPIC_PARTITIONS as usize,
+                        &BROKERS,
+                    ));
+                }
+            }
+            Some(IdlePartitions::OnOtherBrokers(count)) => {
+                lab.cluster
+                    .add_idle_topics(0..count / IDLE_TOPIC_PARTITIONS)
+                    .await?
+            }
+            None => {}
         }
         if let Some(partitions) = kind.probed_partitions {
             plans.push(TopicPlan::led_by(
                 PROBED_TOPIC,
                 VICTIM,
                 partitions,
-                &brokers,
+                &BROKERS,
             ));
         }
 
@@ -118,11 +137,19 @@ impl BenchTestbed {
         if let Some(fault) = self.to_heal.take() {
             self.lab.cluster.heal(&fault)?;
         }
-        self.lab.cluster.await_ready(VICTIM).await?;
+        for broker in BROKERS {
+            self.lab.cluster.await_ready(broker).await?;
+        }
 
         let admin = self.lab.cluster.admin_client().await?;
         for topic in &self.topics {
+            self.lab
+                .cluster
+                .await_in_sync(&topic.name, RESTORE_TIMEOUT)
+                .await?;
             admin.assign_replicas(topic).await?;
+            // The loop below repeats an election that fails.
+            let _elected = admin.elect_preferred(topic).await;
         }
 
         let wait = Wait::begin("the original leaders and ISRs", RESTORE_TIMEOUT);
@@ -203,7 +230,7 @@ impl BenchTestbed {
                 .await?;
             self.to_heal = Some(Fault::kill(BatchLoad::LEADER));
         } else {
-            self.inject(run, host)?;
+            self.inject(run, victim)?;
         }
 
         let (new_connections, pauses) = tokio::join!(
@@ -264,7 +291,7 @@ impl BenchTestbed {
     }
 
     async fn victim(&self, fault: BrokerFault) -> Result<BrokerId, LabError> {
-        if !fault.loses_host() {
+        if !self.kind.has_combined_nodes {
             return Ok(VICTIM);
         }
 
@@ -275,24 +302,21 @@ impl BenchTestbed {
         Ok(BrokerId(host.0.into()))
     }
 
-    fn inject(&mut self, run: PlannedRun, host: Host) -> Result<(), LabError> {
-        let text = match run.fault {
+    pub(super) fn inject(&mut self, run: PlannedRun, victim: BrokerId) -> Result<(), LabError> {
+        let Some(kind) = run.fault.injected_kind() else {
             // This ends the use of the cluster. After a repair, TCP would deliver old requests
             // during the next run.
-            BrokerFault::HostLost | BrokerFault::ControllerHostLost => {
-                return self.lab.cluster.lose_host(host).map(|_| ());
-            }
-            BrokerFault::Kill
-            | BrokerFault::KillLarge
-            | BrokerFault::KillWithLag
-            | BrokerFault::KillProbed
-            | BrokerFault::KillProbedMany => "kill b1",
-            BrokerFault::Hang | BrokerFault::HangProbed | BrokerFault::HangProbedMany => "hang b1",
-            BrokerFault::DiskFreeze | BrokerFault::DiskFreezeCrowded => "disk-freeze b1",
-            BrokerFault::ReplicationFreeze => "replication-freeze b1",
-            BrokerFault::FetchFreeze => "fetch-freeze b1",
-            BrokerFault::ClientFreeze => "client-freeze b1 from clients",
-            BrokerFault::ClientDelay => "client-delay b1 300ms",
+            return self
+                .lab
+                .cluster
+                .lose_host(Host::of_broker(victim))
+                .map(|_| ());
+        };
+
+        let text = match run.fault {
+            BrokerFault::ClientFreeze => format!("{kind} {victim} from clients"),
+            BrokerFault::ClientDelay => format!("{kind} {victim} 300ms"),
+            _ => format!("{kind} {victim}"),
         };
         let fault: Fault = text
             .parse()
@@ -377,21 +401,31 @@ impl BenchTestbed {
 }
 
 fn cluster_options(kind: ClusterKind, environment: &BenchEnvironment) -> ClusterOptions {
+    let sized = match kind.idle_partitions {
+        Some(IdlePartitions::OnOtherBrokers(_)) => ClusterOptions::large(),
+        Some(IdlePartitions::Replicated(_)) => ClusterOptions {
+            brokers: 3,
+            ..ClusterOptions::large()
+        },
+        Some(IdlePartitions::LedByVictim(_)) | None => ClusterOptions::default(),
+    };
     let mut options = ClusterOptions {
         kafka: environment.kafka.clone(),
         temporary_parent: Some("/dev/shm".into()),
-        ..ClusterOptions::default()
+        ..sized
     };
     for (_, setting) in INTERNAL_TOPICS {
         options
             .settings
-            .push(format!("{setting}={}", options.brokers));
+            .push(format!("{setting}={}", BROKERS.len()));
     }
 
     if kind.has_hosts {
         options.network = NetworkKind::Hosts;
+    }
+    if kind.has_combined_nodes {
         options.kraft_mode = KraftMode::Combined;
-    } else if !kind.has_idle_partitions && kind.probed_partitions.is_none() {
+    } else if kind.idle_partitions.is_none() && kind.probed_partitions.is_none() {
         options.disk = DiskKind::Freezable;
     }
 
