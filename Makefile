@@ -18,7 +18,7 @@ PROBED_FAULTS := kill-probed,kill-probed-many,hang-probed,hang-probed-many
 OTHER_KILLS := kill-among-150 kill-among-10000 kill-among-30000 kill-replicated kill-with-controller
 
 .PHONY: help setup test check soak demo bless simulator checked scenarios simulate injected-bugs differential deny \
-	bench bench-clients bench-lag bench-node bench-sim release dist dist-test clean
+	bench bench-applications bench-clients bench-lag bench-node bench-sim release dist dist-test clean
 
 help: ## lists the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 18
@@ -86,6 +86,12 @@ bench-clients bench-node: release ## measures failovers (hours, needs root) and 
 	$(LAB) $@
 	$(if $(filter bench-clients,$@),$(LAB) $@ --row stock --row tuned --row tanist --fault $(PROBED_FAULTS))
 	$(if $(filter bench-clients,$@),for fault in $(OTHER_KILLS); do $(LAB) $@ --row stock --row tanist --fault $$fault; done)
+
+bench-applications: release ## measures a kill and a hang with eight client libraries (needs root, Go and Node.js)
+	@LLM=off tests/setup/setup.sh demo
+	benches/applications/run.sh install
+	cargo build --locked --release --workspace
+	$(LAB) $@
 
 bench-lag: simulator ## measures the noise between healthy followers, and failovers beside one that lags (needs root)
 	@LLM=off tests/setup/setup.sh demo

@@ -12,6 +12,7 @@ use strum::VariantNames;
 
 use crate::admin::error_chain;
 use crate::bench::clients::lag::{self, LagArgs};
+use crate::bench::clients::libraries::{self, LibrariesArgs};
 use crate::bench::clients::{self, ClientsArgs};
 use crate::bench::node::{self, NodeArgs};
 use crate::bench::noise::{self, NoiseArgs};
@@ -88,6 +89,8 @@ enum Command {
     /// Measure how long producers cannot write after a broker fails, with and without Tanist (needs
     /// root)
     BenchClients(ClientsArgs),
+    /// Measure how long applications with eight client libraries wait (needs root)
+    BenchApplications(LibrariesArgs),
     /// Measure how many acks=1 records are lost if a follower lags, and how soon Tanist sends its
     /// request (needs root)
     BenchLag(LagArgs),
@@ -215,6 +218,7 @@ async fn execute(command: Command) -> Result<(), LabError> {
         }
         Command::Down { dir } => send_and_print(&dir, Request::Down).await,
         Command::BenchClients(args) => clients::run(args).await,
+        Command::BenchApplications(args) => libraries::run(&args),
         Command::BenchLag(args) => lag::run(&args),
         Command::BenchNoise(args) => noise::run(&args),
         Command::BenchNode(args) => node::run(args).await,

@@ -14,7 +14,7 @@ mod raw_producer;
 mod steady_load;
 
 pub use batch_load::{BatchLoad, ByPartition, SurvivingLog, Traffic};
-pub(crate) use java_producer::JavaProducer;
+pub(crate) use java_producer::{JavaProducer, printed_stats};
 pub use lost_records::{FinalRead, final_read};
 pub use probe::{Probe, Recovery};
 pub use producers::Producers;

@@ -5,6 +5,7 @@
 //! leader. Real producers may wait much longer.
 
 pub mod lag;
+pub mod libraries;
 
 mod applications;
 mod chart;

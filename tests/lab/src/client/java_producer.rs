@@ -57,37 +57,42 @@ impl JavaProducer {
         })
     }
 
-    /// Returns the gaps that have ended after this time, or still last. The latencies are not
-    /// measured.
     pub(crate) fn stats(&self, since_wall_ms: u64) -> Result<ClientStats, LabError> {
         let printed = fs::read_to_string(&self.log).map_err(LabError::file("read", &self.log))?;
-        let now = clock::now();
-        let now_wall_ms = clock::wall_ms();
-        let parse = |line: &str| -> Option<(i32, u64)> {
-            let (partition, wall_ms) = line
-                .strip_prefix("acknowledged ")?
-                .strip_suffix('\n')?
-                .split_once(' ')?;
-            partition.parse().ok().zip(wall_ms.parse().ok())
-        };
+        Ok(printed_stats(&printed, "acknowledged", since_wall_ms))
+    }
+}
 
-        let mut gaps = AckGaps::default();
-        let mut records = 0;
-        for (partition, wall_ms) in printed.split_inclusive('\n').filter_map(parse) {
-            gaps.record(
-                partition,
-                now - Duration::from_millis(now_wall_ms.saturating_sub(wall_ms)),
-            );
-            if wall_ms < since_wall_ms {
-                gaps.reset();
-            } else {
-                records += 1;
-            }
+/// Reads the lines "LABEL PARTITION MILLISECONDS" of a client's output. Returns the gaps that have
+/// ended after `since_wall_ms`, or still last. The latencies are not measured.
+pub(crate) fn printed_stats(printed: &str, label: &str, since_wall_ms: u64) -> ClientStats {
+    let now = clock::now();
+    let now_wall_ms = clock::wall_ms();
+    let parse = |line: &str| -> Option<(i32, u64)> {
+        let (partition, wall_ms) = line
+            .strip_prefix(label)?
+            .strip_prefix(' ')?
+            .strip_suffix('\n')?
+            .split_once(' ')?;
+        partition.parse().ok().zip(wall_ms.parse().ok())
+    };
+
+    let mut gaps = AckGaps::default();
+    let mut records = 0;
+    for (partition, wall_ms) in printed.split_inclusive('\n').filter_map(parse) {
+        gaps.record(
+            partition,
+            now - Duration::from_millis(now_wall_ms.saturating_sub(wall_ms)),
+        );
+        if wall_ms < since_wall_ms {
+            gaps.reset();
+        } else {
+            records += 1;
         }
+    }
 
-        Ok(ClientStats {
-            records,
-            ..ClientStats::new(Vec::new(), gaps, now)
-        })
+    ClientStats {
+        records,
+        ..ClientStats::new(Vec::new(), gaps, now)
     }
 }

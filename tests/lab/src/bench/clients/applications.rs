@@ -22,14 +22,14 @@ pub(super) const PARTITIONS: u8 = 6;
 
 /// Two seconds of traffic.
 const WARM_UP_RECORDS: usize = 100;
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A run ends when no client has waited for this long. That is enough to see a further pause
 /// because a follower has asked its new leader too early.
-const WORKS_AGAIN_AFTER: Duration = Duration::from_secs(3);
+pub(super) const WORKS_AGAIN_AFTER: Duration = Duration::from_secs(3);
 
 /// Includes the moment at which Kafka fences the broker, which could cause a second pause.
-const WATCH_TIME_MIN: Duration = Duration::from_secs(12);
+pub(super) const WATCH_TIME_MIN: Duration = Duration::from_secs(12);
 
 /// With default settings, a group can wait for several timeouts in a row after a lost host.
 const GROUPS_WATCH_TIME: Duration = Duration::from_secs(120);
@@ -127,7 +127,7 @@ impl Applications {
             .any(|pause| pause.fatal.is_none() && pause.current >= PAUSE_MIN)
     }
 
-    fn pauses(&self) -> Result<Pauses, LabError> {
+    pub(super) fn pauses(&self) -> Result<Pauses, LabError> {
         let java = self.java.stats(self.since_wall_ms)?;
         let mut measured = self.librdkafka.pauses();
         if !self.run.fault.loses_host() {

@@ -31,9 +31,9 @@ use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::kafka::timeouts;
 
 /// The broker that fails, unless the fault depends on the active controller.
-const VICTIM: BrokerId = BrokerId(1);
+pub(super) const VICTIM: BrokerId = BrokerId(1);
 /// The brokers with the partitions of the clients.
-pub(super) const BROKERS: [BrokerId; 3] = [VICTIM, BrokerId(2), BrokerId(3)];
+const BROKERS: [BrokerId; 3] = [VICTIM, BrokerId(2), BrokerId(3)];
 /// The topic for new connections. The victim leads all of its partitions.
 const PROBED_TOPIC: &str = "probed";
 
@@ -62,7 +62,7 @@ const LAB_BUILD: &str = if cfg!(debug_assertions) {
 #[derive(Debug)]
 pub(super) struct BenchTestbed {
     kind: ClusterKind,
-    lab: Testbed,
+    pub(super) lab: Testbed,
     /// The original state of the topics.
     topics: Vec<TopicView>,
     runs: u32,
@@ -126,6 +126,14 @@ impl BenchTestbed {
             runs: 0,
             to_heal: None,
         })
+    }
+
+    /// Creates the topic of a further client.
+    pub(super) async fn add_topic(&mut self, name: &str) -> Result<(), LabError> {
+        let plan = TopicPlan::spread(name, PARTITIONS.into(), &BROKERS);
+        self.topics
+            .push(self.lab.cluster.create_topic(&plan).await?);
+        Ok(())
     }
 
     pub(super) fn is_reusable_for(&self, run: PlannedRun) -> bool {
@@ -353,7 +361,7 @@ impl BenchTestbed {
     }
 
     /// Returns `None` for Kafka alone.
-    async fn start_trio(
+    pub(super) async fn start_trio(
         &self,
         run: PlannedRun,
         folder: &Folder,
