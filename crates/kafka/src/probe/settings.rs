@@ -150,16 +150,34 @@ impl<N: Network> Client<N> {
     }
 
     /// Returns why there are no settings, if there are none.
+    ///
+    /// The brokers after `broker` share the work if there are many topics. One alone would need two
+    /// seconds for 8,000.
     async fn read_topic_settings(
         self: &Arc<Self>,
         broker: BrokerId,
         topics: BTreeSet<TopicId>,
     ) -> Option<ProbeError> {
         let topics: Vec<TopicId> = topics.into_iter().collect();
-        for some in topics.chunks(TOPICS_PER_READING) {
-            // Without an answer, another broker is asked for the missing values in a later round.
+        let now = self.network.now();
+        let mut sources = self.known.candidate_brokers(0, &[broker].into());
+        sources.retain(|other| self.known.answers(*other) && !self.known.lags(*other, now));
+        sources.push(broker);
+        sources.sort_by_key(|source| (*source < broker, *source));
+
+        for (some, &source) in topics
+            .chunks(TOPICS_PER_READING)
+            .zip(sources.iter().cycle())
+        {
             let request = Request::TopicSettings(some.iter().copied().collect());
-            let reply = self.probe(broker, Purpose::Background, request).await;
+            let mut reply = self
+                .probe(source, Purpose::Background, request.clone())
+                .await;
+            if reply.is_err() && source != broker {
+                reply = self.probe(broker, Purpose::Background, request).await;
+            }
+
+            // Without an answer, another broker is asked for the missing values in a later round.
             let Ok(Reply::TopicSettings(settings)) = reply else {
                 let error = error_of(reply);
                 self.report_error(Some(broker), ProbeKind::TopicSettings, error)
