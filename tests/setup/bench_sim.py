@@ -38,9 +38,16 @@ def must_begin(arguments):
             sys.exit(f"{' '.join(arguments)}: the simulation ends before a line with{word}appears:\n{told}")
 
 
+def play_hundred_brokers(tanist):
+    program = os.path.join(os.path.dirname(tanist), "hundred-brokers")
+    table = subprocess.run([program], stdout=subprocess.PIPE, text=True, check=True).stdout
+    replace_section("hundred-brokers", table, origin_of(tanist), "make bench-sim")
+
+
 def main():
     tanist = sys.argv[1]
     origin = origin_of(tanist)
+    play_hundred_brokers(tanist)
     must_begin([tanist, "simulate", "benches/worlds/large.scn", "--no-summary"])
     scenario = lambda name: [tanist, "simulate", f"benches/worlds/{name}.scn", "--no-summary", "-o", "json"]
     cells = {
