@@ -376,6 +376,8 @@ fn confirmed_trouble(
             None
         }
         BrokerTrouble::DiskHangs => Some(BrokerTrouble::DiskHangs),
+        // The nodes abstain, but the broker answers none of them, and its clients wait.
+        BrokerTrouble::Down if kind == FindingKind::Unknown => Some(BrokerTrouble::Down),
         _ if !kind.needs_failover() => None,
         // It follows the metadata log, so it runs again, and copies from other leaders.
         _ if kind != FindingKind::LeaderUnreachable
