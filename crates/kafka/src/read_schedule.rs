@@ -188,6 +188,13 @@ pub(super) fn rounds_for_idle_replicas(replicas: usize) -> usize {
         .clamp(1, IDLE_ROUNDS_MAX)
 }
 
+/// Returns whether a round reads the idle replica at this position among all `replicas` of a
+/// broker. Neighbours get different rounds, so each round sees some partitions of most topics.
+pub(super) fn has_turn(position: usize, replicas: usize, round: usize) -> bool {
+    let rounds = rounds_for_idle_replicas(replicas);
+    position % rounds == round % rounds
+}
+
 /// Returns the shortest time between two regular readings of a broker's log directories.
 pub(super) fn log_dirs_interval(replicas: usize) -> Duration {
     LOG_DIRS_INTERVAL_PER_REPLICA
@@ -234,6 +241,18 @@ mod tests {
         let schedule = schedule_after(0, u64::MAX);
         assert!(schedule.is_cluster_due(12_000, at(20_000)));
         assert!(!schedule.is_cluster_due(12_001, at(20_000)));
+    }
+
+    #[test]
+    fn each_idle_replica_gets_its_turn() {
+        for (len, rounds) in [(1_000, 1), (1_001, 2), (100_000, 12)] {
+            let mut read = Vec::new();
+            for round in 0..rounds {
+                read.extend((0..len).filter(|position| has_turn(*position, len, round)));
+            }
+            read.sort_unstable();
+            assert!(read.into_iter().eq(0..len));
+        }
     }
 
     #[test]

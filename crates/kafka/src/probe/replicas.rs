@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::error_of;
 use crate::rate_limiter::DEFERRED_RETRY_AFTER;
-use crate::read_schedule::{log_dirs_interval, rounds_for_idle_replicas};
+use crate::read_schedule::{has_turn, log_dirs_interval};
 use crate::{Client, Network, Purpose, Reply, Request};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
@@ -97,7 +97,6 @@ impl<N: Network> Client<N> {
 
         let mut schedule = self.schedule();
         let watched = schedule.watched_brokers(now);
-        let rounds = rounds_for_idle_replicas(hosted.len());
         let mut wanted = Vec::new();
         for (position, id) in hosted.iter().enumerate() {
             let Some(partition) = topology.partitions.get(id) else {
@@ -116,8 +115,7 @@ impl<N: Network> Client<N> {
                 && !schedule.may_have_traffic(id, now)
                 && partition.isr.is_disjoint(&watched);
 
-            // Neighbours get different rounds, so each round sees some partitions of most topics.
-            if !may_wait || position % rounds == round % rounds {
+            if !may_wait || has_turn(position, hosted.len(), round) {
                 wanted.push(*id);
             }
         }
