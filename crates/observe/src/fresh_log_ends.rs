@@ -39,9 +39,9 @@ const ROUND_TRIPS_MAX: u32 = 3;
 /// A broker is busier than usual when another one has just died.
 const ANSWER_MARGIN: Duration = Duration::from_millis(100);
 
-/// The margin if no older log end can stand in, as in a new topic. Without an answer, the follower
-/// cannot lead at all.
-const FIRST_ANSWER_MARGIN: Duration = Duration::from_millis(400);
+/// The margin if no older log end can stand in. A follower without one, as in a new topic, cannot
+/// lead at all. A leader's may lack a burst, and it needs this long for over 20,000 partitions.
+const NEEDED_ANSWER_MARGIN: Duration = Duration::from_millis(400);
 
 /// No failover waits longer, however slow the followers are, and however many reads follow each
 /// other.
@@ -125,10 +125,10 @@ impl FreshLogEnds {
             let has_older_ends = partitions
                 .iter()
                 .all(|id| snapshot.log_ends.get(id, follower).is_some());
-            let margin = if has_older_ends {
+            let margin = if has_older_ends && !answering.contains(&follower) {
                 ANSWER_MARGIN
             } else {
-                FIRST_ANSWER_MARGIN
+                NEEDED_ANSWER_MARGIN
             };
             let timeout = tracker.usual_response_time(follower) * ROUND_TRIPS_MAX + margin;
             self.deadlines
