@@ -153,7 +153,9 @@ impl Checks {
         self.check_chosen_logs(scene, record, &decision.snapshot, plan)?;
         for (broker, kind) in plan.failed_brokers() {
             // The leader of a stuck partition can be healthy, but the outage must be real.
-            if kind != FindingKind::WritesStuck || !moves_only_blocked_partitions(scene, plan) {
+            let ends_stuck_writes = is_remedy_for_stuck_writes(kind, broker, &decision.snapshot)
+                && moves_only_blocked_partitions(scene, plan);
+            if !ends_stuck_writes {
                 self.check_broker_had_fault(scene, record, broker)?;
             }
             self.check_majority(
@@ -562,6 +564,19 @@ impl Checks {
 
         Ok(())
     }
+}
+
+/// Returns whether Tanist replaces a leader because its writes have waited until the deadline. If
+/// the nodes had doubts about a diagnosis before, the finding still has that name.
+fn is_remedy_for_stuck_writes(kind: FindingKind, leader: BrokerId, snapshot: &Snapshot) -> bool {
+    let overdue_votes = snapshot
+        .reports
+        .values()
+        .filter_map(|received| received.report.brokers.get(&leader)?.gray_failure)
+        .filter(|seen| seen.kind == kind && seen.is_overdue && !seen.is_certain)
+        .count();
+
+    kind == FindingKind::WritesStuck || (kind == FindingKind::FollowersCutOff && overdue_votes >= 2)
 }
 
 fn moves_only_blocked_partitions(scene: Scene<'_>, plan: &Plan) -> bool {
