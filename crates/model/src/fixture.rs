@@ -499,6 +499,7 @@ impl StatusView {
             now_wall_ms: 0,
             impacts: Vec::new(),
             at_risk: PartitionsAtRisk::default(),
+            partitions_age: Duration::ZERO,
             works_again_for: None,
             cluster: None,
             leader: Some(NodeId(1)),

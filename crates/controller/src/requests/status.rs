@@ -22,6 +22,7 @@ use tanist_model::answer::status::{
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId, TopicId};
 use tanist_model::basics::input::DigestPrefix;
+use tanist_model::basics::time::truncate_to_ms;
 use tanist_model::failover::broker_record::Eligibility;
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::maintenance::Maintenances;
@@ -40,12 +41,17 @@ pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         NodeRole::Follower { leader, term } => (Some(leader), term),
         NodeRole::Leaderless(term) => (None, term),
     };
+    let topology = context.observations.tracker.readings().topology.as_ref();
+    let partitions_age = topology
+        .map(|current| truncate_to_ms(context.now.at.since(current.cluster_read_at)))
+        .unwrap_or_default();
 
     StatusView {
         node: context.options.me,
         now_wall_ms: context.now.wall_ms,
         impacts: Vec::new(),
         at_risk: PartitionsAtRisk::default(),
+        partitions_age,
         works_again_for: None,
         cluster: state.cluster_id.clone(),
         leader,

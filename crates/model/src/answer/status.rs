@@ -41,6 +41,9 @@ pub struct StatusView {
     /// What clients feel now, the worst first.
     pub impacts: Vec<Impact>,
     pub at_risk: PartitionsAtRisk,
+    /// Time since all leaders and ISRs were read. In a large cluster, that can be a minute.
+    #[serde(with = "Millis", rename = "partitions_age_ms", default)]
+    pub partitions_age: Duration,
     /// For how long clients have not noticed the last failure any more. `None` if this is no news.
     #[serde(
         default,
@@ -372,25 +375,13 @@ impl BrokerView {
 
     /// Returns whether more nodes fail to reach the broker than get an answer.
     pub fn is_unreachable(&self) -> bool {
-        let answers = |seen| {
-            matches!(
-                seen,
-                Reachability::Reachable | Reachability::Late | Reachability::Recovering
-            )
-        };
-        self.observed_by(answers) < self.observed_by(Reachability::is_unreachable)
+        self.observed_by(Reachability::answers) < self.observed_by(Reachability::is_unreachable)
     }
 
     /// Returns whether more nodes get answers from the broker than not. It may have answered again
     /// only just now.
     pub fn answers(&self) -> bool {
-        let answers = |seen| {
-            matches!(
-                seen,
-                Reachability::Reachable | Reachability::Late | Reachability::Recovering
-            )
-        };
-        self.observed_by(Reachability::is_unreachable) < self.observed_by(answers)
+        self.observed_by(Reachability::is_unreachable) < self.observed_by(Reachability::answers)
     }
 
     /// Returns whether the broker answers, although Kafka has fenced or unregistered it.

@@ -124,7 +124,7 @@ pub fn age_note(metadata_age: Duration, partitions_age: Duration) -> Option<Text
     })
 }
 
-fn age_warning(metadata_age: Duration, partitions_age: Duration, style: Style) -> Text {
+pub(super) fn age_warning(metadata_age: Duration, partitions_age: Duration, style: Style) -> Text {
     age_note(metadata_age, partitions_age)
         .map(|note| wrap(&note, style))
         .unwrap_or_default()

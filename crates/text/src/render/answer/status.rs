@@ -25,6 +25,7 @@ use tanist_model::settings::mode::Mode;
 use tanist_model::settings::people::PersonSetting;
 
 use super::impact::impact_lines;
+use super::replication::age_warning;
 use crate::render::alerts::{LOST_RECORDS, alert_line};
 use crate::render::change::demotions::demotion_lines;
 use crate::render::change::restart::open_restart;
@@ -100,6 +101,9 @@ pub(crate) fn status(view: &StatusView, style: Style) -> Text {
     }
 
     text.push(&wrap(&details(view), style));
+    if has_current_metadata(view) {
+        text.push(&age_warning(Duration::ZERO, view.partitions_age, style));
+    }
     text.push(&sections(
         [
             (

@@ -176,6 +176,19 @@ fn status_begins_with_a_lost_majority_and_a_pause() {
 }
 
 #[test]
+fn status_says_if_leaders_and_isrs_are_old() {
+    let view = StatusView {
+        partitions_age: Duration::from_secs(25),
+        missing: BTreeSet::new(),
+        unavailable_probes: BTreeSet::new(),
+        ..status()
+    };
+
+    let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(110));
+    assert!(text.contains("ISRs were read 25 s ago"), "{text}");
+}
+
+#[test]
 fn status_says_how_to_get_missing_data() {
     let one = |why, probe, broker: Option<i32>| UnavailableProbe {
         error: why,
