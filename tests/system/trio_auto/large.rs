@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use tanist_failover::policy::Policy;
-use tanist_lab::{Acks, Fault, readers};
+use tanist_lab::{Acks, BrokerId, Fault, TopicPlan, readers};
+use tanist_model::answer::audit::AuditEntry;
 use tanist_model::audit::record::Body;
 use tanist_model::failover::observation::ReadScope;
 
 use crate::faults::KILL_WITHIN;
-use crate::testbed::{AutoTestbed, PATIENCE, VICTIM};
+use crate::gray::SEEN_TO_GROW;
+use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, intents};
 
 pub(crate) async fn failover_beside_ten_thousand_partitions(testbed: &AutoTestbed) {
     testbed.cluster.add_idle_topics(0..400).await.unwrap();
@@ -23,18 +25,71 @@ pub(crate) async fn failover_beside_ten_thousand_partitions(testbed: &AutoTestbe
     assert!(took < KILL_WITHIN, "acks=all after {took:?}");
 
     let records = testbed.records(1, &loaded).await;
-    let scope = records.iter().find_map(|entry| match &entry.record.body {
-        Body::Decided(decision) if decision.plan.is_some() => {
-            Some(&decision.snapshot.topology_scope)
-        }
-        _ => None,
-    });
-    assert_eq!(scope, Some(&ReadScope::Brokers([VICTIM].into())));
+    assert_eq!(
+        scope_of_first_plan(&records),
+        Some(&ReadScope::Brokers([VICTIM].into()))
+    );
 
     testbed.cluster.heal(&fault).unwrap();
     testbed.cluster.await_ready(VICTIM).await.unwrap();
     testbed.failed_back(&loaded).await;
     testbed.end(loaded).await;
+}
+
+pub(crate) async fn busy_topic_gets_its_plan_before_idle_ones(testbed: &AutoTestbed) {
+    let brokers = testbed.cluster.brokers();
+    let quiet = TopicPlan::led_by("quiet", VICTIM, 6, &brokers);
+    let quiet = testbed.create_as_planned(&quiet).await.unwrap();
+
+    // With this topic, those of the victim no longer fit into one answer of a broker.
+    let mut replicas = vec![vec![BrokerId(4)]; 2_000];
+    replicas.push(vec![VICTIM]);
+    let wide = TopicPlan {
+        name: "wide".to_owned(),
+        replicas,
+        settings: vec![("min.insync.replicas".to_owned(), "1".to_owned())],
+    };
+    testbed.cluster.create_topic(&wide).await.unwrap();
+
+    let loaded = testbed.load_topic("busy").await;
+    tokio::time::sleep(SEEN_TO_GROW).await;
+
+    let fault = Fault::kill(VICTIM);
+    let at = testbed.cluster.inject(&fault).unwrap();
+    let took = testbed.serves(&loaded, Acks::All, at).await;
+    assert!(took < KILL_WITHIN, "acks=all after {took:?}");
+
+    let took = testbed
+        .await_recovery(&quiet, Acks::All, at, PATIENCE)
+        .await
+        .unwrap();
+    assert!(took < KILL_WITHIN, "the idle topic worked after {took:?}");
+
+    let records = testbed.records(1, &loaded).await;
+    let scope = scope_of_first_plan(&records);
+    assert!(scope.unwrap().has_only_busy_topics(), "{scope:?}");
+    let sizes: Vec<usize> = intents(&records)
+        .iter()
+        .map(|intent| intent.plan.partitions_in_undo().count())
+        .collect();
+    assert_eq!(sizes, [6, 6]);
+
+    testbed.cluster.heal(&fault).unwrap();
+    testbed.cluster.await_ready(VICTIM).await.unwrap();
+    testbed.failed_back(&loaded).await;
+    testbed.end(loaded).await;
+    for topic in [quiet.name, wide.name] {
+        testbed.cluster.delete_topic(&topic).await.unwrap();
+    }
+}
+
+fn scope_of_first_plan(records: &[AuditEntry]) -> Option<&ReadScope> {
+    records.iter().find_map(|entry| match &entry.record.body {
+        Body::Decided(decision) if decision.plan.is_some() => {
+            Some(&decision.snapshot.topology_scope)
+        }
+        _ => None,
+    })
 }
 
 async fn readers_cost_no_vote(testbed: &AutoTestbed) {

@@ -359,7 +359,10 @@ const LARGE: Group = Group {
     name: "large",
     cluster: ClusterOptions::large,
     trio: |_| mode_auto(),
-    cases: &[case!(large::failover_beside_ten_thousand_partitions)],
+    cases: &[
+        case!(large::failover_beside_ten_thousand_partitions),
+        case!(large::busy_topic_gets_its_plan_before_idle_ones),
+    ],
 };
 
 const KAFKA_4_0: Group = Group {
