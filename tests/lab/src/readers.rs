@@ -49,7 +49,7 @@ pub async fn answer_times(trio: &Trio, node: u8) -> Result<BTreeMap<String, Dura
 
     let client = http_client()?;
     let address = trio.http_address(node)?;
-    for path in ["/", "/metrics"] {
+    for path in ["/", "/brokers/b2", "/metrics"] {
         let began = clock::now();
         fetch(client.get(format!("http://{address}{path}"))).await?;
         times.insert(format!("GET {path}"), began.elapsed());
