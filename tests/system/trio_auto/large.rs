@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use tanist::adapters::kafka::wire::TopicView;
 use tanist_failover::policy::Policy;
 use tanist_lab::{Acks, BrokerId, Fault, TopicPlan, readers};
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::audit::record::Body;
+use tanist_model::basics::ids::TopicId;
 use tanist_model::failover::observation::ReadScope;
 
 use crate::faults::KILL_WITHIN;
@@ -68,11 +70,8 @@ pub(crate) async fn busy_topic_gets_its_plan_before_idle_ones(testbed: &AutoTest
     let records = testbed.records(1, &loaded).await;
     let scope = scope_of_first_plan(&records);
     assert!(scope.unwrap().has_only_busy_topics(), "{scope:?}");
-    let sizes: Vec<usize> = intents(&records)
-        .iter()
-        .map(|intent| intent.plan.partitions_in_undo().count())
-        .collect();
-    assert_eq!(sizes, [6, 6]);
+    assert_eq!(partitions_in_each_plan(&loaded.topic, &records), [6, 0]);
+    assert_eq!(partitions_in_each_plan(&quiet, &records), [0, 6]);
 
     testbed.cluster.heal(&fault).unwrap();
     testbed.cluster.await_ready(VICTIM).await.unwrap();
@@ -81,6 +80,17 @@ pub(crate) async fn busy_topic_gets_its_plan_before_idle_ones(testbed: &AutoTest
     for topic in [quiet.name, wide.name] {
         testbed.cluster.delete_topic(&topic).await.unwrap();
     }
+}
+
+fn partitions_in_each_plan(topic: &TopicView, records: &[AuditEntry]) -> Vec<usize> {
+    let topic = TopicId(topic.id.into_bytes());
+    intents(records)
+        .iter()
+        .map(|intent| {
+            let partitions = intent.plan.partitions_in_undo();
+            partitions.filter(|id| id.topic == topic).count()
+        })
+        .collect()
 }
 
 fn scope_of_first_plan(records: &[AuditEntry]) -> Option<&ReadScope> {
