@@ -40,7 +40,8 @@ const ROUND_TRIPS_MAX: u32 = 3;
 const ANSWER_MARGIN: Duration = Duration::from_millis(100);
 
 /// The margin if no older log end can stand in. A follower without one, as in a new topic, cannot
-/// lead at all. A leader's may lack a burst, and it needs this long for over 20,000 partitions.
+/// lead at all. A leader's older log end may lack a burst. In this time, a broker can answer for
+/// about 20,000 partitions.
 const NEEDED_ANSWER_MARGIN: Duration = Duration::from_millis(400);
 
 /// No failover waits longer, however slow the followers are, and however many reads follow each
