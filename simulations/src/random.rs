@@ -25,6 +25,7 @@ use tanist_model::failover::outcome::OutcomeStatus;
 use super::checks::{DetectionStats, Violation};
 use super::injected_bug::InjectedBug;
 use super::kafka::spec::Version;
+use super::outage_meter::OutageSummary;
 use super::scenario::{
     Command, ExternalChange, OperatorAction, Player, Span, TopicSettings, WorldSettings, text_of,
 };
@@ -58,6 +59,8 @@ pub struct RandomRun {
     pub faults: BTreeMap<String, u64>,
     pub records: BTreeMap<String, u64>,
     pub detection: DetectionStats,
+    /// `None` if the world has not started.
+    pub outages: Option<OutageSummary>,
     pub check_counts: BTreeMap<&'static str, u64>,
 }
 
@@ -191,6 +194,7 @@ impl RandomWorld {
             run.trace = world.trace();
             run.statistics = world.statistics();
             run.detection = world.detection_stats();
+            run.outages = world.outage_summary();
             run.check_counts.clone_from(world.check_counts());
         }
 

@@ -478,6 +478,8 @@ fn json(seed: u64, ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyho
         "records": ran.records,
         "found": detection_counts(ran).into_iter().collect::<BTreeMap<_, _>>(),
         "needless_elections": ran.detection.needless_elections,
+        "refused_partition_s": ran.outages.map(|all| all.acks_all_unavailable.total.as_secs()),
+        "lost_acks_one_records": ran.outages.map(|all| all.lost_acks_one_records),
         "misreport": ran.misreport,
         "unavoidable_losses": ran.statistics.unavoidable_losses,
         "probes": ran.check_counts,

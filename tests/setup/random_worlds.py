@@ -2,8 +2,8 @@
 """Plays random simulated clusters on all cores, by default with fresh seeds.
 
 Each world must keep every invariant. A seed that breaks one is printed with the command that shortens it.
-False alarms, needless elections and misreported outages are rates. With --against, an older program plays the same seeds, and no
-rate may rise beyond its noise.
+False alarms, needless elections, misreported outages, refused time and lost acks=1 records are rates. With --against, an older
+program plays the same seeds, and no rate may rise beyond its noise.
 """
 
 import argparse
@@ -23,7 +23,11 @@ RATES = {
     "false alarms": lambda run: run["found"]["wrong"],
     "needless elections": lambda run: run["needless_elections"],
     "worlds with a misreported outage": lambda run: int(run["misreport"] is not None),
+    "seconds in which a partition refused writes": lambda run: run["refused_partition_s"],
+    "lost acks=1 records": lambda run: run["lost_acks_one_records"],
 }
+
+PRINTED_SEEDS_MAX = 20
 
 # Fewer worlds would hide a rate that has doubled.
 COMPARED_WORLDS_MIN = 300
@@ -67,7 +71,8 @@ def report_rates(runs, older_runs):
             is_worse = sum(differences) > noise(differences)
             line += f", before {sum(map(count, older_runs))}, noise {noise(differences):.1f}{': THIS RATE HAS RISEN' if is_worse else ''}"
             has_risen |= is_worse
-        print(f"{line}; seeds: {[run['seed'] for run in runs if count(run)]}")
+        worst = sorted(filter(count, runs), key=count, reverse=True)[:PRINTED_SEEDS_MAX]
+        print(f"{line}; seeds with most: {[run['seed'] for run in worst]}")
     return has_risen
 
 
