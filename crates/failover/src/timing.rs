@@ -47,6 +47,13 @@ pub const TRIAL_AFTER_PAUSE: Duration = COPIED_WITHIN.saturating_mul(2);
 /// How long followers may need to find a few new leaders. They wait after each refused request.
 pub const SETTLES_WITHIN: Duration = COPIED_WITHIN.saturating_mul(7);
 
+/// How long a node looks for traffic that shows whether followers work: one reading and one sample.
+pub const PROOF_AWAITED_FOR: Duration = LOG_END_INTERVAL.saturating_add(COPIED_WITHIN);
+
+/// How long a healthy broker may hold back high watermarks after its start. By then, each of its
+/// replicas keeps up, or Kafka has dropped it from the ISR.
+pub const RECOVERS_WITHIN: Duration = REPLICA_LAG_TIME_MAX.saturating_mul(2);
+
 /// What lasts for this long does not pass by itself.
 pub const PERSISTENT_AFTER: Duration = FENCED_WITHIN;
 
@@ -72,5 +79,19 @@ const _: () = {
     assert!(
         found_within.as_millis() < REPLICA_LAG_TIME_MAX.as_millis(),
         "a new leader that is cut off is found while others are still in sync"
+    );
+
+    let deadline = REPLICA_LAG_TIME_MAX.as_millis() / 2;
+    assert!(
+        PROOF_AWAITED_FOR.as_millis() < deadline && SETTLES_WITHIN.as_millis() < deadline,
+        "a diagnosis gets its chance before the deadline for stuck partitions"
+    );
+    assert!(
+        deadline + 2 * LOG_END_INTERVAL.as_millis() < REPLICA_LAG_TIME_MAX.as_millis(),
+        "followers are still in sync at the deadline, also if its first and last readings are late"
+    );
+    assert!(
+        COPIED_WITHIN.as_millis() + STILL_MIN.as_millis() < STOPPED_AFTER.as_millis(),
+        "a follower that works is seen to copy before a wait counts against it"
     );
 };

@@ -59,39 +59,13 @@ pub struct Blame {
 }
 
 /// The brokers that are to blame if followers do not copy, although all of them run.
+/// `readings/copying.rs` has the rules.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ReplicationCulprits {
     /// Other brokers do not copy from these leaders.
     pub leaders: BTreeSet<BrokerId>,
     /// These followers do not copy from other brokers.
     pub followers: BTreeSet<BrokerId>,
-}
-
-impl ReplicationCulprits {
-    /// Finds them, given the pairs of a leader and a follower that does not copy from it: each is
-    /// the broker with more such partners than the other. If both have equally many, either may be
-    /// the reason.
-    fn of(pairs: &BTreeSet<(BrokerId, BrokerId)>) -> Self {
-        let mut culprits = Self::default();
-        let mut of_leaders = BTreeMap::<_, usize>::new();
-        let mut of_followers = BTreeMap::<_, usize>::new();
-        for (leader, follower) in pairs {
-            *of_leaders.entry(leader).or_default() += 1;
-            *of_followers.entry(follower).or_default() += 1;
-        }
-
-        for (leader, follower) in pairs {
-            let leader_partners = of_leaders.get(leader).copied().unwrap_or(0);
-            let follower_partners = of_followers.get(follower).copied().unwrap_or(0);
-            match leader_partners.cmp(&follower_partners) {
-                Ordering::Less => culprits.followers.insert(*follower),
-                Ordering::Equal => false,
-                Ordering::Greater => culprits.leaders.insert(*leader),
-            };
-        }
-
-        culprits
-    }
 }
 
 impl FreshFailures {
@@ -111,11 +85,16 @@ impl FreshFailures {
             culprits: ReplicationCulprits::default(),
         };
 
-        let mut pairs = readings.broken_pairs();
-        pairs.retain(|(leader, follower)| {
-            !failures.is_down(*leader) && !failures.is_down(*follower)
-        });
-        failures.culprits = ReplicationCulprits::of(&pairs);
+        let blamed = readings
+            .copy_table
+            .blame(|pair, _| !failures.is_down(pair.leader) && !failures.is_down(pair.follower));
+        for (broker, evidence) in blamed {
+            if evidence.kind.lacks_followers() {
+                failures.culprits.leaders.insert(broker);
+            } else {
+                failures.culprits.followers.insert(broker);
+            }
+        }
         failures
     }
 
@@ -481,22 +460,6 @@ mod tests {
             None,
             "Kafka limits min.insync.replicas"
         );
-    }
-
-    #[test]
-    fn broker_with_the_most_broken_partners_is_the_culprit() {
-        let culprits = |pairs: &[(i32, i32)]| {
-            let pairs = pairs
-                .iter()
-                .map(|(leader, follower)| (BrokerId(*leader), BrokerId(*follower)))
-                .collect();
-            let ReplicationCulprits { leaders, followers } = ReplicationCulprits::of(&pairs);
-            [leaders, followers]
-                .map(|brokers| brokers.iter().map(|broker| broker.0).collect::<Vec<_>>())
-        };
-        assert_eq!(culprits(&[(1, 2), (1, 3), (1, 4)]), [vec![1], vec![]]);
-        assert_eq!(culprits(&[(1, 3), (2, 3), (4, 3)]), [vec![], vec![3]]);
-        assert_eq!(culprits(&[(1, 2)]), [Vec::<i32>::new(), vec![]]);
     }
 
     #[test]

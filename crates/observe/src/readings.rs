@@ -1,6 +1,7 @@
 //! The newest readings of the whole cluster that one node has.
 
 mod answer_times;
+mod copying;
 mod daily_traffic;
 mod disks;
 mod last_isrs;
@@ -18,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::copying::CopyTable;
 use self::lost_records::Acknowledged;
 use self::waiting_writes::WaitingWrites;
 use tanist_model::answer::advice::KafkaTimeout;
@@ -40,6 +42,7 @@ use tanist_model::kafka::timeouts::{BrokerTimeout, DEFAULT_SESSION_TIMEOUT};
 use tanist_model::kafka::topology::{OngoingReassignment, Topology};
 
 pub use self::answer_times::AnswerTimes;
+pub(super) use self::copying::GrayEvidence;
 pub use self::daily_traffic::DailyTraffic;
 pub use self::disks::{Disks, Volume};
 pub use self::last_isrs::LastIsrs;
@@ -68,8 +71,7 @@ pub struct Readings {
     pub last_isrs: LastIsrs,
     /// By leader.
     waiting_writes: BTreeMap<BrokerId, WaitingWrites>,
-    /// Followers for which writes have waited, until they copy again.
-    stuck_followers: BTreeMap<PartitionId, BTreeSet<BrokerId>>,
+    pub(crate) copy_table: CopyTable,
     /// Stuck partitions that have had their election, with the high watermark of that time.
     elected_while_stuck: BTreeMap<PartitionId, Offset>,
     acknowledged: Acknowledged,
@@ -366,6 +368,7 @@ impl Readings {
         if let Some(before) = before {
             self.note_throttled_copies(&before.topology, confirmed_at);
         }
+        self.note_waits();
     }
 
     fn note_probe_error(
@@ -417,6 +420,10 @@ impl Readings {
         }
 
         moving
+    }
+
+    pub(crate) fn moving_topics(&self) -> BTreeSet<TopicId> {
+        self.moving_partitions().iter().map(|id| id.topic).collect()
     }
 
     /// Returns the data that this node cannot read, and why.
@@ -483,7 +490,7 @@ impl Readings {
 
         self.note_lost_records(reading);
         self.note_log_ends(reading);
-        self.note_high_watermarks(reading, true);
+        self.note_replication(reading, true);
     }
 
     /// Notes which acknowledged records a leader lacks, and forgets old losses.
@@ -538,23 +545,18 @@ impl Readings {
             .entry(reading.broker)
             .or_default()
             .note(reading);
-        self.note_high_watermarks(reading, false);
+        self.note_replication(reading, false);
     }
 
-    fn note_high_watermarks(&mut self, reading: &OffsetsReading, is_regular: bool) {
-        if let Some(current) = &self.topology
-            && let Some(logs) = self.log_ends.get(&reading.broker)
-            && !(reading.high_watermarks.is_empty() && reading.withheld.is_empty())
-        {
-            self.waiting_writes.entry(reading.broker).or_default().note(
-                reading,
-                logs,
-                &current.topology,
-                is_regular,
-            );
-            self.note_stuck_followers();
-            self.note_progress(reading);
-        }
+    fn note_replication(&mut self, reading: &OffsetsReading, is_regular: bool) {
+        let broker = reading.broker;
+        let mut writes = self.waiting_writes.remove(&broker).unwrap_or_default();
+        writes.note(reading, self, is_regular);
+        self.waiting_writes.insert(broker, writes);
+
+        self.note_progress(reading);
+        self.note_copying(broker);
+        self.note_waits();
     }
 
     /// Returns the partitions whose leader had records after the high watermark when it was read
@@ -609,89 +611,6 @@ impl Readings {
                     .has_copied_after(after, partition)
                     .then_some((replica.id, leader))
             })
-    }
-
-    /// Returns the leaders from which a follower has copied records after this time.
-    pub(crate) fn sources_of(&self, follower: BrokerId, after: Timestamp) -> BTreeSet<BrokerId> {
-        self.copied_by(follower, after)
-            .map(|(_, leader)| leader)
-            .collect()
-    }
-
-    fn note_stuck_followers(&mut self) {
-        let Some(CurrentTopology { topology, .. }) = &self.topology else {
-            return;
-        };
-
-        let waiting: Vec<(PartitionId, Vec<BrokerId>)> = self
-            .partitions_that_wait()
-            .map(|waiting| (waiting.id, waiting.followers))
-            .collect();
-
-        // A broker that has failed may only need time to copy records when it returns.
-        self.stuck_followers.retain(|id, followers| {
-            let isr = topology.partitions.get(id).map(|partition| &partition.isr);
-            followers.retain(|broker| {
-                topology.is_active(*broker) && isr.is_some_and(|isr| !isr.contains(broker))
-            });
-            !followers.is_empty()
-        });
-
-        for (id, followers) in waiting {
-            self.stuck_followers.entry(id).or_default().extend(
-                followers
-                    .into_iter()
-                    .filter(|broker| topology.is_active(*broker)),
-            );
-        }
-    }
-
-    /// Returns whether the follower runs but does not copy the partition.
-    pub fn is_stuck(&self, partition: &PartitionId, follower: BrokerId) -> bool {
-        self.stuck_followers
-            .get(partition)
-            .is_some_and(|followers| followers.contains(&follower))
-    }
-
-    /// Returns each leader with a follower that runs but does not copy from it.
-    pub(super) fn broken_pairs(&self) -> BTreeSet<(BrokerId, BrokerId)> {
-        let mut pairs = BTreeSet::new();
-        let Some(topology) = self.topology() else {
-            return pairs;
-        };
-
-        for (id, followers) in &self.stuck_followers {
-            if let Some(partition) = topology.partitions.get(id)
-                && let Some(leader) = partition.leader
-            {
-                pairs.extend(followers.iter().map(|follower| (leader, *follower)));
-            }
-        }
-
-        // The log end of a follower can show that writes wait, seconds before the next reading of
-        // the leader.
-        for waiting in self.partitions_that_wait() {
-            if let Some(leader) = waiting.partition.leader {
-                pairs.extend(waiting.followers.iter().map(|follower| (leader, *follower)));
-            }
-        }
-
-        pairs.retain(|(leader, follower)| leader != follower && topology.is_active(*follower));
-        pairs
-    }
-
-    /// Returns the partitions whose writes with acks=all wait for followers that do not copy.
-    pub fn partitions_that_wait(&self) -> impl Iterator<Item = WaitingPartition<'_>> {
-        let mut waiting: Vec<WaitingPartition<'_>> = Vec::new();
-        if let Some(topology) = self.topology() {
-            for (leader, writes) in &self.waiting_writes {
-                waiting.extend(writes.partitions(*leader, topology, &self.log_ends));
-            }
-        }
-
-        waiting_writes::add_unproven_followers(&mut waiting, self);
-        waiting_writes::blame_common_follower(&mut waiting);
-        waiting.into_iter()
     }
 
     pub fn note_log_dirs(&mut self, reading: &LogDirsReading) {

@@ -1,49 +1,18 @@
-//! Finds stuck partitions, on which Tanist acts without a diagnosis.
+//! Lists the partitions that a plan at the deadline changes, and remembers their elections.
 //!
-//! If too few followers copy, Kafka drops them from the ISR after `replica.lag.time.max.ms`. From
-//! then on, no clean election can help. So all reasons for patience end after half of that time.
-//! A slow partition is never stuck: its high watermark must not have moved at all.
+//! `copying` says when a partition is stuck, and what can end its wait.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use super::{Readings, WaitingPartition};
-use tanist_failover::timing::{COPIED_WITHIN, SETTLES_WITHIN, STOPPED_AFTER};
+use super::Readings;
+use tanist_failover::timing::STOPPED_AFTER;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::copying::Cure;
 use tanist_model::failover::observation::{LOG_END_INTERVAL, OffsetsReading};
-use tanist_model::kafka::topology::{Partition, Topology};
+use tanist_model::kafka::topology::Topology;
 
 impl Readings {
-    /// Returns how long writes may stand still before doubts no longer delay a failover. `None` if
-    /// followers need longer than that to find a new leader, so that only a person may decide.
-    pub(crate) fn stuck_deadline(&self) -> Option<Duration> {
-        let half = self.replica_lag_time_max() / 2;
-        (half >= SETTLES_WITHIN).then_some(half)
-    }
-
-    /// Returns the stuck partitions, each with what can end its wait.
-    pub(crate) fn stuck_partitions(
-        &self,
-    ) -> impl Iterator<Item = (WaitingPartition<'_>, Vec<Cure>)> {
-        // A reading that comes a moment too early must not cost a whole interval.
-        let still_min = self
-            .stuck_deadline()
-            .unwrap_or(SETTLES_WITHIN)
-            .saturating_sub(COPIED_WITHIN / 2);
-
-        self.partitions_that_wait()
-            .filter(move |waiting| waiting.confirmed_at.since(waiting.since) >= still_min)
-            // A new leader epoch, a smaller ISR or a lifted throttle may be about to end the wait.
-            .filter(|waiting| waiting.confirmed_at.since(waiting.unchanged_since) >= STOPPED_AFTER)
-            .filter(|waiting| waiting.confirmed_at.since(self.throttle_eased_at) >= STOPPED_AFTER)
-            .map(|waiting| {
-                let cures = self.cures(&waiting.id, waiting.partition, &waiting.followers);
-                (waiting, cures)
-            })
-    }
-
     /// Returns what can end the wait of each stuck partition, and of those that wait behind it.
     ///
     /// A broker reads no further request of a producer while one waits. So the leader's other
@@ -101,32 +70,6 @@ impl Readings {
     fn has_stood_still_briefly(&self, leader: BrokerId, id: &PartitionId) -> bool {
         let still_for = self.log_ends.get(&leader).and_then(|own| own.still_for(id));
         still_for.is_some_and(|still_for| still_for >= STOPPED_AFTER)
-    }
-
-    fn cures(&self, id: &PartitionId, partition: &Partition, followers: &[BrokerId]) -> Vec<Cure> {
-        // A follower that only tries to join the ISR can neither lead nor be taken out.
-        if followers
-            .iter()
-            .any(|follower| !partition.isr.contains(follower))
-        {
-            return Vec::new();
-        }
-
-        let topic = self
-            .topology()
-            .and_then(|topology| topology.topics.get(&id.topic));
-        let working = partition.isr.len().saturating_sub(followers.len());
-        let are_enough = partition
-            .min_isr(topic)
-            .is_none_or(|min_isr| working >= min_isr);
-
-        match followers {
-            [only] if are_enough && working > 1 => vec![Cure::RemoveFromIsr(*only)],
-            // Kafka will drop them, and an election could restart its wait for all but one.
-            [_, _, ..] if are_enough => Vec::new(),
-            _ if self.elected_while_stuck.contains_key(id) => Vec::new(),
-            _ => followers.iter().copied().map(Cure::Elect).collect(),
-        }
     }
 
     /// Remembers the stuck partitions that have another leader in this new metadata.

@@ -56,26 +56,22 @@ impl Readings {
     }
 
     /// Returns whether a throttle can be the reason why an in-sync follower does not copy a partition.
-    /// The copies of a reassignment use up any throttle.
-    pub(crate) fn may_be_throttled(&self, follower: BrokerId, id: &PartitionId) -> bool {
+    ///
+    /// The copies of a reassignment use up any throttle. Kafka averages the rate over 11 s, so their
+    /// effect outlasts even a reassignment that was too short to be listed.
+    pub(super) fn may_be_throttled(&self, follower: BrokerId, id: &PartitionId) -> bool {
+        if !self.is_named_by_throttle(follower, id) {
+            return false;
+        }
+
         let has_copies = self
             .reassigning
             .as_ref()
             .is_some_and(|(_, ongoing)| !ongoing.is_empty());
-        let may_be_used_up = has_copies || self.may_reach_a_throttle();
+        let has_just_copied = self.throttled_copy_at.contains_key(&follower)
+            && self.follower_throttle(follower).is_some();
 
-        (may_be_used_up && self.is_named_by_throttle(follower, id))
-            || self.is_throttled_after_copy(follower, id)
-    }
-
-    /// Returns whether a follower has just spent the throttle of this partition on a new replica.
-    ///
-    /// Kafka averages the rate over 11 s, so the effect outlasts even a reassignment that was too short
-    /// to be listed.
-    pub(crate) fn is_throttled_after_copy(&self, follower: BrokerId, id: &PartitionId) -> bool {
-        self.throttled_copy_at.contains_key(&follower)
-            && self.follower_throttle(follower).is_some()
-            && self.is_named_by_throttle(follower, id)
+        has_copies || has_just_copied || self.may_reach_a_throttle()
     }
 
     fn is_named_by_throttle(&self, follower: BrokerId, id: &PartitionId) -> bool {

@@ -2,11 +2,12 @@
 //! the leader.
 //!
 //! Kafka removes such a follower from the ISR only after 30 to 45 s, and never if it misses no
-//! records.
+//! records. This file looks at one partition at a time; `copying` says which broker is to blame.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::copying::Pair;
 use super::{BrokerLogEnds, Readings, is_led_by};
 use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN, STOPPED_AFTER};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
@@ -26,101 +27,33 @@ const WAITING_RECORDS_MAX: u64 = 1000;
 pub struct WaitingPartition<'a> {
     pub id: PartitionId,
     pub partition: &'a Partition,
+    pub leader: BrokerId,
     /// The followers for which the leader waits.
     pub followers: Vec<BrokerId>,
     /// Whether one of them lacks the first record that waits. Otherwise, at least one of them has
     /// not asked for more.
     pub are_behind: bool,
+    /// Whether a throttle may hold one of them back.
+    pub is_throttled: bool,
     pub since: Timestamp,
-    /// Since when it has waited with its present leader epoch and ISR.
+    /// Since when it has waited with its present leader epoch, ISR and throttles.
     pub unchanged_since: Timestamp,
     pub high_watermark: Offset,
     /// When the high watermark was read last.
     pub confirmed_at: Timestamp,
 }
 
-/// Names a single follower for the partitions whose log ends blame none, if its failure explains
-/// all that wait.
-///
-/// A follower that stops has usually asked for the next record already, and gets it. Its producer
-/// sends nothing more before the answer, so all replicas have the same records. If the followers
-/// were blamed together, each of their leaders would look cut off.
-pub(super) fn blame_common_follower(waiting: &mut [WaitingPartition<'_>]) {
-    let Some(first) = waiting.first() else { return };
-
-    let common: Vec<BrokerId> = first
-        .followers
-        .iter()
-        .filter(|broker| waiting.iter().all(|other| other.followers.contains(broker)))
-        .copied()
-        .collect();
-    let has_evidence = waiting
-        .iter()
-        .any(|other| other.are_behind || other.partition.leader != first.partition.leader);
-    let blames_other = waiting
-        .iter()
-        .any(|other| other.are_behind && other.followers != common);
-
-    if common.len() == 1 && has_evidence && !blames_other {
-        for partition in waiting {
-            partition.followers.clone_from(&common);
-        }
+impl WaitingPartition<'_> {
+    /// Returns whether the readings after this time alone show that writes have stopped.
+    pub(super) fn has_lasted_from(&self, time: Timestamp) -> bool {
+        self.confirmed_at.since(time) >= STOPPED_AFTER
     }
-}
 
-/// Adds the followers that have all records, if that does not show that they still copy.
-///
-/// Such a log seems to prove that the leader works, so Tanist would take the other follower out of
-/// the ISR. Unless its broker is seen to copy from that leader, two of these signs make the leader
-/// the likelier cause:
-///
-/// - The log is older than the leader epoch. A leader that is replaced while writes wait keeps those
-///   records until its first fetch.
-/// - Another partition of the leader waits for all its followers.
-/// - The blamed follower copies from another leader.
-pub(super) fn add_unproven_followers(waiting: &mut [WaitingPartition<'_>], readings: &Readings) {
-    let leaders_without_followers: BTreeSet<BrokerId> = waiting
-        .iter()
-        .filter(|one| one.are_behind && one.followers.len() > 1)
-        .filter(|one| one.followers.len() + 1 == one.partition.isr.len())
-        .filter_map(|one| one.partition.leader)
-        .collect();
-
-    // Each new entry costs a pass over the replicas of a broker.
-    let mut known_sources = BTreeMap::new();
-    let mut sources_of = |follower: BrokerId, since: Timestamp| {
-        known_sources
-            .entry((follower, since))
-            .or_insert_with(|| readings.sources_of(follower, since.plus(COPIED_WITHIN)))
-            .clone()
-    };
-
-    for one in waiting {
-        let isr = &one.partition.isr;
-        let (Some(leader), &[blamed]) = (one.partition.leader, one.followers.as_slice()) else {
-            continue;
-        };
-        if !isr.contains(&blamed) {
-            continue;
-        }
-
-        for &other in isr.iter().filter(|other| ![leader, blamed].contains(other)) {
-            let is_old = readings
-                .log_ends
-                .get(&other)
-                .is_some_and(|logs| logs.has_outlasted_epoch(&one.id));
-            let has_two_signs = match (is_old, leaders_without_followers.contains(&leader)) {
-                (true, true) => true,
-                (false, false) => false,
-                _ => sources_of(blamed, one.since)
-                    .iter()
-                    .any(|source| *source != leader),
-            };
-            if has_two_signs && !sources_of(other, one.since).contains(&leader) {
-                one.followers.push(other);
-            }
-        }
-        one.followers.sort_unstable();
+    pub(super) fn pairs(&self) -> impl Iterator<Item = Pair> {
+        self.followers.iter().map(|&follower| Pair {
+            leader: self.leader,
+            follower,
+        })
     }
 }
 
@@ -140,17 +73,36 @@ struct WaitingWrite {
     /// When the request was sent whose answer was the first with this high watermark.
     since: Timestamp,
     confirmed_at: Timestamp,
-    /// The leader epoch and the size of the ISR, and the first reading with both.
-    metadata: Option<(LeaderEpoch, usize)>,
+    /// Those of the last reading, and the first reading that had them too.
+    conditions: Conditions,
     unchanged_since: Timestamp,
-    /// Whether too few replicas were in sync. The high watermark then stands still although all of
-    /// them copy (KIP-966). An unknown minimum counts as met.
-    is_below_min_isr: bool,
     /// Whether a regular reading has shown it first.
     is_regular: bool,
-    /// The ISR when the high watermark was read. A change of the ISR can move it. Empty while it
-    /// may still move by itself.
+}
+
+/// What decides whether a high watermark can move, apart from failures.
+#[derive(Debug, Clone, PartialEq)]
+struct Conditions {
+    leader_epoch: LeaderEpoch,
     isr: BTreeSet<BrokerId>,
+    /// The high watermark then stands still although all replicas copy (KIP-966). An unknown minimum
+    /// counts as met.
+    is_below_min_isr: bool,
+}
+
+impl Conditions {
+    /// Returns `None` if the metadata lacks the partition.
+    fn of(id: &PartitionId, readings: &Readings) -> Option<Self> {
+        let topology = readings.topology()?;
+        let partition = topology.partitions.get(id)?;
+        let min_isr = partition.min_isr(topology.topics.get(&id.topic));
+
+        Some(Self {
+            leader_epoch: partition.leader_epoch,
+            isr: partition.isr.clone(),
+            is_below_min_isr: min_isr.is_some_and(|min_isr| partition.isr.len() < min_isr),
+        })
+    }
 }
 
 /// What is known about the time in which followers have not kept up with a leader. Unlike the rest
@@ -190,15 +142,12 @@ pub(crate) struct UncopiedRecords {
 }
 
 impl WaitingWrites {
-    /// Stores a regular reading of the leader, or a sample. `logs` are the
-    /// leader's own, and contain this reading already.
-    pub(super) fn note(
-        &mut self,
-        reading: &OffsetsReading,
-        logs: &BrokerLogEnds,
-        topology: &Topology,
-        is_regular: bool,
-    ) {
+    /// Stores a regular reading of the leader, or a sample. `readings` has its log ends already.
+    pub(super) fn note(&mut self, reading: &OffsetsReading, readings: &Readings, is_regular: bool) {
+        let Some(logs) = readings.log_ends.get(&reading.broker) else {
+            return;
+        };
+
         let told = reading
             .high_watermarks
             .iter()
@@ -214,12 +163,10 @@ impl WaitingWrites {
                 Some(end) if end.offset > high_watermark => end.offset,
                 _ => continue,
             };
+            let Some(conditions) = Conditions::of(id, readings) else {
+                continue;
+            };
 
-            let partition = topology.partitions.get(id);
-            let is_below_min_isr = partition.is_some_and(|partition| {
-                let min_isr = partition.min_isr(topology.topics.get(&id.topic));
-                min_isr.is_some_and(|min_isr| partition.isr.len() < min_isr)
-            });
             let mut write = WaitingWrite {
                 high_watermark,
                 first_log_end: log_end,
@@ -237,34 +184,24 @@ impl WaitingWrites {
                 grew_at: reading.sent_at,
                 since: reading.sent_at,
                 confirmed_at: reading.sent_at,
-                metadata: partition.map(|partition| (partition.leader_epoch, partition.isr.len())),
+                conditions,
                 unchanged_since: reading.sent_at,
-                is_below_min_isr,
                 is_regular,
-                isr: BTreeSet::new(),
             };
             // The time without enough replicas is no evidence against a follower that has just joined.
             if let Some(known) = self.0.get(id)
                 && known.high_watermark == high_watermark
-                && (is_below_min_isr || !known.is_below_min_isr)
+                && (write.conditions.is_below_min_isr || !known.conditions.is_below_min_isr)
             {
                 write.first_log_end = known.first_log_end;
                 write.since = known.since;
                 write.is_regular = known.is_regular;
-                if write.metadata == known.metadata {
+                if write.conditions == known.conditions {
                     write.unchanged_since = known.unchanged_since;
                 }
                 if log_end == known.log_end {
                     write.grew_at = known.grew_at;
                 }
-            }
-
-            let has_stopped = reading.sent_at.since(write.since) >= STOPPED_AFTER;
-            if has_stopped
-                && !is_below_min_isr
-                && let Some(partition) = partition
-            {
-                write.isr.clone_from(&partition.isr);
             }
 
             waiting.push((*id, write));
@@ -286,7 +223,7 @@ impl WaitingWrites {
     ) -> Option<Offset> {
         let end = reading.log_ends.get(id)?;
         match self.0.get(id) {
-            Some(known) if known.metadata.map(|(epoch, _)| epoch) == end.leader_epoch => {
+            Some(known) if end.leader_epoch == Some(known.conditions.leader_epoch) => {
                 Some(known.high_watermark)
             }
             _ => end.offset.0.checked_sub(1).map(Offset),
@@ -355,15 +292,17 @@ impl WaitingWrites {
     pub(super) fn partitions<'a>(
         &'a self,
         leader: BrokerId,
-        topology: &'a Topology,
-        log_ends: &'a BTreeMap<BrokerId, BrokerLogEnds>,
+        readings: &'a Readings,
     ) -> impl Iterator<Item = WaitingPartition<'a>> {
+        let log_ends = &readings.log_ends;
         self.0
             .iter()
-            .filter(|(_, write)| !write.isr.is_empty())
+            .filter(|(_, write)| write.confirmed_at.since(write.since) >= STOPPED_AFTER)
+            .filter(|(_, write)| !write.conditions.is_below_min_isr)
             .filter_map(move |(id, write)| {
-                let partition = topology.partitions.get(id)?;
-                if partition.leader != Some(leader) || partition.isr != write.isr {
+                // A change of the ISR may have moved the high watermark since it was read.
+                let partition = readings.topology()?.partitions.get(id)?;
+                if partition.leader != Some(leader) || partition.isr != write.conditions.isr {
                     return None;
                 }
 
@@ -375,7 +314,8 @@ impl WaitingWrites {
                 };
                 let mut followers = write.delayed_by(leader, partition, log_end, has_stopped);
 
-                // The answers of one round arrive one by one, and the leader's can be the last.
+                // When replication works again, followers can show that one reading before their
+                // leader. A plan must not replace it in those 5 s.
                 followers.retain(|broker| {
                     let has_moved_on = log_ends
                         .get(broker)
@@ -383,6 +323,9 @@ impl WaitingWrites {
                     !has_moved_on || !partition.isr.contains(broker)
                 });
 
+                let is_throttled = followers
+                    .iter()
+                    .any(|follower| readings.may_be_throttled(*follower, id));
                 let are_behind = followers
                     .iter()
                     .any(|broker| write.is_lacked_at(log_end(*broker)));
@@ -390,10 +333,12 @@ impl WaitingWrites {
                 (!followers.is_empty()).then_some(WaitingPartition {
                     id: *id,
                     partition,
+                    leader,
                     followers,
+                    is_throttled,
                     are_behind,
                     since: write.since,
-                    unchanged_since: write.unchanged_since,
+                    unchanged_since: write.unchanged_since.max(readings.throttle_eased_at),
                     high_watermark: write.high_watermark,
                     confirmed_at: write.confirmed_at,
                 })

@@ -1,11 +1,10 @@
 //! Finds brokers that answer, but do not do their work. Kafka notices none of this.
 //!
 //! Tanist writes no test records. The clients' own traffic is the probe: where they do not write,
-//! they do not wait either. `rules` judges the log ends and high watermarks, and `samples` reads a
-//! few of them every second while they look suspicious. The result is this node's vote, not a
-//! finding.
+//! they do not wait either. `readings/copying.rs` judges leaders and followers, and `rules` disks and
+//! clients. `samples` reads a few partitions every second while they look suspicious. The result is
+//! this node's vote, not a finding.
 
-mod deadline;
 mod rules;
 mod samples;
 
@@ -14,18 +13,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::TrackerUpdate;
-use crate::readings::{Readings, WaitingPartition};
-use rules::{GrayEvidence, LagEpisode, STALLED_AFTER, WRITES_STOPPED_AFTER};
-use tanist_failover::timing::{COPIED_WITHIN, ROUND_INTERVAL, SETTLES_WITHIN};
-use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use crate::readings::{GrayEvidence, Readings};
+use rules::{LagEpisode, STALLED_AFTER, WRITES_STOPPED_AFTER};
+use tanist_failover::timing::{COPIED_WITHIN, RECOVERS_WITHIN, ROUND_INTERVAL, SETTLES_WITHIN};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::{Timestamp, truncate_to_ms};
 use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{Fact, MetadataLagState, Observation, ProbeRequest};
 use tanist_model::kafka::topology::Topology;
 
-/// How long healthy brokers may hold back high watermarks after a start, or after [`MANY_LEADERS`]
-/// have changed.
-const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
+/// Brokers apply all elections of one batch before its first partition works. From this number on,
+/// they get as much time for that as after a start.
 const MANY_LEADERS: usize = 100;
 
 /// What the other probes show of a broker.
@@ -50,8 +48,6 @@ pub(super) struct GrayFailures {
     lags: BTreeMap<BrokerId, LagEpisode>,
     /// When each broker last had a lasting lag. Until then, that explains why it did not copy.
     lagged_at: BTreeMap<BrokerId, Timestamp>,
-    /// When each topic last may have had a throttle. Until then, that explains why writes waited.
-    throttled_at: BTreeMap<TopicId, Timestamp>,
     /// The brokers to which clients had stopped writing, according to their last regular reading.
     without_writes: BTreeMap<BrokerId, GrayEvidence>,
     current: BTreeMap<BrokerId, GrayEvidence>,
@@ -174,7 +170,6 @@ impl GrayFailures {
         self.check_due_at = now.plus(ROUND_INTERVAL);
         let signs: BTreeMap<BrokerId, BrokerSigns> = signs.collect();
         self.note_lags(now, &signs);
-        self.note_throttles(now, readings);
 
         let evidence = self.judge(now, &signs, readings);
         let changed = !votes(&evidence).eq(votes(&self.current));
@@ -222,19 +217,6 @@ impl GrayFailures {
         }
     }
 
-    /// A throttle also slows down followers that are in sync. When it ends, the newest high
-    /// watermarks can be seconds old, and still show its effect.
-    fn note_throttles(&mut self, now: Timestamp, readings: &Readings) {
-        if let Some(topology) = readings.topology() {
-            self.throttled_at
-                .retain(|topic, _| topology.topics.contains_key(topic));
-        }
-
-        for topic in rules::maybe_throttled(readings) {
-            self.throttled_at.insert(topic, now);
-        }
-    }
-
     fn judge(
         &self,
         now: Timestamp,
@@ -246,7 +228,7 @@ impl GrayFailures {
         for (broker, stopped) in &self.without_writes {
             // New partitions and disturbed followers cannot explain a stop that was found before.
             let settled_at = if self.votes_for(FindingKind::ClientWritesStopped, *broker) {
-                self.broker_settled_at(*broker, signs)
+                self.works_since(*broker, signs)
             } else {
                 self.writes_settled_at(*broker, signs, readings)
             };
@@ -255,9 +237,11 @@ impl GrayFailures {
             }
         }
 
-        evidence.extend(rules::replication_failures(now, readings, |waiting| {
-            self.partition_settled_at(waiting, signs, readings)
-        }));
+        evidence.extend(
+            readings.copying_votes(now, &self.partitions_settled_at, |broker| {
+                self.works_since(broker, signs)
+            }),
+        );
 
         for (&broker, &lag) in &self.lags {
             // If several brokers that answer begin to lag together, the controller or its network
@@ -287,12 +271,6 @@ impl GrayFailures {
                 );
             }
         }
-
-        deadline::add_votes(
-            &mut evidence,
-            |broker| self.broker_settled_at(broker, signs),
-            readings,
-        );
 
         evidence
     }
@@ -338,45 +316,18 @@ impl GrayFailures {
         // Writes with acks=all also stop while a follower is disturbed.
         let disturbed_until = followers_of(leader, readings)
             .into_iter()
-            .filter_map(|follower| self.broker_settled_at(follower, signs))
+            .filter_map(|follower| self.works_since(follower, signs))
             .fold(leads_since, Ord::max);
 
-        let settled_at = self.broker_settled_at(leader, signs)?;
+        let settled_at = self.works_since(leader, signs)?;
         Some(settled_at.max(disturbed_until))
-    }
-
-    /// Returns from when on a partition has no harmless reason to wait. `None` if its leader or an
-    /// awaited follower does not answer.
-    fn partition_settled_at(
-        &self,
-        waiting: &WaitingPartition<'_>,
-        signs: &BTreeMap<BrokerId, BrokerSigns>,
-        readings: &Readings,
-    ) -> Option<Timestamp> {
-        let mut latest = self
-            .partitions_settled_at
-            .get(&waiting.id)
-            .copied()
-            .unwrap_or_default();
-        if let Some(throttled_at) = self.throttled_at.get(&waiting.id.topic) {
-            latest = latest.max(*throttled_at);
-        }
-
-        for broker in waiting.followers.iter().chain(&waiting.partition.leader) {
-            latest = latest.max(self.broker_settled_at(*broker, signs)?);
-            if let Some(unfenced_at) = readings.unfenced_at.get(broker) {
-                latest = latest.max(unfenced_at.plus(RECOVERS_WITHIN));
-            }
-        }
-
-        Some(latest)
     }
 
     /// Returns the end of a broker's last pause or lag, which stops all its work at once.
     ///
     /// Each such disturbance restarts the clock, so it delays a finding, but never hides one.
     /// Returns `None` if the broker does not answer, which is left to the timeout (decision 11).
-    fn broker_settled_at(
+    fn works_since(
         &self,
         broker: BrokerId,
         signs: &BTreeMap<BrokerId, BrokerSigns>,

@@ -1,30 +1,28 @@
-//! The evidence for each gray failure. `docs/reference/failover-rules.md` says the same for
-//! operators.
+//! The evidence for a stalled disk, and for clients that have stopped writing.
+//! `docs/reference/failover-rules.md` says the same for operators.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::partition_health::FreshFailures;
-use crate::readings::{Readings, ReplicaLogEnd, WaitingPartition};
-use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN, STOPPED_AFTER};
+use crate::readings::{GrayEvidence, Readings, ReplicaLogEnd};
+use tanist_failover::timing::{COPIED_WITHIN, ROUND_INTERVAL, STILL_MIN};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{LOG_END_INTERVAL, ProbeError, ProbeKind};
-use tanist_model::kafka::topology::{Partition, Topology};
+use tanist_model::kafka::topology::Partition;
 
-/// Healthy brokers on a busy machine lag in the metadata log for up to 0.3 s.
-const LAG_SUSPICIOUS_AFTER: Duration = Duration::from_millis(500);
+/// Healthy brokers on a busy machine lag in the metadata log for up to 0.3 s, which is more than one
+/// round.
+const LAG_SUSPICIOUS_AFTER: Duration = ROUND_INTERVAL.saturating_mul(2);
 
-/// How long a broker must lag before its disk counts as stalled.
-pub(super) const STALLED_AFTER: Duration = Duration::from_secs(2);
+/// How long a broker must lag before its disk counts as stalled: until two samples can show that
+/// its logs stand still.
+pub(super) const STALLED_AFTER: Duration = COPIED_WITHIN.saturating_mul(2);
 
 /// A log counts as busy at some time if it has grown within this time before. That covers two
 /// regular readings.
 const BUSY_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(3);
-
-/// How long a node looks for traffic that proves whose fault it is, before it lets a person decide.
-const PROOF_AWAITED_FOR: Duration = LOG_END_INTERVAL.saturating_add(COPIED_WITHIN);
 
 /// Writes count as stopped if they had flowed steadily for the first time, and have been missing
 /// for the second. Producers with little traffic leave single partitions out for many seconds.
@@ -34,16 +32,6 @@ const STEADY_WRITES_MIN: Duration = LOG_END_INTERVAL
 pub(super) const WRITES_STOPPED_AFTER: Duration = LOG_END_INTERVAL
     .saturating_mul(2)
     .saturating_sub(COPIED_WITHIN);
-
-/// What this node holds against a broker.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct GrayEvidence {
-    pub(super) kind: FindingKind,
-    pub(super) since: Timestamp,
-    pub(super) partitions: usize,
-    pub(super) is_certain: bool,
-    pub(super) is_overdue: bool,
-}
 
 /// A time in which a broker has not caught up with the metadata log.
 #[derive(Debug, Clone, Copy)]
@@ -129,172 +117,6 @@ fn stands_still(replica: &ReplicaLogEnd, since: Timestamp) -> bool {
     replica.requested_at >= since && replica.still_for() >= STILL_MIN
 }
 
-/// Judges the brokers because of which high watermarks have stood still for seconds.
-///
-/// Only partitions count that have no other reason for it. For example, a leader also waits
-/// for a replica that is about to join the ISR. Only the time after `settled_at` counts, which is
-/// `None` while a broker of the partition does not answer. Who is to blame comes from
-/// [`FreshFailures`]. If only one pair of brokers fails, or all of them do, it blames none, and
-/// the `deadline` applies.
-pub(super) fn replication_failures(
-    now: Timestamp,
-    readings: &Readings,
-    settled_at: impl Fn(&WaitingPartition<'_>) -> Option<Timestamp>,
-) -> BTreeMap<BrokerId, GrayEvidence> {
-    let Some(topology) = readings.topology() else {
-        return BTreeMap::new();
-    };
-
-    let mut waiting = Vec::new();
-    for candidate in readings.partitions_that_wait() {
-        let has_other_reason = candidate.partition.reassigning
-            || isr_may_grow(candidate.partition, topology)
-            || candidate
-                .followers
-                .iter()
-                .any(|follower| readings.is_throttled_after_copy(*follower, &candidate.id));
-        if !has_other_reason
-            && let Some(at) = settled_at(&candidate)
-            && candidate.confirmed_at.since(at) >= STOPPED_AFTER
-        {
-            waiting.push(candidate);
-        }
-    }
-    if waiting.is_empty() {
-        return BTreeMap::new();
-    }
-
-    let culprits = FreshFailures::of([], readings).culprits;
-    let mut failures = BTreeMap::new();
-    for &broker in &culprits.followers {
-        if let Some(evidence) = slow_follower(broker, &waiting, readings) {
-            failures.insert(broker, evidence);
-        }
-    }
-
-    // A broker that is cut off in both directions is both. It loses its leadership first, and is
-    // then a slow follower.
-    for &broker in &culprits.leaders {
-        if let Some(evidence) =
-            followers_cut_off(broker, &waiting, &culprits.leaders, now, readings)
-        {
-            failures.insert(broker, evidence);
-        }
-    }
-
-    failures
-}
-
-fn isr_may_grow(partition: &Partition, topology: &Topology) -> bool {
-    partition
-        .replicas
-        .iter()
-        .any(|broker| !partition.isr.contains(broker) && topology.is_active(*broker))
-}
-
-/// The broker alone holds back the high watermarks of at least two leaders.
-///
-/// If it is the only follower of a partition, the leader can be the cause as well. So another
-/// broker must copy from that leader.
-fn slow_follower(
-    broker: BrokerId,
-    waiting: &[WaitingPartition<'_>],
-    readings: &Readings,
-) -> Option<GrayEvidence> {
-    let mut held_back: Vec<_> = waiting
-        .iter()
-        .filter(|waiting| waiting.followers == [broker])
-        .collect();
-    let stopped_at = held_back
-        .iter()
-        .map(|waiting| waiting.since)
-        .min()?
-        .plus(COPIED_WITHIN);
-
-    let copied: BTreeSet<BrokerId> = readings
-        .log_ends
-        .keys()
-        .filter(|other| **other != broker)
-        .flat_map(|other| readings.copied_by(*other, stopped_at))
-        .map(|(_, leader)| leader)
-        .collect();
-    held_back.retain(|WaitingPartition { partition, .. }| {
-        partition.isr.len() > 2
-            || partition
-                .leader
-                .is_some_and(|leader| copied.contains(&leader))
-    });
-
-    let leaders: BTreeSet<_> = held_back
-        .iter()
-        .map(|waiting| waiting.partition.leader)
-        .collect();
-    let since = held_back.iter().map(|waiting| waiting.since).min()?;
-    let evidence = GrayEvidence {
-        kind: FindingKind::SlowFollower,
-        since,
-        partitions: held_back.len(),
-        is_certain: true,
-        is_overdue: false,
-    };
-
-    (leaders.len() >= 2).then_some(evidence)
-}
-
-/// At least two followers wait in vain for the broker, and no follower copies from it.
-///
-/// The leader is certainly the cause only if these followers do copy from other leaders. Otherwise,
-/// the network between all brokers may have failed. A failover would then help no client, and would
-/// lose the records that only this leader has.
-fn followers_cut_off(
-    broker: BrokerId,
-    waiting: &[WaitingPartition<'_>],
-    blamed_leaders: &BTreeSet<BrokerId>,
-    now: Timestamp,
-    readings: &Readings,
-) -> Option<GrayEvidence> {
-    let led: Vec<_> = waiting
-        .iter()
-        .filter(|waiting| waiting.partition.leader == Some(broker))
-        .collect();
-    let followers: BTreeSet<BrokerId> = led
-        .iter()
-        .flat_map(|waiting| &waiting.followers)
-        .copied()
-        .collect();
-
-    let since = led.iter().map(|waiting| waiting.since).min()?;
-    let stopped_at = since.plus(COPIED_WITHIN);
-    let is_copied = readings
-        .log_ends
-        .keys()
-        .any(|follower| readings.sources_of(*follower, stopped_at).contains(&broker));
-
-    let is_certain = followers
-        .iter()
-        .all(|follower| !readings.sources_of(*follower, stopped_at).is_empty());
-
-    // A follower that fails with other leaders too is the more likely cause, unless it does copy,
-    // and these are cut off themselves.
-    for (leader, follower) in readings.broken_pairs() {
-        let is_excused = leader == broker || (is_certain && blamed_leaders.contains(&leader));
-        if !is_excused && followers.contains(&follower) {
-            return None;
-        }
-    }
-
-    let is_due = is_certain || now.since(since) >= PROOF_AWAITED_FOR;
-
-    let evidence = GrayEvidence {
-        kind: FindingKind::FollowersCutOff,
-        since,
-        partitions: led.len(),
-        is_certain,
-        is_overdue: false,
-    };
-    (followers.len() >= 2 && !is_copied && is_due).then_some(evidence)
-}
-
 /// Judges whether clients have stopped writing to a broker, after a regular reading of its log
 /// ends.
 ///
@@ -356,7 +178,7 @@ fn stop_of_logs(
 
     // Writes also stop if they wait for followers, or if Kafka refuses them.
     let topology = readings.topology()?;
-    let throttled = maybe_throttled(readings);
+    let throttled = &readings.tightly_throttled_topics() | &readings.moving_topics();
     let are_undisturbed = stopped.iter().all(|id| {
         let partition = topology.partitions.get(id);
         partition.is_some_and(Partition::is_fully_in_sync) && !throttled.contains(&id.topic)
@@ -402,16 +224,6 @@ fn written_as_leader(broker: BrokerId, readings: &Readings) -> impl Iterator<Ite
 fn was_steady(replica: &ReplicaLogEnd) -> bool {
     let growth = replica.growth;
     growth.still_since.since(growth.steady_since) >= STEADY_WRITES_MIN
-}
-
-/// Returns the topics with a tight throttle or a reassignment. The throttle of a new reassignment
-/// may not have been read yet.
-pub(super) fn maybe_throttled(readings: &Readings) -> BTreeSet<TopicId> {
-    readings
-        .tightly_throttled_topics()
-        .into_iter()
-        .chain(readings.moving_partitions().iter().map(|id| id.topic))
-        .collect()
 }
 
 pub(super) fn leader_of(id: &PartitionId, readings: &Readings) -> Option<BrokerId> {

@@ -12,13 +12,16 @@ use crate::readings::{Readings, ReplicaLogEnd, UncopiedRecords};
 use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::LOG_END_INTERVAL;
 use tanist_model::kafka::topology::Topology;
 
 /// The partitions to read from each broker.
 type Sample = BTreeMap<BrokerId, BTreeSet<PartitionId>>;
 
-/// After this time, the regular readings are enough.
-pub(super) const SAMPLED_FOR: Duration = Duration::from_secs(12);
+/// After this time, two regular readings show the same as samples, even if both are late.
+pub(super) const SAMPLED_FOR: Duration = LOG_END_INTERVAL
+    .saturating_add(COPIED_WITHIN)
+    .saturating_mul(2);
 
 /// How many partitions of one broker a sample has for each reason.
 const PARTITIONS_MAX: usize = 50;

@@ -1,0 +1,623 @@
+//! Says who has stopped copying: the leader or the follower.
+//!
+//! If writes with acks=all wait, one partition cannot show whether its follower does not fetch or
+//! its leader does not deliver. So [`CopyTable`] keeps what is known about each pair of a leader and
+//! a follower, and three rules compare the pairs:
+//!
+//! 1. A follower that stands still with two leaders, while others copy from them, leaves the ISR
+//!    ([`CopyTable::slow_follower`]).
+//! 2. A leader is replaced if no follower copies from it, and two that stand still do copy from
+//!    others ([`CopyTable::cut_off_leader`]).
+//! 3. Anything else waits for a deadline. Then each partition gets the remedy that can end its wait,
+//!    whichever broker is to blame ([`Readings::cures`]).
+//!
+//! Alerts, `status` and the account of outages apply rules 1 and 2 to all waits. This node's votes
+//! leave out the waits that may have a harmless reason ([`Readings::counts_from`]).
+//!
+//! A vote changes nothing by itself. Two nodes must agree, and the guard's rules come first: a person
+//! decides if a failover would delete many acks=1 records, and only a member of the ISR is elected.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::{Readings, WaitingPartition};
+use tanist_failover::timing::{COPIED_WITHIN, PROOF_AWAITED_FOR, RECOVERS_WITHIN, SETTLES_WITHIN};
+use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::copying::Cure;
+use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::kafka::topology::{Partition, Topology};
+
+/// Which follower copies from which leader. Nothing is known about a pair that is in neither map.
+///
+/// A pair can be in both: it has copied earlier, or only some of its partitions stand still.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(crate) struct CopyTable {
+    /// The follower has got records from the leader after this time.
+    copied_after: BTreeMap<Pair, Timestamp>,
+    /// The partitions in which the follower stands still.
+    waits: BTreeMap<Pair, BTreeMap<PartitionId, Wait>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Pair {
+    pub(crate) leader: BrokerId,
+    pub(crate) follower: BrokerId,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct Wait {
+    since: Timestamp,
+    /// Whether the partition has other in-sync followers, and all of them have its records.
+    others_have_copied: bool,
+}
+
+/// A pair that stands still, with those of its waits that count.
+struct Standstill {
+    pair: Pair,
+    since: Timestamp,
+    others_have_copied: bool,
+    partitions: Vec<PartitionId>,
+}
+
+/// What this node holds against a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct GrayEvidence {
+    pub(crate) kind: FindingKind,
+    pub(crate) since: Timestamp,
+    pub(crate) partitions: usize,
+    /// A plan waits for a person unless its evidence is certain or overdue.
+    pub(crate) is_certain: bool,
+    pub(crate) is_overdue: bool,
+}
+
+impl CopyTable {
+    /// Applies rules 1 and 2 to the waits that count. A broker that is cut off in both directions
+    /// appears twice: first as a follower, and then as a leader.
+    pub(crate) fn blame(
+        &self,
+        counts: impl Fn(Pair, &PartitionId) -> bool,
+    ) -> Vec<(BrokerId, GrayEvidence)> {
+        let standstills = self.standstills(counts);
+        let mut by_follower: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for still in &standstills {
+            let Pair { leader, follower } = still.pair;
+            by_follower.entry(follower).or_default().push(still);
+            by_leader.entry(leader).or_default().push(still);
+        }
+
+        let followers = by_follower
+            .into_iter()
+            .filter_map(|(follower, own)| Some((follower, self.slow_follower(own)?)));
+        let leaders = by_leader
+            .into_iter()
+            .filter_map(|(leader, own)| Some((leader, self.cut_off_leader(own)?)));
+        followers.chain(leaders).collect()
+    }
+
+    /// Rule 1, for the standstills of one follower. Producers with acks=all send nothing more while
+    /// they wait, so it is enough that other followers have the records that this one lacks.
+    ///
+    /// If only one of its leaders is seen to work, and the follower copies from none, it is blamed
+    /// without certainty. People are told so, but its partitions wait for the deadline.
+    fn slow_follower(&self, standstills: Vec<&Standstill>) -> Option<GrayEvidence> {
+        let mut with_working_leader = standstills.clone();
+        with_working_leader.retain(|still| {
+            still.others_have_copied
+                || self
+                    .copying_after(still.since)
+                    .any(|pair| pair.leader == still.pair.leader && pair != still.pair)
+        });
+
+        if let [only] = with_working_leader.as_slice()
+            && self
+                .copying_after(only.since)
+                .all(|pair| pair.follower != only.pair.follower)
+        {
+            return evidence_of(FindingKind::SlowFollower, &standstills, false);
+        }
+        evidence_of(FindingKind::SlowFollower, &with_working_leader, true)
+    }
+
+    /// Rule 2, for the standstills of one leader.
+    ///
+    /// If the followers copy from no other leader, the network between all brokers may have failed.
+    /// A failover would then help no client, and would delete the records that only this leader has.
+    /// But they may also have nothing else to copy. So as long as no other leader waits for them,
+    /// this one is blamed without certainty, and a person gets the plan before the deadline.
+    fn cut_off_leader(&self, mut standstills: Vec<&Standstill>) -> Option<GrayEvidence> {
+        standstills.retain(|still| {
+            self.copying_after(still.since)
+                .all(|pair| pair.leader != still.pair.leader)
+        });
+
+        let mut working_followers = 0;
+        let mut fails_elsewhere = false;
+        for still in &standstills {
+            let is_elsewhere =
+                |pair: Pair| pair.follower == still.pair.follower && pair != still.pair;
+            if self.copying_after(still.since).any(is_elsewhere) {
+                working_followers += 1;
+            } else {
+                fails_elsewhere |= self.waits.keys().copied().any(is_elsewhere);
+            }
+        }
+
+        let is_certain = working_followers >= 2;
+        if !is_certain && fails_elsewhere {
+            return None;
+        }
+        evidence_of(FindingKind::FollowersCutOff, &standstills, is_certain)
+    }
+
+    /// Returns whether a pair has copied since a wait began. Records that were already on their way
+    /// do not count.
+    fn has_copied(&self, pair: Pair, since: Timestamp) -> bool {
+        self.copied_after
+            .get(&pair)
+            .is_some_and(|at| *at >= since.plus(COPIED_WITHIN))
+    }
+
+    /// Returns the pairs for which [`Self::has_copied`] holds.
+    fn copying_after(&self, since: Timestamp) -> impl Iterator<Item = Pair> {
+        self.copied_after
+            .iter()
+            .filter(move |(_, at)| **at >= since.plus(COPIED_WITHIN))
+            .map(|(pair, _)| *pair)
+    }
+
+    fn standstills(&self, counts: impl Fn(Pair, &PartitionId) -> bool) -> Vec<Standstill> {
+        let mut standstills = Vec::new();
+        for (&pair, waits) in &self.waits {
+            let counted: Vec<_> = waits.iter().filter(|(id, _)| counts(pair, id)).collect();
+            if let Some(since) = counted.iter().map(|(_, wait)| wait.since).min() {
+                standstills.push(Standstill {
+                    pair,
+                    since,
+                    others_have_copied: counted.iter().any(|(_, wait)| wait.others_have_copied),
+                    partitions: counted.iter().map(|(id, _)| **id).collect(),
+                });
+            }
+        }
+        standstills
+    }
+}
+
+/// Returns `None` for a single pair: either broker may be the cause, or the link between them.
+fn evidence_of(
+    kind: FindingKind,
+    standstills: &[&Standstill],
+    is_certain: bool,
+) -> Option<GrayEvidence> {
+    let partitions: BTreeSet<_> = standstills
+        .iter()
+        .flat_map(|still| &still.partitions)
+        .collect();
+
+    (standstills.len() >= 2).then_some(GrayEvidence {
+        kind,
+        since: standstills.iter().map(|still| still.since).min()?,
+        partitions: partitions.len(),
+        is_certain,
+        is_overdue: false,
+    })
+}
+
+/// This node's votes, and rule 3.
+impl Readings {
+    /// Returns this node's votes under all three rules.
+    ///
+    /// `epochs_settled_at` says until when followers may be looking for a partition's new leader.
+    /// `works_since` gives the end of a broker's last pause or lag in the metadata log, and `None`
+    /// while it is silent. Such a broker has a finding of its own.
+    pub(crate) fn copying_votes(
+        &self,
+        now: Timestamp,
+        epochs_settled_at: &BTreeMap<PartitionId, Timestamp>,
+        works_since: impl Fn(BrokerId) -> Option<Timestamp>,
+    ) -> BTreeMap<BrokerId, GrayEvidence> {
+        let moving = self.moving_topics();
+        let counted: BTreeSet<PartitionId> = self
+            .partitions_that_wait()
+            .filter(|waiting| {
+                self.counts_from(waiting, &moving, epochs_settled_at, &works_since)
+                    .is_some_and(|from| waiting.has_lasted_from(from))
+            })
+            .map(|waiting| waiting.id)
+            .collect();
+
+        // A broker has one vote against it. If it fails in both roles, it loses its leadership first.
+        let mut votes = BTreeMap::new();
+        for (broker, evidence) in self.copy_table.blame(|_, id| counted.contains(id)) {
+            let asks_person =
+                evidence.kind.lacks_followers() && now.since(evidence.since) >= PROOF_AWAITED_FOR;
+            if evidence.is_certain || asks_person {
+                votes.insert(broker, evidence);
+            }
+        }
+
+        for ((broker, kind), overdue) in self.votes_at_deadline(&works_since) {
+            let known = votes.entry(broker).or_insert(overdue);
+            if known.kind.lacks_followers() == kind.lacks_followers() {
+                known.is_overdue = overdue.is_overdue;
+            } else if kind.lacks_followers() {
+                *known = overdue;
+            }
+        }
+        votes
+    }
+
+    /// Returns from when on a wait is evidence for rules 1 and 2, or `None` while it may have a
+    /// harmless reason. No such reason holds rule 3 back.
+    fn counts_from(
+        &self,
+        waiting: &WaitingPartition<'_>,
+        moving: &BTreeSet<TopicId>,
+        epochs_settled_at: &BTreeMap<PartitionId, Timestamp>,
+        works_since: impl Fn(BrokerId) -> Option<Timestamp>,
+    ) -> Option<Timestamp> {
+        // A throttle stalls healthy followers, and that of a new reassignment may not be read yet.
+        if waiting.is_throttled || moving.contains(&waiting.id.topic) {
+            return None;
+        }
+        // A leader also waits for a replica that is about to join the ISR.
+        if isr_may_grow(waiting.partition, self.topology()?) {
+            return None;
+        }
+
+        // Earlier readings had another leader epoch, another ISR, too few replicas or a throttle.
+        let mut from = waiting.unchanged_since;
+        if let Some(settled_at) = epochs_settled_at.get(&waiting.id) {
+            from = from.max(*settled_at);
+        }
+
+        for broker in waiting.followers.iter().chain([&waiting.leader]) {
+            from = from.max(works_since(*broker)?);
+            if let Some(unfenced_at) = self.unfenced_at.get(broker) {
+                from = from.max(unfenced_at.plus(RECOVERS_WITHIN));
+            }
+        }
+        Some(from)
+    }
+
+    /// Returns the deadline of rule 3: half of `replica.lag.time.max.ms`.
+    ///
+    /// After the whole time, Kafka drops the followers from the ISR, and no clean election can help
+    /// any more. `None` if followers need longer than the deadline to find a new leader, so that only
+    /// a person may decide.
+    pub(crate) fn stuck_deadline(&self) -> Option<Duration> {
+        let half = self.replica_lag_time_max() / 2;
+        (half >= SETTLES_WITHIN).then_some(half)
+    }
+
+    /// Returns the partitions whose high watermark has not moved at all until the deadline, each with
+    /// what can end its wait.
+    pub(super) fn stuck_partitions(
+        &self,
+    ) -> impl Iterator<Item = (WaitingPartition<'_>, Vec<Cure>)> {
+        // A reading that comes a moment too early must not cost a whole interval.
+        let still_min = self
+            .stuck_deadline()
+            .unwrap_or(SETTLES_WITHIN)
+            .saturating_sub(COPIED_WITHIN / 2);
+
+        self.partitions_that_wait()
+            .filter(move |waiting| waiting.confirmed_at.since(waiting.since) >= still_min)
+            // A new leader epoch, a smaller ISR or a lifted throttle may be about to end the wait.
+            .filter(|waiting| waiting.has_lasted_from(waiting.unchanged_since))
+            .map(|waiting| {
+                let cures = self.cures(&waiting.id, waiting.partition, &waiting.followers);
+                (waiting, cures)
+            })
+    }
+
+    /// Rule 3: returns what can end the wait of a stuck partition for these followers.
+    pub(super) fn cures(
+        &self,
+        id: &PartitionId,
+        partition: &Partition,
+        followers: &[BrokerId],
+    ) -> Vec<Cure> {
+        // A follower that only tries to join the ISR can neither lead nor be taken out.
+        if followers
+            .iter()
+            .any(|follower| !partition.isr.contains(follower))
+        {
+            return Vec::new();
+        }
+
+        let topic = self
+            .topology()
+            .and_then(|topology| topology.topics.get(&id.topic));
+        let working = partition.isr.len().saturating_sub(followers.len());
+        let are_enough = partition
+            .min_isr(topic)
+            .is_none_or(|min_isr| working >= min_isr);
+
+        match followers {
+            [only] if are_enough && working > 1 => vec![Cure::RemoveFromIsr(*only)],
+            // Kafka will drop them, and an election could restart its wait for all but one.
+            [_, _, ..] if are_enough => Vec::new(),
+            // One election has not helped, and each further one would restart that wait again.
+            _ if self.elected_while_stuck.contains_key(id) => Vec::new(),
+            // This helps in both cases: it replaces a bad leader, and a leader need not fetch.
+            _ => followers.iter().copied().map(Cure::Elect).collect(),
+        }
+    }
+
+    /// Returns a vote against each broker that a cure would replace.
+    fn votes_at_deadline(
+        &self,
+        works_since: impl Fn(BrokerId) -> Option<Timestamp>,
+    ) -> BTreeMap<(BrokerId, FindingKind), GrayEvidence> {
+        let mut votes = BTreeMap::new();
+        for (waiting, cures) in self.stuck_partitions() {
+            // A broker that has just woken up gets some seconds to copy.
+            let runs = |broker| works_since(broker).is_some_and(|at| waiting.has_lasted_from(at));
+            if !runs(waiting.leader) {
+                continue;
+            }
+
+            let cure = cures
+                .iter()
+                .find(|(Cure::RemoveFromIsr(follower) | Cure::Elect(follower))| runs(*follower));
+            let (broker, kind) = match cure {
+                Some(Cure::RemoveFromIsr(follower)) => (*follower, FindingKind::SlowFollower),
+                Some(Cure::Elect(_)) => (waiting.leader, FindingKind::WritesStuck),
+                None => continue,
+            };
+            let vote = votes.entry((broker, kind)).or_insert(GrayEvidence {
+                kind,
+                since: waiting.since,
+                partitions: 0,
+                is_certain: false,
+                is_overdue: self.stuck_deadline().is_some(),
+            });
+            vote.since = vote.since.min(waiting.since);
+            vote.partitions += 1;
+            // A throttle would hold the followers of the next leader back too, so a person decides.
+            vote.is_overdue &= !waiting.is_throttled;
+        }
+        votes
+    }
+}
+
+fn isr_may_grow(partition: &Partition, topology: &Topology) -> bool {
+    partition
+        .replicas
+        .iter()
+        .any(|broker| !partition.isr.contains(broker) && topology.is_active(*broker))
+}
+
+/// How the table is filled.
+impl Readings {
+    /// Returns the partitions whose writes with acks=all wait, each with the followers that stand
+    /// still.
+    pub fn partitions_that_wait(&self) -> impl Iterator<Item = WaitingPartition<'_>> {
+        let mut waiting: Vec<WaitingPartition<'_>> = self
+            .waiting_writes
+            .iter()
+            .flat_map(|(leader, writes)| writes.partitions(*leader, self))
+            .collect();
+
+        self.add_unproven_followers(&mut waiting);
+        keep_common_follower(&mut waiting);
+        waiting.into_iter()
+    }
+
+    /// Returns whether the follower runs but does not copy the partition.
+    pub fn is_stuck(&self, partition: &PartitionId, follower: BrokerId) -> bool {
+        let mut pairs = self.copy_table.waits.iter();
+        pairs.any(|(pair, waits)| pair.follower == follower && waits.contains_key(partition))
+    }
+
+    /// Returns the only follower that stands still with a leader, if rule 1 blames it.
+    pub fn follower_to_blame(&self, leader: BrokerId) -> Option<BrokerId> {
+        let mut own = self
+            .copy_table
+            .waits
+            .keys()
+            .filter(|pair| pair.leader == leader);
+        let (Some(only), None) = (own.next(), own.next()) else {
+            return None;
+        };
+
+        let blamed = self
+            .copy_table
+            .blame(|pair, _| pair.follower == only.follower);
+        blamed.first().map(|(follower, _)| *follower)
+    }
+
+    /// Notes from which leaders a broker has copied. Must be called after each of its readings.
+    pub(super) fn note_copying(&mut self, follower: BrokerId) {
+        let (Some(current), Some(logs)) = (&self.topology, self.log_ends.get(&follower)) else {
+            return;
+        };
+
+        for replica in logs
+            .replicas()
+            .filter(|replica| replica.still_for().is_zero())
+        {
+            if let Some(grew_after) = replica.growth.grew_after
+                && let Some(partition) = current.topology.partitions.get(&replica.id)
+                && let Some(leader) = partition.leader.filter(|leader| *leader != follower)
+                && replica.has_grown_under_leader(partition)
+            {
+                let pair = Pair { leader, follower };
+                let known = self.copy_table.copied_after.entry(pair).or_default();
+                *known = grew_after.max(*known);
+            }
+        }
+    }
+
+    /// Notes which pairs stand still. Must be called after each reading of offsets or metadata.
+    pub(super) fn note_waits(&mut self) {
+        let mut all = std::mem::take(&mut self.copy_table.waits);
+        let Some(topology) = self.topology() else {
+            return;
+        };
+
+        // Writes no longer wait for a follower that has left the ISR, but it still does not copy.
+        for (pair, waits) in &mut all {
+            waits.retain(|id, _| {
+                topology.partitions.get(id).is_some_and(|partition| {
+                    partition.leader == Some(pair.leader)
+                        && partition.replicas.contains(&pair.follower)
+                        && !partition.isr.contains(&pair.follower)
+                })
+            });
+        }
+
+        for waiting in self.partitions_that_wait() {
+            let wait = Wait {
+                since: waiting.since,
+                others_have_copied: waiting.followers.len() == 1 && waiting.partition.isr.len() > 2,
+            };
+            for pair in waiting.pairs() {
+                all.entry(pair).or_default().insert(waiting.id, wait);
+            }
+        }
+
+        // A fenced broker has another failure, and may only need time to copy when it returns.
+        all.retain(|pair, waits| !waits.is_empty() && topology.is_active(pair.follower));
+        self.copy_table.waits = all;
+    }
+
+    /// Adds the followers that have all records, if that does not show that they still copy.
+    ///
+    /// If the next leader after a failover is cut off too, the old leader's log looks complete.
+    /// Without this, Tanist takes the healthy follower out of the ISR instead of electing it. But
+    /// each sign also occurs beside a follower that has really stopped, so two are needed.
+    fn add_unproven_followers(&self, all: &mut [WaitingPartition<'_>]) {
+        let leaders_without_followers: BTreeSet<BrokerId> = all
+            .iter()
+            .filter(|waiting| waiting.are_behind && waiting.followers.len() > 1)
+            .filter(|waiting| waiting.followers.len() + 1 == waiting.partition.isr.len())
+            .map(|waiting| waiting.leader)
+            .collect();
+
+        for waiting in all {
+            let leader = waiting.leader;
+            let isr = &waiting.partition.isr;
+            let behind = match waiting.followers.as_slice() {
+                [only] if isr.contains(only) => *only,
+                _ => continue,
+            };
+            let table = &self.copy_table;
+            let copies =
+                |leader, follower| table.has_copied(Pair { leader, follower }, waiting.since);
+            let behind_copies_elsewhere = self
+                .log_ends
+                .keys()
+                .any(|source| *source != leader && copies(*source, behind));
+
+            for &other in isr.iter().filter(|other| ![leader, behind].contains(other)) {
+                let is_log_older_than_leader = self
+                    .log_ends
+                    .get(&other)
+                    .is_some_and(|logs| logs.has_outlasted_epoch(&waiting.id));
+                let signs = [
+                    is_log_older_than_leader,
+                    leaders_without_followers.contains(&leader),
+                    behind_copies_elsewhere,
+                ];
+                if signs.into_iter().filter(|sign| *sign).count() >= 2 && !copies(leader, other) {
+                    waiting.followers.push(other);
+                }
+            }
+            waiting.followers.sort_unstable();
+        }
+    }
+}
+
+/// Names a single follower for the partitions whose log ends blame none, if its failure explains
+/// all that wait.
+///
+/// A follower that stops has usually asked for the next record already, and gets it. Its producer
+/// sends nothing more before the answer, so all replicas have the same records. If the followers
+/// were blamed together, each of their leaders would look cut off.
+fn keep_common_follower(waiting: &mut [WaitingPartition<'_>]) {
+    let Some(first) = waiting.first() else { return };
+
+    let common: Vec<BrokerId> = first
+        .followers
+        .iter()
+        .filter(|broker| waiting.iter().all(|other| other.followers.contains(broker)))
+        .copied()
+        .collect();
+    let has_evidence = waiting
+        .iter()
+        .any(|other| other.are_behind || other.leader != first.leader);
+    let blames_other = waiting
+        .iter()
+        .any(|other| other.are_behind && other.followers != common);
+
+    if common.len() == 1 && has_evidence && !blames_other {
+        for partition in waiting {
+            partition.followers.clone_from(&common);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_failover::fixture::partition;
+
+    /// Returns the blame for these pairs of a leader and a follower. `?` marks an uncertain one.
+    fn blame(stand_still: &[(i32, i32)], copy: &[(i32, i32)]) -> Vec<String> {
+        let wait = Wait {
+            since: Timestamp(0),
+            others_have_copied: false,
+        };
+        let mut table = CopyTable::default();
+        for brokers in stand_still {
+            table
+                .waits
+                .insert(pair(*brokers), [(partition(0), wait)].into());
+        }
+        for brokers in copy {
+            table
+                .copied_after
+                .insert(pair(*brokers), wait.since.plus(COPIED_WITHIN));
+        }
+
+        let mut blamed = Vec::new();
+        for (broker, evidence) in table.blame(|_, _| true) {
+            let doubt = if evidence.is_certain { "" } else { "?" };
+            blamed.push(format!("{broker} {}{doubt}", evidence.kind));
+        }
+        blamed
+    }
+
+    fn pair((leader, follower): (i32, i32)) -> Pair {
+        Pair {
+            leader: BrokerId(leader),
+            follower: BrokerId(follower),
+        }
+    }
+
+    #[test]
+    fn follower_is_blamed_if_others_copy_from_its_leaders() {
+        let still = [(1, 3), (2, 3)];
+        assert_eq!(blame(&still, &[(1, 2), (2, 1)]), ["b3 SlowFollower"]);
+        assert_eq!(blame(&still, &[(1, 2)]), ["b3 SlowFollower?"]);
+        assert!(blame(&still, &[(1, 2), (4, 3)]).is_empty());
+        assert!(blame(&still, &[]).is_empty());
+    }
+
+    #[test]
+    fn leader_is_blamed_if_its_followers_copy_from_others() {
+        let still = [(1, 2), (1, 3)];
+        assert_eq!(blame(&still, &[(2, 3), (3, 2)]), ["b1 FollowersCutOff"]);
+        assert_eq!(blame(&still, &[(2, 3)]), ["b1 FollowersCutOff?"]);
+        assert!(blame(&still, &[(2, 3), (3, 2), (1, 4)]).is_empty());
+    }
+
+    #[test]
+    fn one_broken_pair_or_all_of_them_blame_no_broker() {
+        assert!(blame(&[(1, 2)], &[(1, 3), (3, 2)]).is_empty());
+        assert!(blame(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)], &[]).is_empty());
+    }
+}
