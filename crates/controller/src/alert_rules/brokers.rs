@@ -287,6 +287,10 @@ fn failed_broker<'a>(
             && record
                 .is_some_and(|record| record.next_trial_at(policy.act.failback_after).is_some()),
         awaits_proof: awaits_proof && unreplicated_records.is_none(),
+        follower_to_blame: match kind {
+            FindingKind::WritesStuck => situation.readings.follower_to_blame(broker),
+            _ => None,
+        },
         recovery,
         isolation: record.and_then(|record| record.isolation),
         trial_loss: record.and_then(|record| record.failed_trial()?.loss.as_ref()),

@@ -8,8 +8,11 @@ use tanist_failover::plan::{healthy_for, is_all_restored, is_stable, plan_failba
 use tanist_failover::policy::Mode;
 use tanist_model::audit::record::Resolution;
 use tanist_model::basics::ids::{BrokerId, IncidentId};
-use tanist_model::failover::broker_record::{BrokerOutage, BrokerRecord, Phase, Restored};
+use tanist_model::failover::broker_record::{
+    BrokerOutage, BrokerRecord, Phase, Restored, Suspicion,
+};
 use tanist_model::failover::decision::{Inaction, NoPlan};
+use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::ruling::Objection;
 use tanist_observe::partition_health::is_in_sync;
 
@@ -19,11 +22,39 @@ const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId]) {
     let state = round.step.state;
     for (broker, outage) in state.outages() {
-        let still_fails = found.contains(&broker) || round.health.of(broker).has_lost_followers;
-        if !still_fails && !state.has_intent(outage.incident) {
+        if found.contains(&broker) || state.has_intent(outage.incident) {
+            continue;
+        }
+
+        if has_only_waited_for_follower(round, broker, outage) {
+            round.close_incident(outage.incident, broker, Resolution::Recovered);
+        } else if !round.health.of(broker).has_lost_followers {
             restore_or_close(round, broker, outage);
         }
     }
+}
+
+/// Returns whether a leader's writes were stuck because of one follower, which Kafka has dropped
+/// before any election. The incident then has nothing to offer or to restore, and would send people
+/// to a healthy broker. The alert about the partitions names the follower.
+fn has_only_waited_for_follower(
+    round: &DecisionContext<'_, '_>,
+    leader: BrokerId,
+    outage: &BrokerOutage,
+) -> bool {
+    let state = round.step.state;
+    let readings = round.step.observations.tracker.readings();
+    let Some(record) = state.brokers.get(&leader) else {
+        return false;
+    };
+
+    outage.cause == FindingKind::WritesStuck
+        && !record.suspicions.contains_key(&Suspicion::ClientsCutOff)
+        && readings.follower_to_blame(leader).is_some()
+        && readings
+            .partitions_that_wait()
+            .all(|waiting| waiting.leader != leader)
+        && state.original_orders_of(leader).is_empty()
 }
 
 fn restore_or_close(round: &mut DecisionContext<'_, '_>, broker: BrokerId, outage: &BrokerOutage) {

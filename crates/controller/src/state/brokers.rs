@@ -212,8 +212,8 @@ impl State {
         match resolution {
             // The broker has recovered, and may be the only one left when the next one fails.
             Resolution::FailedBack => record.cool_down = None,
-            Resolution::BrokerRemoved => record.suspicions.clear(),
-            Resolution::Recovered | Resolution::Undone => {}
+            Resolution::BrokerRemoved | Resolution::Recovered => record.suspicions.clear(),
+            Resolution::Undone => {}
         }
     }
 

@@ -36,6 +36,9 @@ pub(super) struct Sighting {
     /// Since when partitions wait for their followers, according to their offsets.
     waits_since: BTreeMap<PartitionId, Timestamp>,
     incidents: BTreeMap<BrokerId, (IncidentId, FindingKind)>,
+    /// Leaders with stuck writes for which a follower is to blame. Their incidents count these
+    /// writes, but name the follower.
+    healthy_leaders: BTreeSet<BrokerId>,
     /// Followers can then be seconds late after an election, which no metadata shows.
     may_be_throttled: bool,
 }
@@ -136,6 +139,12 @@ impl Sighting {
             troubled,
             failed_at,
             waits_since,
+            healthy_leaders: incidents
+                .iter()
+                .filter(|(_, (_, kind))| *kind == FindingKind::WritesStuck)
+                .map(|(leader, _)| *leader)
+                .filter(|leader| readings.follower_to_blame(*leader).is_some())
+                .collect(),
             incidents,
             may_be_throttled: !snapshot.throttled_topics.is_empty()
                 || !snapshot.reassigning.is_empty(),
@@ -213,7 +222,12 @@ impl Sighting {
                 blocked.since = blocked.since.min(since);
                 blocked.outage.partitions += 1;
                 blocked.outage.beyond_help += u32::from(is_beyond_help);
-                blocked.outage.brokers.extend(&brokers);
+                blocked
+                    .outage
+                    .brokers
+                    .extend(brokers.iter().filter(|broker| {
+                        partition.leader != Some(**broker) || !self.healthy_leaders.contains(broker)
+                    }));
                 blocked.partitions.push(*id);
                 if !brokers.is_disjoint(&self.never_seen) {
                     blocked.outage.unseen.insert(Unseen::Beginning);

@@ -76,6 +76,8 @@ pub struct FailedBroker<'a> {
     pub full_disk: Option<log_dirs::FullDisk<'a>>,
     /// Whether only a proof or a person can end its failure, which shows no signs now.
     pub awaits_proof: bool,
+    /// If writes to it are stuck: the follower that is known to be the cause.
+    pub follower_to_blame: Option<BrokerId>,
     /// Whether Tanist will repeat its failed trial.
     pub gets_another_trial: bool,
     /// When `replica.lag.time.max.ms` has passed, in milliseconds since 1970 UTC. `None` unless a
@@ -313,6 +315,15 @@ fn cause_or_recovery(outage: &Outage<'_>, down: &[&FailedBroker], affects_client
 /// Says what happened to the brokers. The worst problem counts, but it never hides a gray failure,
 /// which no other tool shows.
 fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
+    if let Some(follower) = failed.first().and_then(|first| first.follower_to_blame)
+        && failed
+            .iter()
+            .all(|leader| leader.follower_to_blame == Some(follower))
+    {
+        let leaders = join_and(failed.iter().map(|leader| leader.broker));
+        return format!("writes to {leaders} are stuck, because {follower} does not copy");
+    }
+
     if let [broker] = failed {
         return match (broker.kind, broker.failures) {
             (FindingKind::BrokerCrashed, 2..) => {
@@ -729,9 +740,16 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
             .filter(|failed| !is_named(failed))
             .filter_map(|failed| keep_disks_text(failed)),
     );
-    let remedies = down
+    let causes: BTreeSet<_> = down
         .iter()
-        .filter_map(|failed| sentences::gray_remedy(failed.kind, failed.broker));
+        .map(|failed| match failed.follower_to_blame {
+            Some(follower) => (follower, FindingKind::SlowFollower),
+            None => (failed.broker, failed.kind),
+        })
+        .collect();
+    let remedies = causes
+        .into_iter()
+        .filter_map(|(broker, kind)| sentences::gray_remedy(kind, broker));
     steps.extend(remedies.map(|remedy| text!("{}.", remedy)));
 
     for FailedBroker {

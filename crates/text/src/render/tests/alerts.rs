@@ -103,6 +103,7 @@ const CRASHED: FailedBroker = FailedBroker {
     incident: IncidentId(4),
     response: Response::None,
     awaits_proof: false,
+    follower_to_blame: None,
 };
 
 #[test]
