@@ -171,10 +171,12 @@ impl OutageAccounts {
 
     fn judge(&mut self, sighting: &Sighting, state: &State) {
         let at = sighting.at;
-        let blocked = sighting.blocked(|incident, id| {
+        let blocked = sighting.blocked(|id| {
             self.open
-                .get(&Some(incident))
-                .is_some_and(|account| account.partitions.binary_search(id).is_ok())
+                .iter()
+                .filter(|(_, account)| account.partitions.binary_search(id).is_ok())
+                .filter_map(|(incident, _)| *incident)
+                .collect()
         });
         let over: Vec<_> = self
             .open

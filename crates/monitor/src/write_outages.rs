@@ -18,17 +18,12 @@ pub(super) struct WriteOutages {
 
 impl WriteOutages {
     pub(super) fn note(&mut self, record: &Record) {
-        if let Some(incident) = record.incident
-            && matches!(
-                record.body,
-                Body::WriteOutage(_) | Body::IncidentClosed { .. }
-            )
-        {
-            self.ongoing.remove(&incident);
-        }
         let Body::WriteOutage(outage) = &record.body else {
             return;
         };
+        if let Some(incident) = record.incident {
+            self.ongoing.remove(&incident);
+        }
 
         let (start_ms, end_ms) = outage.span_ms(record.wall_ms);
         let from_ms = self

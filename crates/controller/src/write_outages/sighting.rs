@@ -177,10 +177,11 @@ impl Sighting {
 
     /// Judges all partitions. One that waits for several brokers counts in the incident of each.
     ///
-    /// It stays in an incident until it takes writes, also if the blame moves to another broker.
+    /// It stays in an incident until it takes writes, also if the blame moves to another broker
+    /// or the incident is closed. `counted_in` returns the incidents that count it so far.
     pub(super) fn blocked(
         &self,
-        was_blocked_in: impl Fn(IncidentId, &PartitionId) -> bool,
+        counted_in: impl Fn(&PartitionId) -> Vec<IncidentId>,
     ) -> BTreeMap<Option<IncidentId>, Blocked> {
         let mut all = BTreeMap::new();
         for row @ (id, partition, _) in self.topology.partitions_with_topics() {
@@ -197,16 +198,15 @@ impl Sighting {
                 .chain(waits_since)
                 .fold(self.at, Ord::min);
 
-            let mut incidents: Vec<_> = self
-                .incidents
+            let mut incidents: BTreeSet<_> = brokers
                 .iter()
-                .filter(|(broker, (incident, _))| {
-                    brokers.contains(broker) || was_blocked_in(*incident, id)
-                })
-                .map(|(_, (incident, _))| Some(*incident))
+                .filter_map(|broker| self.incidents.get(broker))
+                .map(|(incident, _)| *incident)
+                .chain(counted_in(id))
+                .map(Some)
                 .collect();
             if incidents.is_empty() {
-                incidents.push(None);
+                incidents.insert(None);
             }
 
             let is_rough = self.may_be_throttled
