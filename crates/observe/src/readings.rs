@@ -95,7 +95,8 @@ pub struct Readings {
     throttled_fetches: BTreeMap<BrokerId, throttles::ThrottledFetches>,
     /// The most bytes per second that the logs of one broker have recently gained, and when.
     peak_traffic: Option<(u64, Timestamp)>,
-    /// When a topic last lost a tight throttle. Older offsets can still show its effect.
+    /// When a tight throttle or a throttled reassignment last ended. Older offsets can still show
+    /// its effect.
     throttle_eased_at: Timestamp,
     /// The brokers that have recently finished a new replica of a throttled topic, and when.
     throttled_copy_at: BTreeMap<BrokerId, Timestamp>,
@@ -662,7 +663,12 @@ impl Readings {
             .as_ref()
             .is_none_or(|(at, _)| sent_at >= *at)
         {
-            self.reassigning = Some((sent_at, partitions.clone()));
+            let before = self.reassigning.replace((sent_at, partitions.clone()));
+            let have_ended =
+                partitions.is_empty() && before.is_some_and(|(_, old)| !old.is_empty());
+            if have_ended && self.throttled_topics().next().is_some() {
+                self.throttle_eased_at = self.throttle_eased_at.max(sent_at);
+            }
         }
     }
 

@@ -37,6 +37,8 @@ pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId])
 /// Returns whether a leader's writes were stuck because of one follower, which Kafka has dropped
 /// before any election. The incident then has nothing to offer or to restore, and would send people
 /// to a healthy broker. The alert about the partitions names the follower.
+///
+/// The leader needs no trial: it still leads, and these waits were the only sign against it.
 fn has_only_waited_for_follower(
     round: &DecisionContext<'_, '_>,
     leader: BrokerId,

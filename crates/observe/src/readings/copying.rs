@@ -8,8 +8,8 @@
 //!    ([`CopyTable::slow_follower`]).
 //! 2. A leader is replaced if no follower copies from it, and two that stand still do copy from
 //!    others ([`CopyTable::cut_off_leader`]).
-//! 3. Anything else waits for a deadline. Then each partition gets the remedy that can end its wait,
-//!    whichever broker is to blame ([`Readings::cures`]).
+//! 3. Anything else waits for a deadline. Then the follower leaves the ISR if another one copies,
+//!    or else it is elected. If neither can help, Tanist only alerts ([`Readings::cures`]).
 //!
 //! Alerts, `status` and the account of outages apply rules 1 and 2 to all waits. This node's votes
 //! leave out the waits that may have a harmless reason ([`Readings::counts_from`]).
@@ -48,15 +48,18 @@ pub(crate) struct Pair {
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Wait {
     since: Timestamp,
-    /// Whether the partition has other in-sync followers, and all of them have its records.
-    others_have_copied: bool,
+    /// See [`WaitingPartition::others_copy`].
+    others_copy: bool,
+    /// False if several followers have all records, so that any one of them may be the cause.
+    is_known: bool,
 }
 
 /// A pair that stands still, with those of its waits that count.
 struct Standstill {
     pair: Pair,
     since: Timestamp,
-    others_have_copied: bool,
+    others_copy: bool,
+    is_known: bool,
     partitions: Vec<PartitionId>,
 }
 
@@ -68,6 +71,7 @@ pub(crate) struct GrayEvidence {
     pub(crate) partitions: usize,
     /// A plan waits for a person unless its evidence is certain or overdue.
     pub(crate) is_certain: bool,
+    /// Whether rule 3 allows a plan without a person.
     pub(crate) is_overdue: bool,
 }
 
@@ -99,12 +103,13 @@ impl CopyTable {
     /// Rule 1, for the standstills of one follower. Producers with acks=all send nothing more while
     /// they wait, so it is enough that other followers have the records that this one lacks.
     ///
-    /// If only one of its leaders is seen to work, and the follower copies from none, it is blamed
-    /// without certainty. People are told so, but its partitions wait for the deadline.
-    fn slow_follower(&self, standstills: Vec<&Standstill>) -> Option<GrayEvidence> {
+    /// If only one of these leaders is seen to work, and the follower copies from none, it is blamed
+    /// without certainty. Alerts name it, but its partitions wait for the deadline.
+    fn slow_follower(&self, mut standstills: Vec<&Standstill>) -> Option<GrayEvidence> {
+        standstills.retain(|still| still.is_known);
         let mut with_working_leader = standstills.clone();
         with_working_leader.retain(|still| {
-            still.others_have_copied
+            still.others_copy
                 || self
                     .copying_after(still.since)
                     .any(|pair| pair.leader == still.pair.leader && pair != still.pair)
@@ -175,7 +180,8 @@ impl CopyTable {
                 standstills.push(Standstill {
                     pair,
                     since,
-                    others_have_copied: counted.iter().any(|(_, wait)| wait.others_have_copied),
+                    others_copy: counted.iter().any(|(_, wait)| wait.others_copy),
+                    is_known: counted.iter().any(|(_, wait)| wait.is_known),
                     partitions: counted.iter().map(|(id, _)| **id).collect(),
                 });
             }
@@ -237,6 +243,7 @@ impl Readings {
             }
         }
 
+        // If rule 3 finds the broker in the same role, the more precise diagnosis stays.
         for ((broker, kind), overdue) in self.votes_at_deadline(&works_since) {
             let known = votes.entry(broker).or_insert(overdue);
             if known.kind.lacks_followers() == kind.lacks_followers() {
@@ -249,7 +256,7 @@ impl Readings {
     }
 
     /// Returns from when on a wait is evidence for rules 1 and 2, or `None` while it may have a
-    /// harmless reason. No such reason holds rule 3 back.
+    /// harmless reason. Rule 3 does not wait for this time.
     fn counts_from(
         &self,
         waiting: &WaitingPartition<'_>,
@@ -307,7 +314,12 @@ impl Readings {
             // A new leader epoch, a smaller ISR or a lifted throttle may be about to end the wait.
             .filter(|waiting| waiting.has_lasted_from(waiting.unchanged_since))
             .map(|waiting| {
-                let cures = self.cures(&waiting.id, waiting.partition, &waiting.followers);
+                let cures = self.cures(
+                    &waiting.id,
+                    waiting.partition,
+                    &waiting.followers,
+                    waiting.others_copy,
+                );
                 (waiting, cures)
             })
     }
@@ -318,6 +330,7 @@ impl Readings {
         id: &PartitionId,
         partition: &Partition,
         followers: &[BrokerId],
+        others_copy: bool,
     ) -> Vec<Cure> {
         // A follower that only tries to join the ISR can neither lead nor be taken out.
         if followers
@@ -336,12 +349,13 @@ impl Readings {
             .is_none_or(|min_isr| working >= min_isr);
 
         match followers {
-            [only] if are_enough && working > 1 => vec![Cure::RemoveFromIsr(*only)],
-            // Kafka will drop them, and an election could restart its wait for all but one.
+            // The leader must never be left alone in the ISR, because it may be the cause.
+            [only] if are_enough && working > 1 && others_copy => vec![Cure::RemoveFromIsr(*only)],
+            // Kafka will drop them all. Electing one would restart Kafka's timer for the others.
             [_, _, ..] if are_enough => Vec::new(),
-            // One election has not helped, and each further one would restart that wait again.
+            // One election has not helped, and each further one would restart that timer again.
             _ if self.elected_while_stuck.contains_key(id) => Vec::new(),
-            // This helps in both cases: it replaces a bad leader, and a leader need not fetch.
+            // This helps whether the leader or the follower is broken: a leader need not fetch.
             _ => followers.iter().copied().map(Cure::Elect).collect(),
         }
     }
@@ -376,7 +390,7 @@ impl Readings {
             });
             vote.since = vote.since.min(waiting.since);
             vote.partitions += 1;
-            // A throttle would hold the followers of the next leader back too, so a person decides.
+            // The throttle may be the cause, so a person decides.
             vote.is_overdue &= !waiting.is_throttled;
         }
         votes
@@ -401,8 +415,8 @@ impl Readings {
             .flat_map(|(leader, writes)| writes.partitions(*leader, self))
             .collect();
 
-        self.add_unproven_followers(&mut waiting);
         keep_common_follower(&mut waiting);
+        self.find_copying_followers(&mut waiting);
         waiting.into_iter()
     }
 
@@ -412,7 +426,8 @@ impl Readings {
         pairs.any(|(pair, waits)| pair.follower == follower && waits.contains_key(partition))
     }
 
-    /// Returns the only follower that stands still with a leader, if rule 1 blames it.
+    /// Returns the only follower that stands still with a leader, if rule 1 blames it, with or
+    /// without certainty.
     pub fn follower_to_blame(&self, leader: BrokerId) -> Option<BrokerId> {
         let mut own = self
             .copy_table
@@ -472,7 +487,8 @@ impl Readings {
         for waiting in self.partitions_that_wait() {
             let wait = Wait {
                 since: waiting.since,
-                others_have_copied: waiting.followers.len() == 1 && waiting.partition.isr.len() > 2,
+                others_copy: waiting.others_copy,
+                is_known: waiting.are_behind || waiting.followers.len() == 1,
             };
             for pair in waiting.pairs() {
                 all.entry(pair).or_default().insert(waiting.id, wait);
@@ -484,12 +500,13 @@ impl Readings {
         self.copy_table.waits = all;
     }
 
-    /// Adds the followers that have all records, if that does not show that they still copy.
+    /// Marks the partitions in which one follower stands still, while another one is known to copy.
     ///
-    /// If the next leader after a failover is cut off too, the old leader's log looks complete.
-    /// Without this, Tanist takes the healthy follower out of the ISR instead of electing it. But
-    /// each sign also occurs beside a follower that has really stopped, so two are needed.
-    fn add_unproven_followers(&self, all: &mut [WaitingPartition<'_>]) {
+    /// A complete log shows that, with two exceptions. A former leader has its last records without
+    /// any fetch. And if another partition waits for all its followers, the leader may have been cut
+    /// off just after it had sent the record. Without these exceptions, Tanist takes the healthy
+    /// follower of a cut-off leader out of the ISR instead of electing it.
+    fn find_copying_followers(&self, all: &mut [WaitingPartition<'_>]) {
         let leaders_without_followers: BTreeSet<BrokerId> = all
             .iter()
             .filter(|waiting| waiting.are_behind && waiting.followers.len() > 1)
@@ -497,42 +514,34 @@ impl Readings {
             .map(|waiting| waiting.leader)
             .collect();
 
-        for waiting in all {
+        for waiting in all
+            .iter_mut()
+            .filter(|waiting| waiting.followers.len() == 1)
+        {
             let leader = waiting.leader;
-            let isr = &waiting.partition.isr;
-            let behind = match waiting.followers.as_slice() {
-                [only] if isr.contains(only) => *only,
-                _ => continue,
-            };
-            let table = &self.copy_table;
-            let copies =
-                |leader, follower| table.has_copied(Pair { leader, follower }, waiting.since);
-            let behind_copies_elsewhere = self
-                .log_ends
-                .keys()
-                .any(|source| *source != leader && copies(*source, behind));
+            let mut others = waiting
+                .partition
+                .isr
+                .iter()
+                .copied()
+                .filter(|member| *member != leader && !waiting.followers.contains(member));
 
-            for &other in isr.iter().filter(|other| ![leader, behind].contains(other)) {
-                let is_log_older_than_leader = self
+            waiting.others_copy = others.any(|follower| {
+                let is_log_old = self
                     .log_ends
-                    .get(&other)
+                    .get(&follower)
                     .is_some_and(|logs| logs.has_outlasted_epoch(&waiting.id));
-                let signs = [
-                    is_log_older_than_leader,
-                    leaders_without_followers.contains(&leader),
-                    behind_copies_elsewhere,
-                ];
-                if signs.into_iter().filter(|sign| *sign).count() >= 2 && !copies(leader, other) {
-                    waiting.followers.push(other);
-                }
-            }
-            waiting.followers.sort_unstable();
+                let is_log_proof = !is_log_old && !leaders_without_followers.contains(&leader);
+                is_log_proof
+                    || self
+                        .copy_table
+                        .has_copied(Pair { leader, follower }, waiting.since)
+            });
         }
     }
 }
 
-/// Names a single follower for the partitions whose log ends blame none, if its failure explains
-/// all that wait.
+/// If all waits share exactly one follower, and no other one is behind, names only that one.
 ///
 /// A follower that stops has usually asked for the next record already, and gets it. Its producer
 /// sends nothing more before the answer, so all replicas have the same records. If the followers
@@ -567,9 +576,18 @@ mod tests {
 
     /// Returns the blame for these pairs of a leader and a follower. `?` marks an uncertain one.
     fn blame(stand_still: &[(i32, i32)], copy: &[(i32, i32)]) -> Vec<String> {
+        blame_if_known(true, stand_still, copy)
+    }
+
+    fn blame_if_known(
+        is_known: bool,
+        stand_still: &[(i32, i32)],
+        copy: &[(i32, i32)],
+    ) -> Vec<String> {
         let wait = Wait {
             since: Timestamp(0),
-            others_have_copied: false,
+            others_copy: false,
+            is_known,
         };
         let mut table = CopyTable::default();
         for brokers in stand_still {
@@ -605,6 +623,12 @@ mod tests {
         assert_eq!(blame(&still, &[(1, 2)]), ["b3 SlowFollower?"]);
         assert!(blame(&still, &[(1, 2), (4, 3)]).is_empty());
         assert!(blame(&still, &[]).is_empty());
+    }
+
+    #[test]
+    fn followers_with_equal_logs_are_not_blamed_together() {
+        let still = [(1, 2), (1, 3), (4, 2), (4, 3)];
+        assert!(blame_if_known(false, &still, &[(1, 5), (4, 5)]).is_empty());
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! `copying` says when a partition is stuck, and what can end its wait.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Readings;
 use tanist_failover::timing::STOPPED_AFTER;
@@ -20,12 +20,16 @@ impl Readings {
     /// they depend on the same followers, and these have copied nothing of them since.
     pub(crate) fn cures_by_partition(&self) -> BTreeMap<PartitionId, Vec<Cure>> {
         let mut all = BTreeMap::new();
+        let mut copied_leaders = BTreeSet::new();
         let mut stalled_since = BTreeMap::new();
         for (waiting, cures) in self.stuck_partitions() {
             if !cures.is_empty() {
                 for follower in &waiting.followers {
                     stalled_since.insert((waiting.partition.leader, *follower), waiting.since);
                 }
+            }
+            if waiting.others_copy {
+                copied_leaders.insert(waiting.partition.leader);
             }
             all.insert(waiting.id, cures);
         }
@@ -52,8 +56,9 @@ impl Readings {
                     .leader
                     .is_some_and(|leader| self.has_stood_still_briefly(leader, id))
             {
+                let others_copy = copied_leaders.contains(&partition.leader);
                 all.entry(*id)
-                    .or_insert_with(|| self.cures(id, partition, &followers));
+                    .or_insert_with(|| self.cures(id, partition, &followers, others_copy));
             }
         }
         all

@@ -33,6 +33,8 @@ pub struct WaitingPartition<'a> {
     /// Whether one of them lacks the first record that waits. Otherwise, at least one of them has
     /// not asked for more.
     pub are_behind: bool,
+    /// Whether it is a single one, and another in-sync follower is known to copy.
+    pub others_copy: bool,
     /// Whether a throttle may hold one of them back.
     pub is_throttled: bool,
     pub since: Timestamp,
@@ -336,6 +338,7 @@ impl WaitingWrites {
                     leader,
                     followers,
                     is_throttled,
+                    others_copy: false,
                     are_behind,
                     since: write.since,
                     unchanged_since: write.unchanged_since.max(readings.throttle_eased_at),

@@ -76,7 +76,7 @@ pub struct FailedBroker<'a> {
     pub full_disk: Option<log_dirs::FullDisk<'a>>,
     /// Whether only a proof or a person can end its failure, which shows no signs now.
     pub awaits_proof: bool,
-    /// If writes to it are stuck: the follower that is known to be the cause.
+    /// If writes to it are stuck: the follower that also stands still with other leaders.
     pub follower_to_blame: Option<BrokerId>,
     /// Whether Tanist will repeat its failed trial.
     pub gets_another_trial: bool,
