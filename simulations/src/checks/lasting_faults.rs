@@ -241,7 +241,7 @@ fn is_hidden(scene: Scene<'_>, id: PartitionId) -> bool {
     })
 }
 
-/// Returns whether a page reports partitions in trouble, or names a broker of this partition.
+/// Returns whether a page reports partitions in trouble, all brokers, or one of this partition.
 fn is_paged(scene: Scene<'_>, id: PartitionId) -> bool {
     let truth = scene.kafka.truth();
     let replicas = truth.replicas(id).unwrap_or_default();
@@ -250,6 +250,8 @@ fn is_paged(scene: Scene<'_>, id: PartitionId) -> bool {
     let mut pages = scene.inbox.active().filter(|alert| alert.is_ongoing_page());
     pages.any(|page| {
         let mut words = page.title.split(|c: char| !c.is_alphanumeric());
-        page.is_about_partitions || words.any(|word| names.iter().any(|name| name == word))
+        page.is_about_partitions
+            || page.title == "no Kafka broker answers"
+            || words.any(|word| names.iter().any(|name| name == word))
     })
 }
