@@ -15,7 +15,9 @@ use tanist_model::audit::write_outage::{Unseen, WriteOutage, WriteStop};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::observation::{ClientTraffic, MetadataLagState, Reachability};
+use tanist_model::failover::observation::{
+    ClientTraffic, LOG_END_INTERVAL, MetadataLagState, Reachability,
+};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::topology::{PartitionWithTopic, Topology};
 use tanist_observe::partition_health::FreshFailures;
@@ -91,7 +93,7 @@ impl Sighting {
             };
 
             let kind = context.state.cause_of(incident);
-            let trouble = confirmed_trouble(&broker, kind, context, health);
+            let trouble = confirmed_trouble(&broker, kind, context, health, snapshot);
             let is_new = previous.is_none_or(|previous| !previous.troubled.contains(&broker.id));
             if trouble.is_some() {
                 troubled.insert(broker.id);
@@ -245,7 +247,9 @@ impl Sighting {
             self.incidents.get(&broker),
             Some((
                 _,
-                FindingKind::ClientWritesStopped | FindingKind::MetadataLagging
+                FindingKind::ClientWritesStopped
+                    | FindingKind::MetadataLagging
+                    | FindingKind::SlowFollower
             ))
         );
         is_found_late || (writes_wait && !self.failures.troubles.contains_key(&broker))
@@ -371,6 +375,7 @@ fn confirmed_trouble(
     kind: FindingKind,
     context: &StepContext<'_>,
     health: &ClusterHealth,
+    snapshot: &Snapshot,
 ) -> Option<BrokerTrouble> {
     if kind == FindingKind::ClientWritesStopped && health.of(broker.id).fails_as(kind) {
         return Some(BrokerTrouble::CutOff);
@@ -384,6 +389,19 @@ fn confirmed_trouble(
         .unfenced_at
         .get(&broker.id);
     let is_just_unfenced = unfenced_at.is_some_and(|at| context.now.at.since(*at) < FENCED_WITHIN);
+
+    // A follower that has stopped to store records and metadata at the same time cannot store
+    // records as a leader either. Its log ends stand still, so they show no wait.
+    let failed_ago = context.log_time.since(context.state.failed_at(broker.id));
+    if kind == FindingKind::SlowFollower
+        && broker.trouble.is_none()
+        && broker.is_lagging()
+        && snapshot.topology.is_active(broker.id)
+        && !is_just_unfenced
+        && stalled_for(broker.id, snapshot).abs_diff(failed_ago) <= LOG_END_INTERVAL
+    {
+        return Some(BrokerTrouble::DiskHangs);
+    }
 
     match broker.trouble? {
         BrokerTrouble::DiskHangs if kind == FindingKind::MetadataLagging && is_just_unfenced => {
