@@ -12,7 +12,7 @@ use super::audit::AuditEntry;
 use crate::audit::cost::{Cost, CostMeter};
 use crate::audit::record::{Body, Record, Resolution};
 use crate::audit::write_outage::{Unseen, WriteStop};
-use crate::basics::ids::{BrokerId, IncidentId, Person};
+use crate::basics::ids::{BrokerId, ControllerId, IncidentId, Person};
 use crate::basics::input::Reason;
 use crate::basics::moment::Period;
 use crate::basics::time::{Millis, millis};
@@ -241,6 +241,14 @@ impl IncidentReport {
             meter.note(record);
         }
 
+        // A failover must first wait for another controller, and no record shows for how long.
+        let mut cost = meter.cost(session_timeout);
+        if let Some(cost) = &mut cost
+            && was_active_controller(opened.broker, records)
+        {
+            cost.in_mode_auto = None;
+        }
+
         let end = records.iter().rev().find_map(|record| match record.body {
             Body::IncidentClosed { resolution } => Some(IncidentEnd {
                 wall_ms: record.wall_ms,
@@ -257,7 +265,7 @@ impl IncidentReport {
             end,
             partitions_led: opened.leaders_to_replace(),
             response: response(until_kafka_helped(records)),
-            cost: meter.cost(session_timeout),
+            cost,
             other_brokers: &meter.brokers - &[opened.broker].into(),
             unseen: meter.unseen,
             interventions: interventions(records),
@@ -267,24 +275,36 @@ impl IncidentReport {
 
 /// Returns the plans that were made because of a failure, each with its outcome if there is one.
 pub fn failover_plans<'a>(
-    records: impl Iterator<Item = &'a Record> + Clone,
+    records: impl Iterator<Item = &'a Record>,
 ) -> Vec<(&'a Decision, Option<&'a Outcome>)> {
-    let outcome_of = |decision: &Decision| {
-        records.clone().find_map(|record| match &record.body {
-            Body::Outcome(outcome) if Some(outcome.plan) == decision.plan_digest => Some(outcome),
-            _ => None,
-        })
-    };
-    let is_failover = |plan: &Plan| {
-        matches!(plan.origin, Origin::Finding { .. }) && plan.isolated_broker().is_none()
-    };
-    let decisions = records
-        .clone()
-        .filter_map(|record| decision_of(&record.body));
-    decisions
-        .filter(|decision| decision.plan.as_ref().is_some_and(is_failover))
-        .map(|decision| (decision, outcome_of(decision)))
-        .collect()
+    let mut plans: Vec<(&Decision, Option<&Outcome>)> = Vec::new();
+    for record in records {
+        match &record.body {
+            Body::Decided(decision) if decision.plan.as_ref().is_some_and(is_failover) => {
+                plans.push((decision, None));
+            }
+            // A plan that failed can run again with the same digest. Each run has its own outcome.
+            Body::Outcome(outcome) => {
+                for (decision, known) in &mut plans {
+                    if decision.plan_digest == Some(outcome.plan) {
+                        known.get_or_insert(outcome);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+    plans
+}
+
+fn is_failover(plan: &Plan) -> bool {
+    matches!(plan.origin, Origin::Finding { .. }) && plan.isolated_broker().is_none()
+}
+
+/// Returns whether a broker was also Kafka's active controller. It has the same ID in both roles.
+fn was_active_controller(broker: BrokerId, records: &[&Record]) -> bool {
+    let first = records.iter().find_map(|record| decision_of(&record.body));
+    first.is_some_and(|decision| decision.snapshot.controller == Some(ControllerId(broker.0)))
 }
 
 /// Returns the topics of which the broker led partitions, as far as a plan names them.
@@ -402,11 +422,9 @@ fn response(records: &[&Record]) -> IncidentResponse {
         match (&decision.verdict, outcome) {
             (_, Some(outcome)) if outcome.has_worked() => {
                 let mut new_leaders = successors(decision, outcome);
-                if decision.snapshot.topology_scope.has_only_busy_topics() {
-                    let later = plans
-                        .filter_map(|(decision, outcome)| Some(successors(decision, outcome?)));
-                    new_leaders.extend(later.flatten());
-                }
+                let later =
+                    plans.filter_map(|(decision, outcome)| Some(successors(decision, outcome?)));
+                new_leaders.extend(later.flatten());
                 return IncidentResponse::MovedLeadership { new_leaders };
             }
             (_, Some(outcome)) => result = Some(IncidentResponse::Failed(outcome.status)),
