@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tanist_model::failover::review::exam::{ExamResult, ExamScore};
 use tanist_model::failover::review::{
-    HoldReason, ModelFailure, NoReview, ProceedReason, Review, ReviewAnswer, ReviewOutcome,
-    ReviewVerdict, RuleId,
+    CheckedPlan, HoldReason, ModelFailure, NoReview, PlanStage, ProceedReason, Review,
+    ReviewAnswer, ReviewOutcome, ReviewVerdict, RuleId,
 };
 
 use super::prompt::{system_message, user_message};
@@ -18,6 +18,7 @@ use crate::render::formatting::{
 use crate::{Text, text};
 
 /// Returns the model's verdict and its own words, or one sentence that says why there are none.
+/// After a doubt, the first line also says what follows.
 pub fn review_lines(review: &Review) -> Vec<String> {
     let reply = match &review.answer {
         ReviewAnswer::Valid(reply) => reply,
@@ -47,6 +48,11 @@ pub fn review_lines(review: &Review) -> Vec<String> {
         };
         lines.push(format!("{model}: {verdict}."));
     }
+    if review.is_doubt()
+        && let Some(first) = lines.first_mut()
+    {
+        *first = format!("{first} {}", consequence(review));
+    }
 
     if reply.assessment.is_empty() {
         lines.push("It gave no words of its own.".to_owned());
@@ -59,11 +65,33 @@ pub fn review_lines(review: &Review) -> Vec<String> {
     if !unknown.is_empty() {
         lines.push(format!("Not in Tanist's question: {}.", join_and(unknown)));
     }
-    if review.outcome() == ReviewOutcome::Proceed(ProceedReason::DoubtIsAdvice) {
-        lines.push("This holds nothing back, because llm.doubts is \"advise\".".to_owned());
-    }
 
     lines
+}
+
+/// Says what follows from a doubt. People also read this long after the review.
+fn consequence(review: &Review) -> &'static str {
+    // Such a doubt does not count for the failback, which gets its own check of the rules.
+    let failover_breaks_rule =
+        review.breaks_rule() && review.checked_as() == Some(CheckedPlan::Failover);
+
+    match review.brief.stage {
+        PlanStage::DryRun | PlanStage::WhatIf => "Nothing follows, because this is a dry run.",
+        _ if !review.outcome().holds() => {
+            "This holds nothing back, because llm.doubts is \"advise\"."
+        }
+        PlanStage::CanWait | PlanStage::AwaitsApproval => "The plan runs only with your approval.",
+        // The answer can arrive after the wait has ended.
+        PlanStage::FailoverWaits if failover_breaks_rule => {
+            "The failover needs your approval, unless it has begun."
+        }
+        PlanStage::FailoverWaits => {
+            "The failover needs your approval, unless it has begun. The failback needs it too."
+        }
+        PlanStage::HasRun if failover_breaks_rule => "The failover stays.",
+        // The record does not say whether the plan was a failover, an undo or an isolation.
+        PlanStage::HasRun => "Nothing is undone, but a failback needs your approval.",
+    }
 }
 
 /// Returns Tanist's own statements on which the model says that its verdict rests.
@@ -351,7 +379,7 @@ mod tests {
 
     use super::*;
     use tanist_model::basics::ids::Digest;
-    use tanist_model::failover::review::{ModelReply, ReviewBrief};
+    use tanist_model::failover::review::{Doubts, ModelReply, ReviewBrief};
 
     /// Returns the review of a failover from b1 to b3.
     fn review(answer: ReviewAnswer) -> Review {
@@ -399,9 +427,33 @@ mod tests {
         check(
             reply(&["S2"], ReviewVerdict::Veto, "B3 lacks 48,000 records."),
             expect![[r#"
-                Language model small: vetoes the plan.
+                Language model small: vetoes the plan. The plan runs only with your approval.
                 Its words: "B3 lacks 48,000 records.""#]],
         );
+    }
+
+    #[test]
+    fn first_line_says_what_follows_from_a_veto() {
+        for (stage, doubts, expected) in [
+            (
+                PlanStage::HasRun,
+                Doubts::Hold,
+                "a failback needs your approval",
+            ),
+            (PlanStage::HasRun, Doubts::Advise, "holds nothing back"),
+            (
+                PlanStage::FailoverWaits,
+                Doubts::Hold,
+                "The failover needs your approval",
+            ),
+            (PlanStage::DryRun, Doubts::Hold, "Nothing follows"),
+        ] {
+            let mut veto = review(reply(&[], ReviewVerdict::Veto, ""));
+            veto.brief.stage = stage;
+            veto.brief.doubts = doubts;
+            let lines = review_lines(&veto);
+            assert!(lines[0].contains(expected), "{lines:?}");
+        }
     }
 
     #[test]
@@ -410,7 +462,7 @@ mod tests {
         check(
             reply(&[], ReviewVerdict::Escalate, words),
             expect![[r#"
-            Language model small: asks for a person's decision.
+            Language model small: asks for a person's decision. The plan runs only with your approval.
             Its words: "Take b7,' it needs 1.5s. \u{1b}[m"
             Not in Tanist's question: 1.5 and b7."#]],
         );
