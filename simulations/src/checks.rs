@@ -118,7 +118,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     (
         "10",
         "a new Tanist leader knows all plans, cool-downs and undos, and checks Kafka's state \
-         before it repeats a step",
+         before it repeats a step; the status shows which plans run or wait",
     ),
     ("11", "observe mode does not change Kafka"),
     ("12", "a clock jump changes no decision"),

@@ -496,6 +496,9 @@ impl Controller {
         let record = committed.record.clone();
 
         self.last_record_seen_at = now.at;
+        self.observations.last_record_delay = Some(Duration::from_millis(
+            now.wall_ms.saturating_sub(record.wall_ms),
+        ));
         self.observations.unreviewed.note(&record);
         self.observations
             .node_records
@@ -596,16 +599,16 @@ impl Controller {
         let since_record = now.at.since(self.last_record_seen_at);
         let own_alerts = self.notifications.sent_without_leader();
         let (mut context, leader) = self.parts(now);
+        if leader.is_none() {
+            // Without records, the time of the log stands still on a node that does not lead.
+            context.log_time = context.log_time.plus(since_record);
+        }
 
         let answer = match &request.body {
             RequestBody::Status => {
                 let mut view = status(&mut context, role);
                 if let Some(alerts) = own_alerts {
                     view.alerts = alerts;
-                }
-                if leader.is_none() {
-                    // Without records, the time of the log stands still on this node.
-                    view.advance(since_record);
                 }
                 OperatorResponse::Status(Box::new(view))
             }
@@ -624,13 +627,7 @@ impl Controller {
                 return Changed::Nothing;
             }
             RequestBody::WhatIf(_) | RequestBody::Snapshot { .. } => {
-                // Without records, the time of the log stands still on a node that does not lead.
-                let log_time_behind = if leader.is_none() {
-                    since_record
-                } else {
-                    Duration::ZERO
-                };
-                order_dry_run(&mut context, sender, &request, log_time_behind);
+                order_dry_run(&mut context, sender, &request);
                 return Changed::Nothing;
             }
             RequestBody::Change(command) => match (answer_question(&context, command), leader) {

@@ -49,3 +49,4 @@ mod write_outages;
 pub use context::{ControllerOptions, LlmReview, Now};
 pub use controller::Controller;
 pub use leader::Backlog;
+pub use requests::status::incident_state;

@@ -70,6 +70,9 @@ pub(super) struct Observations {
     pub(super) history_rebuilt: bool,
     /// Whether this node led the trio and could commit records at its last tick.
     pub(super) leads: bool,
+    /// How old the last record was when it arrived. After a restart, that can be hours. `None`
+    /// before the first one.
+    pub(super) last_record_delay: Option<Duration>,
     pub(super) audit: Box<AuditReport>,
     pub(super) login_problems: LoginProblems,
     pub(super) groups: GroupSummary,
@@ -101,6 +104,7 @@ impl Observations {
             pause_file,
             history_rebuilt: false,
             leads: false,
+            last_record_delay: None,
             audit: Box::default(),
             login_problems: LoginProblems::default(),
             groups: GroupSummary::default(),

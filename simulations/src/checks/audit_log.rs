@@ -5,15 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tanist_controller::event::CommittedRecord;
+use tanist_controller::incident_state;
 use tanist_controller::state::State;
+use tanist_model::answer::status::IncidentState;
 use tanist_model::audit::record::{Body, Record, Resolution};
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::basics::time::LogTime;
 use tanist_model::failover::broker_record::Transition;
-use tanist_model::failover::decision::DecidedAction;
+use tanist_model::failover::decision::{DecidedAction, Inaction, NoPlan};
 use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus, StepStatus};
 use tanist_model::failover::plan::{ExpectedState, Origin, Plan, StepCondition};
+use tanist_model::failover::ruling::Objection;
 use tanist_model::kafka::topology::has_same_brokers;
 
 use super::{Checks, Scene, Violation};
@@ -297,12 +300,51 @@ impl Checks {
                 continue;
             };
             self.count_check("10");
-            if let Some(what) = self.missing_state(state) {
+            if let Some(what) = self
+                .missing_state(state)
+                .or_else(|| self.false_plan_state(state))
+            {
                 return scene.fail("10", Some(*id), what);
             }
         }
 
         Ok(())
+    }
+
+    /// Describes an incident for which `status` is wrong about a plan that runs or waits.
+    fn false_plan_state(&self, state: &State) -> Option<String> {
+        let running: BTreeSet<_> = self
+            .open_intents
+            .keys()
+            .filter_map(|digest| self.plans.get(digest))
+            .map(|(incident, _)| *incident)
+            .collect();
+        let names_ended_plan = |objection: &Objection| match objection {
+            Objection::PlanInFlight(other) => !running.contains(other),
+            _ => false,
+        };
+
+        state.incidents.keys().find_map(|id| {
+            let waits = state
+                .pending_approvals
+                .values()
+                .any(|pending| pending.incident == *id);
+            let shown = incident_state(state, *id);
+            let is_true = match &shown {
+                Some(IncidentState::InFlight(plan)) => self.open_intents.contains_key(plan),
+                _ if running.contains(id) => false,
+                Some(IncidentState::PendingApproval(plan)) => {
+                    state.pending_approvals.contains_key(plan)
+                }
+                // Writes can be blocked while an isolation waits for its approval.
+                Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(_)))) => true,
+                Some(IncidentState::NoAction(Inaction::Held(objections))) => {
+                    !waits && !objections.iter().any(names_ended_plan)
+                }
+                _ => !waits,
+            };
+            (!is_true).then(|| format!("the status of {id} wrongly shows {shown:?}"))
+        })
     }
 
     fn missing_state(&self, state: &State) -> Option<String> {

@@ -1,8 +1,6 @@
 //! Takes the snapshot for a dry run. Another thread makes the dry run itself, so that no failover
 //! waits for it.
 
-use std::time::Duration;
-
 use crate::broker_views::observed_brokers;
 use crate::context::StepContext;
 use crate::planning::{PlanningSubject, RequestSender};
@@ -17,7 +15,6 @@ pub(crate) fn order_dry_run(
     context: &mut StepContext<'_>,
     sender: RequestSender,
     request: &OperatorRequest,
-    log_time_behind: Duration,
 ) {
     if context.topology().is_none() {
         return context.answer(
@@ -26,7 +23,6 @@ pub(crate) fn order_dry_run(
         );
     }
 
-    context.log_time = context.log_time.plus(log_time_behind);
     let snapshot = context.assemble();
     let readings = context.observations.tracker.readings();
     let failures = FreshFailures::of(&observed_brokers(&snapshot), readings);

@@ -8,7 +8,7 @@ use crate::changes::views::open_changes;
 use crate::context::StepContext;
 use crate::event::{NodeRole, PauseFile};
 use crate::node_records::settings_differences;
-use crate::state::{Incident, PendingApproval};
+use crate::state::{Incident, PendingApproval, State};
 use tanist_change_planner::tanist_settings::unknown_settings;
 use tanist_failover::detect::{BrokerHealth, current_kind};
 use tanist_failover::plan::{healthy_for, is_all_restored};
@@ -28,6 +28,7 @@ use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::maintenance::Maintenances;
 use tanist_model::failover::observation::{ProbeError, ProbeKind, Reachability};
 use tanist_model::failover::plan::Plan;
+use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::{MissingData, ReceivedReport, Snapshot};
 use tanist_model::kafka::topology::PartitionSet;
 use tanist_observe::readiness::failover_obstacle;
@@ -114,13 +115,14 @@ fn settings_problems(context: &StepContext<'_>) -> Vec<String> {
 
 /// Returns the brokers in maintenance.
 pub(crate) fn maintenance(context: &StepContext<'_>) -> Maintenances {
-    // A follower knows the log time only when it gets a record, so it also looks at its wall clock.
+    // The wall clock can jump, so it counts only until this process gets its first record.
     context
         .state
         .maintenance
         .iter()
-        .filter(|(_, work)| {
-            context.log_time < work.until && context.now.wall_ms < work.until_wall_ms
+        .filter(|(_, work)| match context.observations.last_record_delay {
+            Some(delay) => context.log_time.plus(delay) < work.until,
+            None => context.now.wall_ms < work.until_wall_ms,
         })
         .map(|(broker, maintenance)| (*broker, maintenance.clone()))
         .collect()
@@ -253,7 +255,7 @@ fn incident_view(
         kind,
         broker,
         open_for: snapshot.taken_at.since(context.state.failed_at(broker)),
-        state: latest_action(context, id, incident),
+        state: incident_state(context.state, id),
         failed_over: incident.has_failed_over
             || !context.state.original_orders_of(broker).is_empty(),
         failback,
@@ -321,19 +323,25 @@ fn failback_view(
     })
 }
 
-/// Returns what Tanist last did or decided in an incident.
-fn latest_action(
-    context: &StepContext<'_>,
-    id: IncidentId,
-    incident: &Incident,
-) -> Option<IncidentState> {
-    let running = context
-        .state
+/// Returns the plan of an incident that runs or waits, or else what Tanist last did or decided.
+pub fn incident_state(state: &State, id: IncidentId) -> Option<IncidentState> {
+    let incident = state.incidents.get(&id)?;
+    let running = state
         .intents
         .iter()
         .find(|(_, intent)| intent.incident == id);
     if let Some((plan, _)) = running {
         return Some(IncidentState::InFlight(*plan));
+    }
+
+    // A plan that waits is not recorded again when an objection to it has ended, so the recorded
+    // reason can be stale. Blocked writes are no such objection, and must stay visible.
+    let writes_wait = matches!(
+        incident.inaction,
+        Some(Inaction::NoPlan(NoPlan::LeftInIsr(_)))
+    );
+    if !writes_wait && let Some((plan, _)) = state.pending_plan_for(id) {
+        return Some(IncidentState::PendingApproval(*plan));
     }
 
     // In mode `observe`, Kafka replaces the leaders later. Then there is nothing more to do, which
@@ -348,17 +356,31 @@ fn latest_action(
 
     // A decision to act removes the reason for not acting, so this reason is newer than the plans
     // below.
-    if let Some(why) = &incident.inaction {
-        return Some(IncidentState::NoAction(why.clone()));
+    if let Some(why) = incident
+        .inaction
+        .clone()
+        .and_then(|why| without_ended_plans(why, state))
+    {
+        return Some(IncidentState::NoAction(why));
     }
 
-    if let Some((plan, _)) = context.state.pending_plan_for(id) {
-        return Some(IncidentState::PendingApproval(*plan));
-    }
     if let Some((plan, Some(status))) = incident.last_plan {
         return Some(IncidentState::Executed { plan, status });
     }
     incident.would_act.map(IncidentState::WouldAct)
+}
+
+/// Removes objections about plans that have ended. Returns `None` if no reason is left.
+fn without_ended_plans(why: Inaction, state: &State) -> Option<Inaction> {
+    let Inaction::Held(mut objections) = why else {
+        return Some(why);
+    };
+
+    objections.retain(|objection| match objection {
+        Objection::PlanInFlight(other) => state.has_intent(*other),
+        _ => true,
+    });
+    (!objections.is_empty()).then_some(Inaction::Held(objections))
 }
 
 fn plan_summaries(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<PlanSummary> {

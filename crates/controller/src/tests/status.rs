@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::fixtures::{auto, failing_over, in_mode, policy, record_of_n2};
+use super::fixtures::{FOLLOWER, auto, failing_over, in_mode, policy, record_of_n2};
 use super::world::World;
 use crate::event::{AuditReport, Event};
 use tanist_failover::policy::Mode;
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::answer::status::{IncidentState, StatusView};
+use tanist_model::answer::status::{IncidentState, PlanState, StatusView};
 use tanist_model::audit::gap::{AuditGap, AuditGapReason};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::canonical_json::to_canonical_bytes;
@@ -66,6 +66,22 @@ fn status_shows_the_plan_that_waits_for_approval() {
         last(&mut world),
         offered.map(IncidentState::PendingApproval)
     );
+}
+
+#[test]
+fn time_to_approve_also_passes_on_a_follower() {
+    let left = |world: &mut World| match &status(world).plans[0].state {
+        PlanState::PendingApproval { expires_in, .. } => *expires_in,
+        other => panic!("{other:?}"),
+    };
+    let mut world = in_mode(Mode::Approve);
+    world.kill_and_commit();
+    world.pass_and_commit(Duration::from_secs(1));
+    world.event(Event::Role(FOLLOWER));
+
+    let before = left(&mut world);
+    world.skip(Duration::from_secs(20));
+    assert_eq!(left(&mut world) + Duration::from_secs(20), before);
 }
 
 #[test]

@@ -353,16 +353,6 @@ impl StatusView {
             .map(|broker| broker.id)
             .collect()
     }
-
-    /// Lets this much time pass for the open incidents.
-    pub fn advance(&mut self, span: Duration) {
-        for incident in &mut self.incidents {
-            incident.open_for = incident.open_for.saturating_add(span);
-            if let Some(failback) = &mut incident.failback {
-                failback.remaining = failback.remaining.saturating_sub(span);
-            }
-        }
-    }
 }
 
 impl BrokerView {
