@@ -14,8 +14,8 @@ use super::changes::{
 };
 use super::log_dirs::{FailedLogDirs, full_disk_problems};
 use super::partitions::{
-    broker_lost_replicas_problem, cluster_problem, lacks_only, lost_records_problem,
-    lost_replicas_problem, responsible_alert, spare_copy_problem,
+    add_those_that_need_all_replicas, broker_lost_replicas_problem, cluster_problem, lacks_only,
+    lost_records_problem, lost_replicas_problem, responsible_alert, spare_copy_problem,
 };
 use super::problem::{AlertProblem, LOGIN, Outages, Situation, has_login_failures};
 use super::tanist::{login_problems, tanist_problems};
@@ -99,14 +99,12 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
     problems.extend(recovered_problems(state, &snapshot.topology, &outages));
     problems.extend(cluster_problem(situation, &unexplained, failures, &outages));
 
+    add_those_that_need_all_replicas(&mut unexplained, unhealthy, situation);
+
     // If a partition has lost replicas, the settings of its topic are not the reason.
     let lost_by_broker = state.lost_replicas(&snapshot.topology);
-    unexplained.retain(|partition| {
-        !lost_replicas.contains_key(&partition.id)
-            && !lost_by_broker
-                .values()
-                .any(|lost| lost.contains(&partition.id))
-    });
+    unexplained.retain(|one| !lost_replicas.contains_key(&one.id));
+    unexplained.retain(|one| !lost_by_broker.values().any(|lost| lost.contains(&one.id)));
     problems.extend(spare_copy_problem(&unexplained, &snapshot.topology));
     problems.extend(lost_replicas_problem(lost_replicas, &snapshot.topology));
     problems.extend(

@@ -368,6 +368,34 @@ fn stuck_followers_of<'a>(
     })
 }
 
+/// Adds the partitions whose settings leave no copy to spare. A failure does not end that problem.
+pub(super) fn add_those_that_need_all_replicas<'a>(
+    unexplained: &mut Vec<&'a UnhealthyPartition>,
+    unhealthy: &'a [UnhealthyPartition],
+    situation: Situation<'_>,
+) {
+    let topology = &situation.snapshot.topology;
+    let maintenance = &situation.snapshot.constraints.maintenance;
+    unexplained.retain(|partition| !needs_all_replicas(partition, topology));
+    unexplained.extend(
+        unhealthy
+            .iter()
+            .filter(|partition| !lacks_only(partition, maintenance))
+            .filter(|partition| needs_all_replicas(partition, topology)),
+    );
+}
+
+/// Returns whether a partition has several replicas, and `min.insync.replicas` needs all of them.
+fn needs_all_replicas(unhealthy: &UnhealthyPartition, topology: &Topology) -> bool {
+    let topic = topology.topics.get(&unhealthy.id.topic);
+    topology
+        .partitions
+        .get(&unhealthy.id)
+        .is_some_and(|partition| {
+            partition.replicas.len() > 1 && !partition.has_spare_replica(topic)
+        })
+}
+
 /// Describes partitions without a copy to spare for which no broker's failure is the reason.
 pub(super) fn spare_copy_problem(
     unexplained: &[&UnhealthyPartition],
@@ -376,16 +404,19 @@ pub(super) fn spare_copy_problem(
     let at_min_isr: Vec<&UnhealthyPartition> = unexplained
         .iter()
         .copied()
-        .filter(|partition| partition.availability == Availability::AtMinIsr)
+        .filter(|partition| {
+            partition.availability == Availability::AtMinIsr
+                || needs_all_replicas(partition, topology)
+        })
         .collect();
     if at_min_isr.is_empty() {
         return None;
     }
 
-    // If all replicas are in sync, the settings are the reason, and waiting does not help.
+    // If the settings are the reason, waiting does not help.
     let by_setting: Vec<PartitionId> = at_min_isr
         .iter()
-        .filter(|partition| partition.missing.is_empty())
+        .filter(|partition| needs_all_replicas(partition, topology))
         .map(|partition| partition.id)
         .collect();
     let after = if by_setting.is_empty() {
@@ -397,6 +428,7 @@ pub(super) fn spare_copy_problem(
     let all: Vec<PartitionId> = at_min_isr.iter().map(|partition| partition.id).collect();
     let out_of_sync = at_min_isr
         .iter()
+        .filter(|partition| !needs_all_replicas(partition, topology))
         .flat_map(|partition| &partition.missing)
         .copied()
         .collect();

@@ -177,8 +177,7 @@ pub fn no_copy_to_spare(
 
     if !by_setting.is_empty() {
         details.push(text!(
-            "In {}, all replicas are in sync, but min.insync.replicas needs all of them. To add \
-             a replica: {}",
+            "In {}, min.insync.replicas needs all replicas. To add one or lower the minimum: {}",
             risks::partitions(by_setting),
             actions::risks()
         ));
