@@ -1,6 +1,8 @@
 //! The first page of `tanist --help`. It groups the commands by job, which clap cannot do by
 //! itself.
 
+use std::ffi::OsString;
+
 use clap::{Command, CommandFactory as _};
 
 use crate::command_language::arguments::Arguments;
@@ -39,9 +41,9 @@ const GROUPS: [(&str, &[&str]); 7] = [
         &[
             "advise",
             "change",
-            "demote",
-            "promote",
+            "failover",
             "failback",
+            "promote",
             "maintenance",
             "restart-check",
             "restart",
@@ -55,8 +57,42 @@ const GROUPS: [(&str, &[&str]); 7] = [
 
 const WIDTH_MAX: usize = 110;
 
+const SHORT_HELP: &str = "\
+Move Kafka leadership away from failed brokers, and explain every decision
+
+Usage: tanist [OPTIONS] <COMMAND>
+
+Run the trio:
+  node      Write the files of three nodes: tanist node setup
+  run       Run one node: tanist run --config FILE
+Review the audit log:
+  audit     List and verify all decisions: tanist audit list
+  why       Explain a decision: tanist why b2
+Try a failure in a dry run:
+  demo      Play a failover, without Kafka (begin here)
+  simulate  List and play more scenarios
+  whatif    Try a failure on a snapshot of your cluster: tanist whatif b2
+When something is wrong:
+  status    Show what is wrong, and which command to run
+  approve   Let a plan run that waits for you
+  failover  Move the leadership away from a broker: tanist failover b2
+  failback  Give a broker its leadership back: tanist failback b2
+  pause     Stop all automatic changes
+
+All commands: tanist --help    One command: tanist COMMAND --help";
+
+/// Returns the definition of the command line for these arguments. Without any, or with `-h`, its
+/// help fits on one screen.
+pub(super) fn program_for(words: &[OsString]) -> Command {
+    if words.is_empty() || words.iter().any(|word| word == "-h") {
+        program().override_help(SHORT_HELP)
+    } else {
+        program()
+    }
+}
+
 /// Returns the definition of the command line, with the grouped commands in its help.
-pub(super) fn program() -> Command {
+fn program() -> Command {
     let program = Arguments::command().max_term_width(WIDTH_MAX);
     let groups: String = GROUPS
         .iter()
@@ -75,10 +111,7 @@ pub(super) fn program() -> Command {
 fn group_text(program: &Command, heading: &str, names: &[&'static str]) -> String {
     let entry = |name: &&'static str| {
         let command = program.find_subcommand(name)?;
-        let mut about = command.get_about()?.to_string();
-        for alias in command.get_visible_aliases() {
-            about.push_str(&format!(" [also: {alias}]"));
-        }
+        let about = command.get_about()?.to_string();
         Some(Command::new(name).about(about))
     };
     let mut group = Command::new("tanist")
@@ -92,6 +125,20 @@ fn group_text(program: &Command, heading: &str, names: &[&'static str]) -> Strin
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn short_help_fits_one_screen_and_names_real_commands() {
+        let mut program = program_for(&["-h".into()]);
+        let help = program.render_help().to_string();
+        assert!(help.lines().count() < 24, "{help}");
+        for line in help.lines() {
+            assert!(line.len() <= 80, "{line}");
+            if line.starts_with("  ") {
+                let name = line.split_whitespace().next().unwrap();
+                assert!(program.find_subcommand(name).is_some(), "{line}");
+            }
+        }
+    }
 
     #[test]
     fn each_command_is_listed_once() {
