@@ -13,6 +13,7 @@ mod client;
 mod demotion;
 mod doctor;
 mod dry_run;
+mod export_range;
 mod help;
 mod import;
 mod init;
@@ -29,6 +30,7 @@ mod repeat;
 mod restart;
 mod setup;
 mod simulate;
+mod standard_output;
 mod test_alerts;
 mod token;
 mod watch;
@@ -51,12 +53,14 @@ use crate::node::data_dir::CLUSTER_FILE;
 use crate::node::own_certificates::trio_files;
 use client::ApiEndpoint;
 use query::run_query;
+use standard_output::StandardOutput;
 use tanist_model::answer::checkup::ModeSource;
 use tanist_text::render;
 
 /// Runs the command line and returns the exit status. Errors are printed with all their causes.
 pub fn main() -> ExitStatus {
-    let arguments = match help::program()
+    let words: Vec<OsString> = std::env::args_os().skip(1).collect();
+    let arguments = match help::program_for(&words)
         .try_get_matches()
         .and_then(|matches| Arguments::from_arg_matches(&matches))
     {
@@ -107,7 +111,7 @@ pub fn main() -> ExitStatus {
 
 async fn run_command(command: Command, output: OutputFormat) -> anyhow::Result<ExitStatus> {
     let style = OutputStyle::for_stdout(output);
-    let out = &mut std::io::stdout();
+    let out = &mut StandardOutput;
 
     match command {
         Command::CheckConfig(file) => check_config(&file, output),
@@ -121,7 +125,7 @@ async fn run_command(command: Command, output: OutputFormat) -> anyhow::Result<E
         Command::ResumeNode(config) => {
             node_pause::run(node_pause::resume, &load(&config)?, output, out)
         }
-        Command::Completions(shell) => Ok(manual::write_completions(shell, out)),
+        Command::Completions(shell) => manual::write_completions(shell, out),
         Command::ManPages(folder) => manual::write_man_pages(&folder),
         Command::Simulate(simulation) => simulate::simulate(simulation, output, out).await,
         Command::Doctor { kafka, acls } => run_doctor(kafka, acls, output).await,
@@ -158,7 +162,7 @@ async fn run_command(command: Command, output: OutputFormat) -> anyhow::Result<E
             style.print(&dry_run::what_if_in(&file, &question)?, out)
         }
         Command::VerifyAudit { path, head } => audit_copy::verify(&path, head, output, out),
-        Command::ExportAudit { path, from } => audit_copy::export(&path, from, out),
+        Command::ExportAudit { path, part } => audit_copy::export(&path, part, out),
         Command::AskExport { query, file } => audit_export::ask(query, &file, style, out).await,
     }
 }
@@ -229,6 +233,10 @@ fn wants_json(arguments: impl Iterator<Item = OsString>) -> bool {
 /// Prints an error to standard error, or as a line of JSON to standard output.
 fn print_error(error: &anyhow::Error, output: OutputFormat) -> ExitStatus {
     let status = ExitStatus::of_error(error);
+    if status == ExitStatus::ClosedOutput {
+        return status;
+    }
+
     let text = match output {
         OutputFormat::Table => format!("tanist: {error:#}\n"),
         OutputFormat::Json => error_json(error, status),
@@ -238,7 +246,7 @@ fn print_error(error: &anyhow::Error, output: OutputFormat) -> ExitStatus {
         // If the stream is closed, there is no other place to report the error.
         let _ = match output {
             OutputFormat::Table => std::io::stderr().write_all(text.as_bytes()),
-            OutputFormat::Json => std::io::stdout().write_all(text.as_bytes()),
+            OutputFormat::Json => StandardOutput.write_all(text.as_bytes()),
         };
     });
     status
@@ -262,7 +270,7 @@ fn check_config(file: &Path, output: OutputFormat) -> anyhow::Result<ExitStatus>
     match output {
         OutputFormat::Table => {
             checked?;
-            writeln!(std::io::stdout(), "{}: good", file.display())?;
+            writeln!(StandardOutput, "{}: good", file.display())?;
             Ok(ExitStatus::Yes)
         }
         OutputFormat::Json => {
@@ -272,7 +280,7 @@ fn check_config(file: &Path, output: OutputFormat) -> anyhow::Result<ExitStatus>
                 .unwrap_or_default();
             let result = serde_json::json!({ "good": problems.is_empty(), "problems": problems });
             write!(
-                std::io::stdout(),
+                StandardOutput,
                 "{}",
                 render::answer::json::line("config_check", result)
             )?;
@@ -308,7 +316,7 @@ fn print_config(file: Option<&Path>, output: OutputFormat) -> anyhow::Result<Exi
         OutputFormat::Table => config::print(&settings),
         OutputFormat::Json => render::answer::json::line("config", config::to_json(&settings)),
     };
-    write!(std::io::stdout(), "{text}")?;
+    write!(StandardOutput, "{text}")?;
     Ok(ExitStatus::Yes)
 }
 

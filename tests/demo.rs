@@ -156,12 +156,13 @@ async fn first_command_plays_a_failover_and_ends() {
         "b1 is killed",
         "cannot connect to b1",
         // docs/reference/scores.md calculates this example.
-        "BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE",
-        "b3      c     0               1 + 2    0 to 600",
+        "BROKER  RACK  RECORDS BEHIND  LEADERS    RESULT",
+        "b3      c     0               1, then 3  chosen",
         "b2      b     up to 10",
-        "orders-0, orders-4: b3 won, because b2 lacked records. Kafka alone would choose b2.",
+        "too far behind",
+        "orders-0 and orders-4: b3 won, because b2 was up to 10",
         "The guard allows the plan",
-        "The new leaders showed",
+        "b3 took over",
         "LLM review No model is set up",
         "--llm-model NAME",
         "is intact",
@@ -179,11 +180,18 @@ async fn first_command_plays_a_failover_and_ends() {
 #[tokio::test]
 async fn details_have_the_record_with_the_same_time() {
     let printed = first_command(&["--details"]).await;
-    let (_, rest) = printed.split_once("on two brokers after ").expect("a time");
-    let (time, details) = rest.split_once(".\n").expect("a sentence");
+    let (_, rest) = printed.split_once("Writes stopped for ").expect("a time");
+    let (time, details) = rest.split_once(". ").expect("a sentence");
+
+    let result = details
+        .lines()
+        .rfind(|line| line.contains("writes stopped for"));
+    assert!(
+        result.is_some_and(|row| row.contains(&format!("  {time}  "))),
+        "{printed}"
+    );
 
     for part in [
-        &format!("the new leaders showed after {time};"),
         "could not connect",
         "two brokers show the result",
         "WHAT HAPPENED",
@@ -211,7 +219,7 @@ async fn first_command_shows_the_review_of_a_model() {
     let printed = first_command_with(&openai_variables(&model), &["--llm-model", "scripted"]).await;
 
     let parts = [
-        "The new leaders showed",
+        "b3 took over",
         "LLM review The model scripted at 127.0.0.1",
         "1. Broker b4 has a flaky network card",
         "2. The topic orders",
@@ -684,5 +692,5 @@ fn failover_and_failback_are_commands_and_sentences() {
         "To fail back: tanist undo inc-",
     );
     check("ask fail back b1", "this means: tanist undo inc-");
-    check("ask failover b3", "tanist change demote b3");
+    check("ask failover b3", "tanist change failover b3");
 }

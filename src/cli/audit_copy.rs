@@ -7,14 +7,15 @@ use anyhow::Context as _;
 use serde_json::json;
 
 use super::backup;
+use super::export_range::ExportRange;
 use super::input_file::InputFile;
 use crate::adapters::store::audit::{export_folder, verify_folder};
+use crate::command_language::arguments::ExportPart;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputFormat;
 use crate::node::data_dir::TemporaryFolder;
 use tanist_model::audit::export::verify_export;
 use tanist_model::basics::chain::ChainHead;
-use tanist_model::basics::ids::RecordIndex;
 use tanist_text::render;
 
 const WITHOUT_HEAD: &str = "To notice a rewritten log or missing records at its end, add --head \
@@ -100,20 +101,30 @@ fn check_backup(file: &mut InputFile, head: Option<ChainHead>) -> io::Result<(bo
 /// Writes the records of a stopped node, as a running node would export them.
 pub(super) fn export(
     path: &Path,
-    from: RecordIndex,
+    part: ExportPart,
     out: &mut impl Write,
 ) -> anyhow::Result<ExitStatus> {
-    let copy = folder_for_copy();
-    let lines = export_folder(&audit_folder(path), &copy.0, from).with_context(|| {
-        format!(
-            "cannot export {}: name the intact data directory of a stopped node",
-            path.display()
-        )
-    })?;
+    let open = |copy: &TemporaryFolder, from| {
+        export_folder(&audit_folder(path), &copy.0, from).with_context(|| {
+            format!(
+                "cannot export {}: name the intact data directory of a stopped node",
+                path.display()
+            )
+        })
+    };
+    let mut range = {
+        let copy = folder_for_copy();
+        ExportRange::scan(part, || open(&copy, part.from))?
+    };
 
-    for line in lines {
-        out.write_all(&line.context("the export is incomplete: use another node")?)?;
+    let copy = folder_for_copy();
+    for line in open(&copy, range.first)? {
+        let line = line.context("the export is incomplete: use another node")?;
+        out.write_all(&line)?;
         out.write_all(b"\n")?;
+        if range.ends_with(&line) {
+            break;
+        }
     }
     Ok(ExitStatus::Yes)
 }

@@ -23,7 +23,10 @@ use crate::node::node_clock::NodeClock;
 use crate::node::services::history::new_record;
 use crate::node::{AUDIT_QUERY_TIMEOUT, stop_signal};
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
-use tanist_model::audit::export::{ExportCheck, from_line, gap_from_line, verify_export};
+use tanist_model::audit::export::{
+    ExportCheck, ExportHeader, from_line, gap_from_line, verify_export,
+};
+use tanist_model::audit::gap::{AuditGap, AuditGapReason};
 use tanist_model::audit::record::Record;
 use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::basics::chain::ChainHead;
@@ -38,13 +41,33 @@ pub(super) async fn ask(
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
     let mut input = InputFile::open(file, &std::env::temp_dir())?;
-    let (cluster, head) = verify(&mut input, file)?;
+    let (header, head) = verify(&mut input, file)?;
+    let is_part = header.after != ChainHead::GENESIS;
+    if is_part {
+        // Explanations and replays also rest on earlier records, such as the settings.
+        ensure!(
+            matches!(
+                query,
+                Query::Csv(_)
+                    | Query::Single(RequestBody::AuditList(_) | RequestBody::AuditShow { .. })
+            ),
+            "{} lacks the first records: run `tanist audit export` again, without --from and --since",
+            file.display()
+        );
+        ensure!(header.after != head, "{} has no records", file.display());
+        writeln!(
+            io::stderr(),
+            "This export is a part of the audit log: records {} to {}.",
+            header.after.next_index(),
+            head.index
+        )?;
+    }
 
     // Ctrl+C must not leave a copy of the records behind.
     let stopped = stop_signal()?;
     let folder = TemporaryFolder::create("tanist-export")?;
     let mut export = tokio::select! {
-        export = Export::load(&mut input, cluster, head, &folder.0) => export?,
+        export = Export::load(&mut input, header, head, &folder.0) => export?,
         () = stopped => return Ok(ExitStatus::No),
     };
 
@@ -52,7 +75,7 @@ pub(super) async fn ask(
         Query::Csv(search) => export_csv(&mut export, *search, style, out).await,
         Query::Single(body) => {
             let status = style.print(&export.ask(&body).await?, out);
-            if style.format == OutputFormat::Table {
+            if style.format == OutputFormat::Table && !is_part {
                 writeln!(
                     io::stderr(),
                     "The export ends with record {}. Give further commands the same --export.",
@@ -63,12 +86,12 @@ pub(super) async fn ask(
         }
         _ => bail!("this command needs a node: remove --export"),
     };
-    export.0.store.close().await?;
+    export.reader.store.close().await?;
     status
 }
 
-/// Returns the cluster and the last record. Answers from changed evidence would prove nothing.
-fn verify(input: &mut InputFile, file: &Path) -> anyhow::Result<(ClusterId, ChainHead)> {
+/// Returns the header and the last record. Answers from changed evidence would prove nothing.
+fn verify(input: &mut InputFile, file: &Path) -> anyhow::Result<(ExportHeader, ChainHead)> {
     let file = file.display();
     let check = verify_export(input.lines()?, None)
         .with_context(|| format!("cannot read {file}: check the path"))?;
@@ -78,23 +101,24 @@ fn verify(input: &mut InputFile, file: &Path) -> anyhow::Result<(ClusterId, Chai
             "cannot use {file} ({check}): keep it, and compare it with a new `tanist audit export`"
         );
     };
-    ensure!(
-        header.after == ChainHead::GENESIS,
-        "{file} lacks the first records: run `tanist audit export` again, without --from"
-    );
-    Ok((ClusterId(header.cluster), head))
+    Ok((header, head))
 }
 
-struct Export(HistoryReader);
+struct Export {
+    reader: HistoryReader,
+    /// Stands for the records before a part, because a store must begin with record 1.
+    left_out: AuditGap,
+}
 
 impl Export {
     async fn load(
         input: &mut InputFile,
-        cluster: ClusterId,
+        header: ExportHeader,
         head: ChainHead,
         folder: &Path,
     ) -> anyhow::Result<Self> {
         let node = NodeId(1);
+        let cluster = ClusterId(header.cluster);
         let options = AuditOptions {
             dir: folder.join("audit"),
             identity: Identity {
@@ -104,17 +128,21 @@ impl Export {
             answer_within: AUDIT_QUERY_TIMEOUT,
         };
         let (store, _) = AuditStore::open(options, ChainHead::GENESIS).await?;
+
+        let left_out = AuditGap {
+            after: ChainHead::GENESIS,
+            end: header.after,
+            reason: AuditGapReason::Expired,
+        };
+        if left_out.records() > 0 {
+            store.add_gap(left_out).await?;
+        }
         let after_header = input.lines()?.skip(1);
         copy_records(after_header, head, &store).await?;
 
         let (_, heads) = watch::channel(BTreeMap::from([(node, head)]));
-        Ok(Self(HistoryReader::new(
-            node,
-            Vec::new(),
-            cluster,
-            store,
-            heads,
-        )))
+        let reader = HistoryReader::new(node, Vec::new(), cluster, store, heads);
+        Ok(Self { reader, left_out })
     }
 }
 
@@ -125,15 +153,25 @@ impl Respondent for Export {
         body.fix_times(clock.utc());
 
         let answer = match &body {
-            RequestBody::AuditList(search) => self.0.list(search, clock.wall_ms()).await,
+            RequestBody::AuditList(search) => self.reader.list(search, clock.wall_ms()).await,
             // The records do not have the brokers' session timeout.
             _ => self
-                .0
+                .reader
                 .answer(&body, DEFAULT_SESSION_TIMEOUT)
                 .await
                 .unwrap_or(OperatorResponse::Refused(RequestRefusal::Unanswered)),
         };
-        Ok(self.0.with_missing_records(answer).await)
+
+        Ok(match self.reader.with_missing_records(answer).await {
+            OperatorResponse::Incomplete {
+                answer,
+                mut missing,
+            } => {
+                missing.gaps.retain(|gap| *gap != self.left_out);
+                answer.with_notice(missing)
+            }
+            complete => complete,
+        })
     }
 
     async fn ask_or_preview(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {

@@ -125,7 +125,7 @@ async fn await_leaders(node: &mut ApiEndpoint) -> anyhow::Result<Box<StatusView>
         // The guard often holds a step back for a moment.
         let goes_on = matches!(
             change.waits,
-            None | Some(ChangeWait::Held(_) | ChangeWait::Review)
+            None | Some(ChangeWait::Held(_) | ChangeWait::RecentFailure(_) | ChangeWait::Review)
         );
         change.request.demotes_or_promotes() && change.status == ChangeStatus::Running && goes_on
     };

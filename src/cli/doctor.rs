@@ -8,6 +8,7 @@ use futures::future::join_all;
 
 use super::client::{ApiEndpoint, ask_status};
 use super::progress_bar::ProgressBar;
+use super::standard_output::StandardOutput;
 use crate::adapters::kafka::wire::{
     ClusterView, Connection, ResponseError, Rights, WireError, is_denial,
 };
@@ -68,7 +69,7 @@ pub(super) async fn print_acls(settings: &Settings) -> anyhow::Result<ExitStatus
         }
     };
 
-    write!(std::io::stdout(), "{text}")?;
+    write!(StandardOutput, "{text}")?;
     Ok(ExitStatus::Yes)
 }
 
@@ -177,7 +178,7 @@ pub(super) async fn run(
     };
 
     let answer = OperatorResponse::Checkup(Box::new(conclude(checkup)));
-    let status = style.print(&answer, &mut std::io::stdout())?;
+    let status = style.print(&answer, &mut StandardOutput)?;
     let has_rules = !with_changed_settings(&settings.policy, &changed)
         .llm
         .rules
@@ -259,7 +260,7 @@ async fn examine_model(
         OutputFormat::Json => render::answer::json::line("exam", serde_json::to_value(&result)?),
     };
 
-    write!(std::io::stdout(), "{text}")?;
+    write!(StandardOutput, "{text}")?;
     Ok(result.can_review()
         && (result.can_check_rules() || !has_rules)
         && (result.calls_tools || !settings.chat))

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use anyhow::Context;
 
+use super::standard_output::StandardOutput;
 use crate::command_language::arguments::ExistingFiles;
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::OutputFormat;
@@ -25,11 +26,11 @@ pub(super) fn run(
     let imported = import_file(file, secrets, existing)?;
     match output {
         OutputFormat::Table => {
-            write!(io::stdout(), "{}", imported.settings)?;
+            write!(StandardOutput, "{}", imported.settings)?;
             write!(io::stderr(), "{}", summary(&imported))?;
         }
         OutputFormat::Json => write!(
-            io::stdout(),
+            StandardOutput,
             "{}",
             render::answer::json::line("config_import", to_json(&imported))
         )?,

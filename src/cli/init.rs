@@ -5,6 +5,7 @@ use std::io::Write;
 use anyhow::Context;
 use uuid::Uuid;
 
+use super::standard_output::StandardOutput;
 use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::OutputFormat;
@@ -75,7 +76,7 @@ pub(super) fn print_prepared(
             render::answer::json::line("prepared", content)
         }
     };
-    write!(std::io::stdout(), "{text}")?;
+    write!(StandardOutput, "{text}")?;
     Ok(ExitStatus::Yes)
 }
 

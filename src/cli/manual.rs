@@ -13,9 +13,12 @@ use crate::command_language::exit::ExitStatus;
 
 const PROGRAM: &str = "tanist";
 
-pub(super) fn write_completions(shell: Shell, to: &mut dyn Write) -> ExitStatus {
-    clap_complete::generate(shell, &mut Arguments::command(), PROGRAM, to);
-    ExitStatus::Yes
+pub(super) fn write_completions(shell: Shell, to: &mut dyn Write) -> anyhow::Result<ExitStatus> {
+    // clap panics if it cannot write.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Arguments::command(), PROGRAM, &mut script);
+    to.write_all(&script)?;
+    Ok(ExitStatus::Yes)
 }
 
 pub(super) fn write_man_pages(folder: &Path) -> anyhow::Result<ExitStatus> {

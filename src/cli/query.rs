@@ -9,10 +9,11 @@ use tokio::time::MissedTickBehavior;
 use super::chat::{Prompt, ask, chat};
 use super::client::{ApiEndpoint, is_unavailable};
 use super::demotion::{await_maintenance, follow_change};
+use super::export_range::ExportRange;
 use super::repeat::watch;
 use super::{dry_run, mcp};
 use crate::command_language::address::AskError;
-use crate::command_language::arguments::{ListAmount, Listing, Query};
+use crate::command_language::arguments::{ExportPart, ListAmount, Listing, Query};
 use crate::command_language::demotion::incident_to_undo;
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::{OutputFormat, OutputStyle};
@@ -25,7 +26,6 @@ use tanist_model::answer::response::OperatorResponse;
 use tanist_model::answer::restart_check::RestartObjection;
 use tanist_model::answer::verification::MissingRecords;
 use tanist_model::audit::change::ChangeStatus;
-use tanist_model::basics::ids::RecordIndex;
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::kafka::topology::Topology;
 use tanist_model::operator::audit_search::AuditSearch;
@@ -121,12 +121,21 @@ pub(super) async fn run_query(
             {
                 OperatorResponse::Change(view) if view.summary.status == ChangeStatus::Done => {
                     out.write_all(style.new_token(&person, &token).as_bytes())?;
+                    if style.format == OutputFormat::Table {
+                        // Standard output has only the token, so that it can become a token file.
+                        writeln!(
+                            std::io::stderr(),
+                            "\nThis is the new token of {person}, for all nodes. Tanist does not \
+                             show it again.\n\
+                             To change what {person} may do: tanist people role NAME ROLE"
+                        )?;
+                    }
                     return Ok(ExitStatus::Yes);
                 }
                 other => other,
             }
         }
-        Query::Export { from } => return export(&mut node, from, style, out).await,
+        Query::Export { part } => return export(&mut node, part, style, out).await,
         Query::SingleFailures(question) => dry_run::single_failures(&mut node, &question).await?,
         Query::Snapshot { file, anonymous } => {
             return dry_run::save(&mut node, &file, anonymous, style, out).await;
@@ -323,17 +332,18 @@ fn may_change(answer: &Result<OperatorResponse, AskError>) -> bool {
     }
 }
 
-/// Writes all records from `from` on. Both output formats get the exact lines that the hash chain
+/// Writes the records of an export. Both output formats get the exact lines that the hash chain
 /// covers.
 async fn export(
     node: &mut ApiEndpoint,
-    mut from: RecordIndex,
+    part: ExportPart,
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
-    let first = from;
+    let mut range = ExportRange::ask(part, node, style).await?;
+    let mut from = range.first;
     loop {
-        let with_header = from == first;
+        let with_header = from == range.first;
         let answer = node
             .ask(&RequestBody::AuditExport { from, with_header })
             .await?;
@@ -342,6 +352,9 @@ async fn export(
         };
         for line in lines {
             writeln!(out, "{line}")?;
+            if range.ends_with(line.as_bytes()) {
+                return Ok(ExitStatus::Yes);
+            }
         }
         match next {
             // Stop if the next page does not advance. Otherwise this loop would never end.
@@ -370,7 +383,7 @@ mod tests {
     use tanist_model::answer::status::{BrokerView, StatusView};
     use tanist_model::audit::gap::{AuditGap, AuditGapReason};
     use tanist_model::basics::chain::ChainHead;
-    use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+    use tanist_model::basics::ids::{BrokerId, PartitionId, RecordIndex, TopicId};
     use tanist_model::basics::risk::Risk;
     use tanist_model::change::demotion::DemotionEnd;
     use tanist_model::change::plan::{ChangePlan, ChangePreview};
@@ -703,7 +716,11 @@ mod tests {
         let history = node(page).await;
         let (status, text) = run(
             Query::Export {
-                from: RecordIndex(1),
+                part: ExportPart {
+                    from: RecordIndex(1),
+                    since: None,
+                    until: None,
+                },
             },
             endpoint(&history),
         )

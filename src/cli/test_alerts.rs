@@ -1,5 +1,6 @@
 //! `tanist alerts test`: sends a sample to each receiver.
 
+use super::standard_output::StandardOutput;
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::config::Settings;
@@ -25,6 +26,6 @@ pub(super) async fn run_test(
 
     OutputStyle::for_stdout(output).print(
         &OperatorResponse::AlertsTested(results),
-        &mut std::io::stdout(),
+        &mut StandardOutput,
     )
 }

@@ -19,6 +19,7 @@ use super::init;
 use super::kafka_ui::{self, KafkaUi};
 use super::named_cluster::NamedCluster;
 use super::query::run_query;
+use super::standard_output::StandardOutput;
 use crate::command_language::address::ApiAddress;
 use crate::command_language::arguments::{Query, WatchClusterArguments};
 use crate::command_language::exit::{CommandError, ExitStatus};
@@ -296,9 +297,8 @@ fn announce(
         ),
     };
 
-    let mut stdout = std::io::stdout();
-    stdout.write_all(text.as_bytes())?;
-    if stdout.is_terminal() {
+    StandardOutput.write_all(text.as_bytes())?;
+    if std::io::stdout().is_terminal() {
         // Other users see the arguments of the browser with `ps`, so it gets a file that leads to
         // the address.
         let redirect = folder.join("open.html");
@@ -315,7 +315,7 @@ fn announce(
         open_browser(&redirect.to_string_lossy());
     }
 
-    stdout.flush()
+    StandardOutput.flush()
 }
 
 #[cfg(test)]

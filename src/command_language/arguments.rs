@@ -51,8 +51,8 @@ use period::{PeriodArguments, exact_time};
 use sources::kafka_source;
 
 pub use command::{
-    Command, ExistingFiles, KafkaSource, ListAmount, Listing, Query, SetupArguments, Target,
-    UsageError, WatchClusterArguments,
+    Command, ExistingFiles, ExportPart, KafkaSource, ListAmount, Listing, Query, SetupArguments,
+    Target, UsageError, WatchClusterArguments,
 };
 
 pub(super) use sources::{ClusterArguments, RecordSource};
@@ -214,7 +214,7 @@ enum CommandArguments {
         source: RecordSource,
     },
     /// Ask a question or request a change in plain English, for example: tanist ask "can I restart
-    /// broker 2?"
+    /// b2?"
     ///
     /// A request becomes a plan, as with `tanist change`. Tanist repeats it in fixed words.
     Ask {
@@ -299,11 +299,10 @@ enum CommandArguments {
     Change(ChangeArguments),
     /// Move the leadership away from brokers, and keep it away (copies no data)
     ///
-    /// This is a failover by hand, and `tanist failover` is another name for it. It lasts until
-    /// `tanist failback`, `tanist promote` or --until ends it.
+    /// The brokers stay demoted until `tanist failback` or --until ends that.
     ///
-    /// To see only the plan: tanist change demote BROKER --dry-run
-    #[command(visible_alias = "failover")]
+    /// To see only the plan: tanist change failover b2 --dry-run
+    #[command(name = "failover", alias = "demote")]
     Demote {
         #[command(flatten)]
         arguments: DemoteArguments,
@@ -311,7 +310,7 @@ enum CommandArguments {
         #[arg(long)]
         reason: Option<Reason>,
     },
-    /// Move the leadership back to demoted brokers
+    /// Fail back several brokers at once, after `tanist failover`
     Promote {
         #[command(flatten)]
         arguments: PromoteArguments,
@@ -319,10 +318,9 @@ enum CommandArguments {
         #[arg(long)]
         reason: Option<Reason>,
     },
-    /// Give a broker its leadership back, after a demotion or a failure
+    /// Give a broker its leadership back, after `tanist failover` or a failure
     ///
-    /// For a demoted broker, this is `tanist promote`. Otherwise, it is `tanist undo` for the
-    /// broker's incident, with the usual trial.
+    /// After a failure, this is `tanist undo` for the broker's incident, with the usual trial.
     Failback {
         /// The broker, for example b3
         broker: BrokerId,
@@ -968,7 +966,7 @@ mod tests {
             "alerts test",
             "doctor",
             "why",
-            "why orders",
+            "why b1 b2",
             "plan show xyz",
             "approve 012345678 extra",
             "approve inc-17",
@@ -1104,8 +1102,11 @@ mod tests {
         all.extend(changes.map(offer::preview));
         for action in all.actions() {
             let reason = Reason::to_fill_in();
-            let words = action
+            // For a demoted broker, the short form sends the same request.
+            let command = action
                 .command
+                .replace("tanist failback", "tanist change failback");
+            let words = command
                 .split(' ')
                 .map(|word| if word == "TEXT" { reason.text() } else { word });
             assert_eq!(

@@ -99,11 +99,11 @@ enum RequestSubcommand {
         #[arg(value_name = "NAME=VALUE", value_parser = setting)]
         setting: (String, Option<String>),
     },
-    /// Move the leadership away from brokers (the same as `tanist demote`)
-    #[command(display_order = 5)]
+    /// Move the leadership away from brokers (the same as `tanist failover`)
+    #[command(name = "failover", alias = "demote", display_order = 5)]
     Demote(DemoteArguments),
-    /// Move the leadership back to demoted brokers (the same as `tanist promote`)
-    #[command(display_order = 5)]
+    /// Move the leadership back to brokers after `tanist failover`
+    #[command(name = "failback", alias = "promote", display_order = 5)]
     Promote(PromoteArguments),
     /// Spread the load evenly over the brokers
     #[command(display_order = 6)]
@@ -313,11 +313,11 @@ mod tests {
     fn settings_belong_to_a_topic_or_to_brokers() {
         for line in [
             "config orders retention.ms=7d",
-            "config --broker 2 num.io.threads=16",
+            "config --broker b2 num.io.threads=16",
             "config --all-brokers message.max.bytes=default",
             "setting act.mode=auto",
-            "demote 2 3 --until 7200s",
-            "promote 2",
+            "failover b2 b3 --until 7200s",
+            "failback b2",
         ] {
             assert_eq!(
                 tanist_text::actions::change(&parse_request(line).unwrap()).plain(),

@@ -1,4 +1,4 @@
-//! The arguments of `tanist demote` and `tanist promote`, and the meaning of `tanist failback`.
+//! The arguments of `tanist failover` and `tanist promote`, and the meaning of `tanist failback`.
 
 use std::time::Duration;
 
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn short_commands_take_a_reason() {
-        for verb in ["demote", "promote"] {
+        for verb in ["failover", "demote", "promote"] {
             let short = read_request(&format!("tanist {verb} b4 --reason disk")).unwrap();
             let long = read_request(&format!("tanist change {verb} b4 --reason disk")).unwrap();
             assert_eq!(short, long);

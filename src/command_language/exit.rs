@@ -24,7 +24,14 @@ pub enum ExitStatus {
     Held = 4,
     /// Tanist has no majority, or the node that answers knows no leader.
     NoQuorum = 5,
+    /// What a shell reports after SIGPIPE. It is not 0, because the unread answer may be a no.
+    ClosedOutput = 141,
 }
+
+/// The content of an I/O error if the reader of standard output has left.
+#[derive(Debug, thiserror::Error)]
+#[error("standard output is closed")]
+pub(crate) struct ClosedOutput;
 
 /// An error that sets the exit status of the command.
 #[derive(Debug, thiserror::Error)]
@@ -185,6 +192,12 @@ impl ExitStatus {
     fn of_cause(cause: &(dyn std::error::Error + 'static)) -> Option<Self> {
         if let Some(error) = cause.downcast_ref::<CommandError>() {
             return Some(error.status);
+        }
+        if let Some(error) = cause.downcast_ref::<std::io::Error>() {
+            return error
+                .get_ref()?
+                .is::<ClosedOutput>()
+                .then_some(Self::ClosedOutput);
         }
         Some(match cause.downcast_ref::<AskError>()? {
             AskError::Unreachable { .. } | AskError::Unanswered { .. } => Self::Unreachable,

@@ -55,13 +55,7 @@ impl OutputStyle {
 
     pub(crate) fn new_token(self, person: &Person, token: &str) -> String {
         match self.format {
-            OutputFormat::Table => format!(
-                "{token}\n\
-                 \n\
-                 This is the new token of {person}, for all nodes. Tanist does not show it \
-                 again.\n\
-                 To change what {person} may do: tanist people role NAME ROLE\n"
-            ),
+            OutputFormat::Table => format!("{token}\n"),
             OutputFormat::Json => {
                 render::answer::json::line("token", json!({ "person": person, "token": token }))
             }
@@ -101,4 +95,16 @@ pub enum OutputFormat {
     // long.
     Table,
     Json,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_token_is_printed_as_a_token_file() {
+        let style = OutputStyle::for_stdout(OutputFormat::Table);
+        let printed = style.new_token(&Person("olga".to_owned()), "tanist_a");
+        assert_eq!(printed, "tanist_a\n");
+    }
 }

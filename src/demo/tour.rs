@@ -170,13 +170,12 @@ fn review_text(review: &Review) -> String {
 }
 
 fn election(story: &IncidentStory) -> Option<String> {
-    Some(format!(
-        "The nodes stored the plan through Raft, and {}.\n\
-         The new leaders showed on two brokers after {}.\n\
-         Clients can write a moment before Tanist has seen that.",
-        render::response_text(&story.report),
-        render::duration(story.stages.last()?.after)
-    ))
+    (!story.stages.is_empty()).then(|| {
+        format!(
+            "The nodes stored the plan through Raft, and {}.",
+            render::response_text(&story.report)
+        )
+    })
 }
 
 /// Returns what `tanist audit export` would print.
@@ -216,13 +215,16 @@ fn save(export: &str, why: &str) -> anyhow::Result<String> {
 }
 
 fn result(show: &DemoArguments, demo: &mut Demo) -> anyhow::Result<String> {
-    let pauses = write_pauses(demo).context("writes have not come back: please report this bug")?;
+    let alone = pause_with_kafka_alone(demo)
+        .context("writes have not come back: please report this bug")?;
+    // `tanist why` gives the same figure.
+    let recorded = render::outage_text(demo.view().story.and_then(|story| story.report.cost));
     let mut rows = vec![
         (
-            "Simulated clients",
+            "Simulated cluster",
             ["with Tanist", "Kafka alone"].map(str::to_owned),
         ),
-        ("could not write for", pauses.map(render::duration)),
+        ("writes stopped for", [recorded, render::duration(alone)]),
     ];
     if shows_lag(show) {
         rows.push((
@@ -313,13 +315,12 @@ async fn show_answer(
     Ok(())
 }
 
-/// Runs until both clusters accept writes again. Returns for how long they did not, with Tanist and
-/// without.
-fn write_pauses(demo: &mut Demo) -> Option<[Duration; 2]> {
+/// Runs until both clusters accept writes again. Returns for how long Kafka alone did not.
+fn pause_with_kafka_alone(demo: &mut Demo) -> Option<Duration> {
     let mut waited = Duration::ZERO;
     while waited < OUTAGE_MAX {
-        if let [WritePause::Over(with), WritePause::Over(alone)] = demo.view().race?.pauses {
-            return Some([with, alone]);
+        if let [WritePause::Over(_), WritePause::Over(alone)] = demo.view().race?.pauses {
+            return Some(alone);
         }
         demo.advance(STEP);
         waited += STEP;

@@ -168,7 +168,7 @@ impl FrozenTrio {
             let incident = &status["incidents"][0]["id"];
             let why = self.run(&format!("why inc-{incident} --config {id}.toml"));
             assert!(
-                why.contains("b2 has crashed") && why.contains("new leaders: b"),
+                why.contains("b2 has crashed") && why.contains(" took over "),
                 "{why}"
             );
         }
@@ -240,5 +240,51 @@ fn old_export_is_verified_listed_and_explained() {
 fn old_settings_file_is_accepted() {
     for trio in all_versions() {
         trio.run("config print --config all-settings.toml");
+    }
+}
+
+#[test]
+fn part_of_the_log_is_exported_and_read() {
+    let trio = FrozenTrio::unpack(RECORD_VERSION);
+    let first_of = |kind: &str| {
+        let list = trio.run(&format!(
+            "audit list --kind {kind} --csv --export export.ndjson"
+        ));
+        let mut cells = list.lines().nth(1).unwrap().split(',');
+        [(); 2].map(|()| cells.next().unwrap().replace('"', ""))
+    };
+    let [_, since] = first_of("opened");
+    let [outcome, until] = first_of("outcome");
+
+    let part = trio.run(&format!(
+        "audit export node-1 --since {since} --until {until}"
+    ));
+    assert!(!part.contains("incident_closed"));
+    fs::write(trio.folder.path().join("part"), part).unwrap();
+    assert!(
+        trio.run("audit verify part")
+            .contains("this part of the log")
+    );
+
+    let list = trio.command("audit list --export part").output().unwrap();
+    assert!(list.status.success(), "{list:?}");
+    assert!(String::from_utf8_lossy(&list.stderr).contains("a part of the audit log"));
+    assert!(!String::from_utf8_lossy(&list.stdout).contains("audit.retention"));
+
+    let shown = trio.run(&format!("audit show {outcome} --export part"));
+    assert!(shown.contains("orders-"), "{shown}");
+    let why = trio.command("why b1 --export part").output().unwrap();
+    assert_eq!(why.status.code(), Some(2));
+}
+
+#[test]
+fn closed_pipe_ends_a_command_silently() {
+    let trio = FrozenTrio::unpack(RECORD_VERSION);
+    for line in ["audit export node-1", "completions bash", "config print"] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let output = trio.command(line).stdout(writer).output().unwrap();
+        assert_eq!(output.status.code(), Some(141), "{line}");
+        assert!(output.stderr.is_empty(), "{output:?}");
     }
 }

@@ -6,16 +6,17 @@ use std::time::Duration;
 use super::Monitor;
 use tanist_model::answer::advice::{AdviceView, Problem};
 use tanist_model::answer::impact::Availability;
-use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
+use tanist_model::answer::response::{Explanation, NotFound, OperatorResponse, RequestRefusal};
 use tanist_model::answer::risk::Risk;
 use tanist_model::answer::status::StatusView;
-use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::input::TopicName;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::kafka::timeouts::{self, BrokerTimeout};
 use tanist_model::operator::query::FailureTarget;
 use tanist_model::operator::question::{NamedPartition, WhyQuestion};
 use tanist_model::operator::request::RequestBody;
+use tanist_text::render::{add_missing_leader, add_partition_leader, add_topic_leaders};
 
 const NO_METADATA: OperatorResponse = OperatorResponse::Refused(RequestRefusal::NoMetadata);
 
@@ -103,24 +104,31 @@ impl Monitor {
         }
     }
 
-    /// Returns the partition of a question about the present, if the metadata shows it without a
-    /// leader.
-    pub fn partition_without_leader(&self, question: &WhyQuestion) -> Option<NamedPartition> {
-        if question.moment.is_some() {
-            return None;
-        }
+    /// Begins the answer to a question about a partition or a topic with who leads it now.
+    pub fn add_present_leaders(&self, question: &WhyQuestion, explanation: &mut Explanation) {
+        let (Some(topology), None) = (self.readings.topology(), question.moment) else {
+            return;
+        };
+        let name = match (&question.partition, &question.topic) {
+            (Some(partition), _) => partition.topic.as_str(),
+            (None, Some(topic)) => topic.text(),
+            (None, None) => return,
+        };
+        let Some((topic, _)) = topology.topics.iter().find(|(_, topic)| topic.name == name) else {
+            return;
+        };
 
-        let asked = question.partition.as_ref()?;
-        let topology = self.readings.topology()?;
-        let (topic, _) = topology
-            .topics
-            .iter()
-            .find(|(_, topic)| topic.name == asked.topic)?;
-        let partition = topology.partitions.get(&PartitionId {
-            topic: *topic,
-            number: asked.number,
-        })?;
-        partition.leader.is_none().then(|| asked.clone())
+        let mut partitions = topology.partitions_of(*topic);
+        let Some(asked) = &question.partition else {
+            let leaders = partitions.map(|(_, partition)| partition.leader);
+            return add_topic_leaders(explanation, name, leaders);
+        };
+        if let Some((_, partition)) = partitions.find(|(id, _)| id.number == asked.number) {
+            match partition.leader {
+                Some(leader) => add_partition_leader(explanation, asked, leader),
+                None => add_missing_leader(explanation, asked),
+            }
+        }
     }
 
     /// Returns what does not exist, with the nearest names. The past can contain names that the
@@ -132,7 +140,11 @@ impl Monitor {
                 filter.partition.as_ref(),
                 filter.broker,
             ),
-            RequestBody::Why { question } => (None, question.partition.as_ref(), question.broker),
+            RequestBody::Why { question } => (
+                question.topic.as_ref(),
+                question.partition.as_ref(),
+                question.broker,
+            ),
             RequestBody::PastPartition(past) => (None, Some(&past.partition), None),
             _ => return None,
         };

@@ -39,6 +39,12 @@ impl Monitor {
             preferred,
             leads_for,
             led_by,
+            inactive: topology
+                .brokers
+                .keys()
+                .copied()
+                .filter(|id| !topology.is_active(*id))
+                .collect(),
         })
     }
 }

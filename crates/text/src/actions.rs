@@ -210,7 +210,7 @@ pub fn undo(incident: IncidentId) -> Text {
 /// Offers `tanist maintenance end` for one broker.
 pub fn end_maintenance(broker: BrokerId) -> Text {
     tanist(
-        &format!("maintenance end --broker {}", broker.0),
+        &format!("maintenance end --broker {broker}"),
         RequestBody::EndMaintenance {
             brokers: [broker].into(),
         },
@@ -368,13 +368,13 @@ pub fn balance_leaders() -> Text {
     )
 }
 
-/// Offers `tanist promote`, which ends a broker's demotion.
+/// Offers `tanist failback`, which ends a broker's demotion.
 pub fn promote(broker: BrokerId) -> Text {
     let request = ChangeRequest::Promote {
         brokers: [broker].into(),
     };
     tanist(
-        &format!("promote {}", broker.0),
+        &format!("failback {broker}"),
         RequestBody::Change(ChangeCommand::propose(request)),
     )
 }
@@ -438,7 +438,7 @@ fn change_words(request: &ChangeRequest) -> String {
         } => {
             let owner = broker.map_or_else(
                 || "--all-brokers".to_owned(),
-                |broker| format!("--broker {}", broker.0),
+                |broker| format!("--broker {broker}"),
             );
             format!(
                 "config {owner} {}={}",
@@ -453,20 +453,20 @@ fn change_words(request: &ChangeRequest) -> String {
                 shell_word(value.as_deref().unwrap_or("default"))
             )
         }
-        ChangeRequest::Drain { broker } => format!("drain {}", broker.0),
-        ChangeRequest::Return { broker } => format!("return {}", broker.0),
+        ChangeRequest::Drain { broker } => format!("drain {broker}"),
+        ChangeRequest::Return { broker } => format!("return {broker}"),
         ChangeRequest::Demote {
             brokers,
             end: DemotionEnd::After { lasts },
         } => {
             format!(
-                "demote {} --until {}s",
+                "failover {} --until {}s",
                 broker_arguments(brokers),
                 lasts.as_secs()
             )
         }
-        ChangeRequest::Demote { brokers, .. } => format!("demote {}", broker_arguments(brokers)),
-        ChangeRequest::Promote { brokers } => format!("promote {}", broker_arguments(brokers)),
+        ChangeRequest::Demote { brokers, .. } => format!("failover {}", broker_arguments(brokers)),
+        ChangeRequest::Promote { brokers } => format!("failback {}", broker_arguments(brokers)),
         ChangeRequest::Balance { what, bytes_max } => {
             let what = match what {
                 BalanceGoal::Leaders => "--leaders",
@@ -505,7 +505,7 @@ fn internal_flag(internal: bool) -> &'static str {
 }
 
 fn broker_arguments(brokers: &BTreeSet<BrokerId>) -> String {
-    let ids: Vec<String> = brokers.iter().map(|id| id.0.to_string()).collect();
+    let ids: Vec<String> = brokers.iter().map(ToString::to_string).collect();
     ids.join(" ")
 }
 

@@ -17,13 +17,16 @@ pub use alerts::open_alerts;
 pub use answer::capacity::{capacity_headline, full_in, kept_for};
 pub use answer::doctor::{checkup, checkup_verdict};
 pub use answer::events::{event_rows, past_partition};
-pub use answer::impact::{add_leadership, impact_text, leadership_text};
+pub use answer::impact::{
+    add_leadership, add_partition_leader, add_topic_leaders, impact_text, leadership_text,
+};
 pub use answer::overview::{IncidentAnswers, Overview, Urgency, overview};
 pub use answer::replication::{age_note, problem_text};
 pub use answer::restart_check::restart_objections;
 pub use answer::risks::{largest_topics, listed_risk_text, risk_text, targets_text};
 pub use answer::{answer, answer_text, model_turn, other_commands, role_source};
 pub use audit::cost::{kafka_alone_text, outage_text, write_outage_text, writes_text};
+pub use audit::first_answers::FirstAnswers;
 pub use audit::history::{missing_records, record_log_line, unknown_period};
 pub use audit::incident::{
     IncidentStory, RecordText, Stage, WaitedFor, consumer_groups, incident_markdown,

@@ -169,6 +169,7 @@ impl Demo {
             .filter(|(_, record)| record.incident.is_some() && record.incident == incident);
         let entries: Vec<AuditEntry> = own
             .map(|(index, record)| AuditEntry {
+                topics: BTreeMap::new(),
                 index: *index,
                 hash: None,
                 record: record.clone(),
@@ -177,6 +178,7 @@ impl Demo {
 
         incident_story(
             &entries,
+            &[],
             entries.last()?.record.wall_ms,
             DEFAULT_SESSION_TIMEOUT,
         )

@@ -26,7 +26,7 @@ use tanist_model::failover::decision::DecidedAction;
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::operator::request::RequestBody;
 use tanist_text::render::formatting::{count_text, join_and};
-use tanist_text::render::{ReadFrom, Style, add_leadership, add_missing_leader, answer, why};
+use tanist_text::render::{ReadFrom, Style, add_leadership, answer, why};
 
 use super::command::{
     ChangeAction, Command, Expectation, ExternalChange, Moment, NodeAction, OperatorAction, Span,
@@ -527,23 +527,26 @@ impl Player {
                 DEFAULT_SESSION_TIMEOUT,
             );
             let monitor = world.leader().and_then(|leader| world.monitor(leader));
-            if let Some(monitor) = &monitor
-                && let Some(partition) =
-                    monitor.with(|monitor| monitor.partition_without_leader(question))
-            {
-                add_missing_leader(&mut explanation, &partition);
+            if let Some(monitor) = &monitor {
+                monitor.with(|monitor| monitor.add_present_leaders(question, &mut explanation));
             }
 
             if let Some(broker) = question.only_broker()
                 && let Some(view) =
                     monitor.and_then(|monitor| monitor.with(|monitor| monitor.leadership(broker)))
+                && let Some(state) = world.leader().and_then(|leader| world.state_of(leader))
             {
-                let state = world.leader().and_then(|leader| world.state_of(leader));
-                let incidents = state.into_iter().flat_map(|state| state.incidents.values());
+                let failed = state
+                    .incidents
+                    .values()
+                    .map(|incident| incident.broker)
+                    .collect();
                 add_leadership(
                     &mut explanation,
                     &view,
-                    &incidents.map(|incident| incident.broker).collect(),
+                    &failed,
+                    &state.maintenance,
+                    &state.demotions,
                 );
             }
 

@@ -9,7 +9,7 @@ use tanist_model::basics::ids::RecordIndex;
 use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::request::RequestBody;
 
-use super::command::{Command, Query, Target};
+use super::command::{Command, ExportPart, Query, Target};
 use super::sources::RecordSource;
 
 #[derive(Debug, Subcommand)]
@@ -46,14 +46,13 @@ pub(super) enum AuditArguments {
         #[arg(long, value_name = "NUMBER:HASH")]
         head: Option<ChainHead>,
     },
-    /// Print all records, each as one line of JSON
+    /// Print all records or those of a period, each as one line of JSON
     Export {
         /// Read this data directory of a stopped node, instead of asking a node
         #[arg(value_name = "FOLDER")]
         path: Option<PathBuf>,
-        /// Begin with this record
-        #[arg(long, value_name = "NUMBER", default_value = "1")]
-        from: RecordIndex,
+        #[command(flatten)]
+        part: ExportPart,
     },
 }
 
@@ -84,10 +83,10 @@ impl AuditArguments {
             },
             Self::Export {
                 path: Some(path),
-                from,
-            } => Command::ExportAudit { path, from },
-            Self::Export { path: None, from } => Command::Ask {
-                query: Query::Export { from },
+                part,
+            } => Command::ExportAudit { path, part },
+            Self::Export { path: None, part } => Command::Ask {
+                query: Query::Export { part },
                 target,
             },
         }

@@ -9,6 +9,7 @@ use clap::Args;
 use tanist_model::basics::chain::ChainHead;
 use tanist_model::basics::ids::{BrokerId, IdError, Person, RecordIndex};
 use tanist_model::basics::input::TopicName;
+use tanist_model::basics::moment::Moment;
 use tanist_model::change::request::ChangeCommand;
 use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::chat::Sentence;
@@ -61,6 +62,20 @@ pub struct SetupArguments {
     /// Create this folder for the files
     #[arg(long, value_name = "FOLDER", default_value = "tanist-trio")]
     pub folder: PathBuf,
+}
+
+/// Which records `tanist audit export` prints.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Args)]
+pub struct ExportPart {
+    /// Begin with this record
+    #[arg(long, value_name = "NUMBER", default_value = "1", conflicts_with_all = ["since", "until"])]
+    pub from: RecordIndex,
+    /// Go back this far, for example 7d, tuesday or 2026-11-22T03:12 (UTC)
+    #[arg(long, value_name = "TIME")]
+    pub since: Option<Moment>,
+    /// End at this time, or with this day (UTC)
+    #[arg(long, value_name = "TIME")]
+    pub until: Option<Moment>,
 }
 
 /// What a command line means.
@@ -129,7 +144,7 @@ pub enum Command {
         head: Option<ChainHead>,
     },
     /// Export the audit log in this folder.
-    ExportAudit { path: PathBuf, from: RecordIndex },
+    ExportAudit { path: PathBuf, part: ExportPart },
 }
 
 /// Whether `tanist config import` may overwrite files with secrets (`--force`).
@@ -184,7 +199,7 @@ pub enum Query {
     /// Create the only token of a person.
     NewToken(Person),
     /// Export all records page by page.
-    Export { from: RecordIndex },
+    Export { part: ExportPart },
     /// Get a snapshot, and try each single failure on it.
     SingleFailures(WhatIf),
     /// Write a snapshot into this file.

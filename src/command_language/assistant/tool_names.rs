@@ -90,9 +90,13 @@ const TOOL_COMMANDS: [ToolCommand; 29] = [
     ),
     tool("change drain", "suggest_change", Argument::Whole("change")),
     tool("change return", "suggest_change", Argument::Whole("change")),
-    tool("change demote", "suggest_change", Argument::Whole("change")),
     tool(
-        "change promote",
+        "change failover",
+        "suggest_change",
+        Argument::Whole("change"),
+    ),
+    tool(
+        "change failback",
         "suggest_change",
         Argument::Whole("change"),
     ),

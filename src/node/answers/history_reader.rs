@@ -23,6 +23,7 @@ use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::response::{NotFound, OperatorResponse, RequestRefusal};
 use tanist_model::answer::verification::MissingRecords;
 use tanist_model::audit::export::ExportHeader;
+use tanist_model::audit::record::Body;
 use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::basics::chain::{ChainHead, ChainedRecord};
 use tanist_model::basics::ids::{ClusterId, NodeId, RecordIndex};
@@ -202,12 +203,35 @@ impl HistoryReader {
     async fn show(&self, index: RecordIndex) -> Result<OperatorResponse, AuditError> {
         let found = self.store.get(index).await?.and_then(decode_entry);
         Ok(match found {
-            Some(entry) => OperatorResponse::Record(Box::new(entry)),
+            Some(entry) => OperatorResponse::Record(Box::new(self.with_topics(entry).await?)),
             None => OperatorResponse::NotFound(NotFound::Record {
                 index,
                 last: self.store.head().await?.index,
             }),
         })
+    }
+
+    /// Adds the names of topics from the earlier decisions of the record's incident or change.
+    async fn with_topics(&self, mut entry: AuditEntry) -> Result<AuditEntry, AuditError> {
+        let (Some(incident), Body::Outcome(_) | Body::InactionRepeated { .. }) =
+            (entry.record.incident, &entry.record.body)
+        else {
+            return Ok(entry);
+        };
+
+        let query = AuditQuery {
+            to: entry.index,
+            ..AuditQuery::newest_first(RecordFilter::Incident(incident), RECENT_RECORDS_MAX)
+        };
+        for earlier in self.entries(query).await? {
+            if let Body::Decided(decision) = &earlier.record.body {
+                let topics = decision.snapshot.topology.topics.iter();
+                entry
+                    .topics
+                    .extend(topics.map(|(id, topic)| (*id, topic.name.clone())));
+            }
+        }
+        Ok(entry)
     }
 
     /// Returns the records that answers from this node's audit log cannot use.
@@ -393,6 +417,7 @@ fn membership_problems(members: &Members, configured: &BTreeSet<NodeId>) -> Vec<
 fn decode_entry(link: ChainedRecord) -> Option<AuditEntry> {
     let record = from_canonical_bytes(&link.bytes).ok()?;
     Some(AuditEntry {
+        topics: BTreeMap::new(),
         index: link.index,
         hash: Some(link.hash),
         record,

@@ -43,7 +43,7 @@ use tanist_monitor::risks::expiring_certificates;
 use tanist_monitor::{AnswerSettings, SharedMonitor};
 use tanist_text::chat::{Context, Names, understand};
 use tanist_text::render::alerts::OTHER_CLUSTER_REMEDY;
-use tanist_text::render::{add_leadership, add_missing_leader, consumer_groups, past_partition};
+use tanist_text::render::{add_leadership, consumer_groups, past_partition};
 
 /// Limit for the answer of the leader's monitor, which needs a few milliseconds.
 const LEADERS_MONITOR_TIMEOUT: Duration = Duration::from_secs(2);
@@ -388,7 +388,7 @@ impl RequestHandler {
 
     /// If a question is about a partition at a time, adds who led it then. If it is about a broker,
     /// adds why that leads more partitions than others. If it is about an incident, adds which
-    /// consumer groups read the partitions. If its partition has no leader now, adds what to do.
+    /// consumer groups read the partitions. A partition or a topic gets its present leaders.
     async fn with_leaders(
         &self,
         request: &OperatorRequest,
@@ -400,12 +400,8 @@ impl RequestHandler {
             return answer;
         };
 
-        if let Some(partition) = self
-            .monitor
-            .with(|monitor| monitor.partition_without_leader(question))
-        {
-            add_missing_leader(explanation, &partition);
-        }
+        self.monitor
+            .with(|monitor| monitor.add_present_leaders(question, explanation));
 
         if let Some(broker) = question.only_broker()
             && let Some(view) = self.monitor.with(|monitor| monitor.leadership(broker))
@@ -416,7 +412,13 @@ impl RequestHandler {
                 .iter()
                 .map(|incident| incident.broker)
                 .collect();
-            add_leadership(explanation, &view, &failed);
+            add_leadership(
+                explanation,
+                &view,
+                &failed,
+                &status.maintenance,
+                &status.demotions,
+            );
         }
 
         if let Some(incident) = question.incident

@@ -319,13 +319,13 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
 
     let brokers = [id].into();
     let (request, label) = match status.demotions.contains_key(&id) {
-        true => (ChangeRequest::Promote { brokers }, "Plan the promotion"),
+        true => (ChangeRequest::Promote { brokers }, "Plan the failback"),
         false => (
             ChangeRequest::Demote {
                 brokers,
                 end: DemotionEnd::OnRequest,
             },
-            "Plan the demotion",
+            "Plan the failover",
         ),
     };
 

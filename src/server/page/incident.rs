@@ -21,7 +21,7 @@ use tanist_model::failover::outlook::{BrokerFailure, Outage};
 use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::request::RequestBody;
 use tanist_model::settings::mode::Mode;
-use tanist_text::render::failover::choices::{CANDIDATES_HEAD, CANDIDATES_LEGEND};
+use tanist_text::render::failover::choices::CANDIDATES_HEAD;
 use tanist_text::render::{
     self, IncidentStory, Stage, WaitedFor, incident_markdown, incident_story, kafka_alone_text,
     outage_text, response_text,
@@ -62,6 +62,7 @@ pub(super) async fn page(
     let story = story(site, id, status.now_wall_ms, list.session_timeout).await?;
     let mut parts = vec![
         verdict(&story, status, &site.visitor),
+        answers(&story),
         race(&story),
         details(&story),
     ];
@@ -126,9 +127,19 @@ async fn story(
         entries.sort_by_key(|entry| entry.index);
     }
 
+    // Other incidents can move the same partitions. An incident has the number of its first record.
+    let since = RequestBody::AuditList(Box::new(AuditSearch {
+        from: Some(RecordIndex(id.0)),
+        ..AuditSearch::newest(RECORDS_MAX)
+    }));
+    let others = match site.ask(since).await {
+        OperatorResponse::Records(others) => others.entries,
+        other => return Err(PageError::Unanswered(Box::new(other))),
+    };
+
     let missing =
         || PageError::Unanswered(Box::new(OperatorResponse::NotFound(NotFound::Incident(id))));
-    incident_story(&entries, now_wall_ms, session_timeout).ok_or_else(missing)
+    incident_story(&entries, &others, now_wall_ms, session_timeout).ok_or_else(missing)
 }
 
 /// Returns a report about an incident as Markdown.
@@ -166,9 +177,9 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
         .find(|open| open.id == *id);
     let began = render::time_text(story.report.began_wall_ms, status.now_wall_ms);
     let more = html! {
+        @if let Some(doubt) = &story.answers.doubt { b { (doubt) } " " }
         (id) ", began at " (began) ". "
         @if !story.reason.is_empty() { (with_controls(&story.reason, visitor)) " " }
-        @for note in &story.cost_notes { (note) " " }
         @match (end, &now) {
             (Some(end), _) => {
                 "It ended at " (render::time_text(end.wall_ms, status.now_wall_ms)) "."
@@ -191,12 +202,25 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
         @if let Some(plan) = now.as_ref().and_then(|open| open.plan.as_ref()) {
             (parts::decide(visitor, plan))
         }
-        @if end.is_none() && acted && answers {
+        @if end.is_none() && acted && answers && story.report.partitions_led > 0 {
             (parts::button(visitor, &undo, &format!("Let {} lead now", story.report.broker), false))
         }
     };
 
     parts::verdict_with(sign, &story.headline, &more, &actions)
+}
+
+fn answers(story: &IncidentStory) -> Markup {
+    let [first @ .., (how_long, downtime)] = story.answers.with_questions();
+    html! {
+        dl.answers id="answers" {
+            @for (question, answer) in first { div { dt { (question) } " " dd { (answer) } } }
+            div {
+                dt { (how_long) } " "
+                dd { (downtime) @for note in &story.cost_notes { " " (note) } }
+            }
+        }
+    }
 }
 
 /// Compares the failover with what Kafka does alone, and shows each stage on an enlarged scale.
@@ -221,7 +245,8 @@ fn race(story: &IncidentStory) -> Markup {
     html! {
         figure.race id="race" aria-label="From the last sign of life until writes work" {
             (scale.axis())
-            @if let Some(alone) = cost.kafka_alone {
+            // If replicas are missing, Tanist is no better.
+            @if let (Some(alone), 0) = (cost.kafka_alone, cost.beyond_help) {
                 (kafka_alone(alone, story.session_timeout, &scale))
             }
             @if let Some(with) = with { (with_tanist(name, &story.stages, with, gain, &scale)) }
@@ -461,25 +486,22 @@ fn consumer_groups(answer: OperatorResponse) -> Markup {
 
 fn choices(story: &IncidentStory) -> Markup {
     let choices = &story.choices;
-    let [broker, rack, numbers @ ..] = CANDIDATES_HEAD;
+    let [broker, rack, numbers @ .., result] = CANDIDATES_HEAD;
     html! {
         @if !choices.rows.is_empty() { section.part {
-            header {
-                div {
-                    h2 { "Who could lead" } " "
-                    p { (render::formatting::full_sentence(CANDIDATES_LEGEND)) }
-                }
-            }
+            header { h2 { "Who could lead" } }
             table.table {
                 thead { tr {
                     th scope="col" { (broker) }
                     th.wide scope="col" { (rack) }
                     @for name in numbers { th.num scope="col" { (name) } }
+                    th scope="col" { (result) }
                 } }
-                tbody { @for (broker, [rack, numbers @ ..]) in &choices.rows { tr {
+                tbody { @for (broker, [rack, numbers @ .., result]) in &choices.rows { tr {
                     th scope="row" { (broker_link(*broker)) }
                     td.wide { (rack) }
                     @for number in numbers { td.num { (number) } }
+                    td { (result) }
                 } } }
             }
             @for sentence in &choices.sentences { p { (sentence) } }

@@ -270,7 +270,7 @@ async fn ask_after_a_crash(testbed: &PeopleTestbed, nodes: &TestTrio, follower: 
             (
                 ask("why b1?"),
                 ("why", json!({ "question": "b1" })),
-                &["impact: ", "new leaders: "],
+                &["How long down? ", " took over "],
             ),
             (
                 ask("what happened in the last 10 minutes?"),

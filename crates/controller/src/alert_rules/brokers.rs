@@ -140,6 +140,8 @@ pub(super) fn outage_problem(
         .collect();
 
     let report = Outage {
+        successors: successors(&brokers, situation),
+        has_lost_records: !situation.readings.lost_records.is_empty(),
         drains: drain_offers(&brokers, unhealthy, situation),
         brokers,
         partitions,
@@ -435,6 +437,24 @@ fn unreplicated_records(leader: BrokerId, situation: Situation<'_>) -> u64 {
 
 fn log_end(readings: &Readings, broker: BrokerId, id: &PartitionId) -> Option<u64> {
     Some(readings.log_ends.get(&broker)?.get(id)?.0.offset.0)
+}
+
+/// Returns who leads the partitions that each of these brokers led before its failover.
+fn successors(
+    brokers: &[FailedBroker],
+    situation: Situation<'_>,
+) -> BTreeMap<BrokerId, BTreeSet<BrokerId>> {
+    let mut all: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for (id, order) in &situation.state.original_orders {
+        if let Some(old) = order.leader
+            && brokers.iter().any(|failed| failed.broker == old)
+            && let Some(partition) = situation.snapshot.topology.partitions.get(id)
+            && let Some(new) = partition.leader.filter(|new| *new != old)
+        {
+            all.entry(old).or_default().insert(new);
+        }
+    }
+    all
 }
 
 /// Returns the partitions whose move cannot end until a broker that is down returns. A move that

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::effects::{measure_after, measure_before};
-use crate::context::LlmReview;
+use crate::context::{LlmReview, StepContext};
 use crate::failover::decision::{
     DecisionContext, Proposal, act_verdict, record_waiting, single_step,
 };
@@ -24,6 +24,7 @@ use tanist_change_planner::{
 use tanist_failover::detect::Contact;
 use tanist_failover::plan::{plan_digest, plan_leader_moves};
 use tanist_failover::policy::Mode;
+use tanist_model::answer::change::WAIT_AFTER_FAILURE;
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
@@ -41,9 +42,6 @@ use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
 use tanist_review::change_checked_as;
-
-/// How long a change waits after a broker has failed. By then, other brokers lead its partitions.
-const WAIT_AFTER_FAILURE: Duration = Duration::from_secs(30);
 
 /// How long a change waits for a broker that should get replicas. Most restarts take less.
 const WAIT_FOR_BROKER: Duration = Duration::from_mins(10);
@@ -205,7 +203,7 @@ fn continue_change(
     let copies = watch_copies(round, id, change);
     let stop = if copies.must_stop {
         StopCopies::All
-    } else if change.plan.request.is_recovery() || just_failed(round).is_empty() {
+    } else if change.plan.request.is_recovery() || just_failed(round.step).is_empty() {
         // A failed broker is the reason for a recovery.
         StopCopies::None
     } else if would_copies_stall_failover(round) {
@@ -288,16 +286,15 @@ fn partition_left_behind(plan: &ChangePlan, topology: &Topology) -> Option<Parti
 
 /// Returns the brokers whose failover may not be over. Clients that stop writing are too weak a
 /// sign to throw copies away.
-fn just_failed(round: &DecisionContext<'_, '_>) -> BTreeSet<BrokerId> {
-    round
-        .step
+pub(super) fn just_failed(context: &StepContext<'_>) -> BTreeSet<BrokerId> {
+    context
         .state
         .outages()
         .filter(|(_, outage)| {
             outage.cause.needs_failover() && outage.cause != FindingKind::ClientWritesStopped
         })
         .map(|(broker, _)| broker)
-        .filter(|broker| failed_ago(round, *broker) < WAIT_AFTER_FAILURE)
+        .filter(|broker| failed_ago(context, *broker) < WAIT_AFTER_FAILURE)
         .collect()
 }
 
@@ -308,7 +305,7 @@ fn just_failed(round: &DecisionContext<'_, '_>) -> BTreeSet<BrokerId> {
 fn would_copies_stall_failover(round: &DecisionContext<'_, '_>) -> bool {
     let failed = failed_brokers(round.step.state)
         .filter(|broker| round.step.state.failure_count(*broker) <= 1)
-        .filter(|broker| failed_ago(round, *broker) < WAIT_AFTER_FAILURE)
+        .filter(|broker| failed_ago(round.step, *broker) < WAIT_AFTER_FAILURE)
         .collect();
 
     round
@@ -326,9 +323,8 @@ fn depends_on(failed: &BTreeSet<BrokerId>, moved: &ReplicaChange, topology: &Top
         || moved.added().any(|broker| failed.contains(&broker))
 }
 
-fn failed_ago(round: &DecisionContext<'_, '_>, broker: BrokerId) -> Duration {
-    let failed_at = round.step.state.failed_at(broker);
-    round.snapshot.taken_at.since(failed_at)
+fn failed_ago(context: &StepContext<'_>, broker: BrokerId) -> Duration {
+    context.log_time.since(context.state.failed_at(broker))
 }
 
 /// Sends a batch without the partitions whose new brokers are down.
@@ -367,7 +363,7 @@ fn reassign(
 /// Records that a change waits for a broker, or ends it if the broker has been down for too long.
 fn wait_for_broker(round: &mut DecisionContext<'_, '_>, id: ChangeId, broker: BrokerId) {
     let has_failed = failed_brokers(round.step.state).any(|failed| failed == broker);
-    if has_failed && failed_ago(round, broker) >= WAIT_FOR_BROKER {
+    if has_failed && failed_ago(round.step, broker) >= WAIT_FOR_BROKER {
         let why = ChangeRefusal::BrokerDown { broker };
         round
             .records
@@ -441,7 +437,7 @@ fn has_outlived(
 ) -> bool {
     let answered_ago = round.health.of(broker).answered_ago;
     dead.iter()
-        .all(|failed| answered_ago.is_some_and(|ago| ago < failed_ago(round, *failed)))
+        .all(|failed| answered_ago.is_some_and(|ago| ago < failed_ago(round.step, *failed)))
 }
 
 /// Returns the partitions whose replicas have another order than before the change. Kafka puts them
@@ -557,7 +553,7 @@ fn next_part_of_stop(
 ) -> NextPart {
     let snapshot = round.snapshot;
     let topology = &snapshot.topology;
-    let just_failed = just_failed(round);
+    let just_failed = just_failed(round.step);
     let dead: BTreeSet<BrokerId> = failed_brokers(round.step.state)
         .chain(just_failed.iter().copied())
         .collect();

@@ -1,5 +1,6 @@
 //! What people see of a change: its state, what it waits for, and how far it is.
 
+use super::steps::just_failed;
 use crate::context::{LlmReview, StepContext, cannot_act};
 use tanist_model::answer::change::{ChangeSummary, ChangeWait};
 use tanist_model::audit::change::{Change, ChangeStatus};
@@ -105,6 +106,11 @@ fn waits_for(
             }
             if let Some(why) = &change.held {
                 return Some(ChangeWait::Held(why.clone()));
+            }
+
+            let failed = just_failed(context);
+            if !failed.is_empty() && !change.plan.request.is_recovery() {
+                return Some(ChangeWait::RecentFailure(failed));
             }
 
             let has_passed = change

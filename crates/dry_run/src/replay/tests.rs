@@ -62,6 +62,7 @@ fn incident(snapshots: &[(u64, &str)]) -> Vec<AuditEntry> {
         };
 
         AuditEntry {
+            topics: [].into(),
             index: RecordIndex(index),
             hash: None,
             record,

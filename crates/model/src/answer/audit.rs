@@ -1,11 +1,13 @@
 //! Entries of the audit log, and which records match a search.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::audit::change::{ChangeRecord, ChangeStatus};
 use crate::audit::record::{Body, Record, finding_of};
-use crate::basics::ids::{BrokerId, Digest, Person, RecordIndex};
+use crate::basics::ids::{BrokerId, Digest, Person, RecordIndex, TopicId};
 use crate::basics::input::TopicName;
 use crate::basics::moment::Period;
 use crate::change::plan::ChangeStep;
@@ -226,4 +228,7 @@ pub struct AuditEntry {
     /// The chain's hash after this record, if the answering node has it.
     pub hash: Option<Digest>,
     pub record: Record,
+    /// The names of topics, if the record has only their IDs. Only `audit show` looks them up.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub topics: BTreeMap<TopicId, String>,
 }

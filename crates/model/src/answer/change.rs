@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::audit::change::ChangeStatus;
-use crate::basics::ids::{Actor, ChangeId, Person, TopicId};
+use crate::basics::ids::{Actor, BrokerId, ChangeId, Person, TopicId};
 use crate::basics::input::Reason;
 use crate::change::effect::ChangeEffect;
 use crate::change::plan::ChangePlan;
@@ -16,6 +17,9 @@ use crate::failover::copying::BlockingFollowers;
 use crate::failover::decision::Inaction;
 use crate::failover::review::Review;
 use crate::kafka::topology::Topic;
+
+/// How long a change waits after a broker has failed. By then, other brokers lead its partitions.
+pub const WAIT_AFTER_FAILURE: Duration = Duration::from_secs(30);
 
 /// How far a change is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -57,6 +61,8 @@ pub enum ChangeWait {
     TanistPaused,
     /// Only one change moves partitions at a time.
     OtherChange(ChangeId),
+    /// These brokers have just failed, and their failover may not be over.
+    RecentFailure(BTreeSet<BrokerId>),
     /// The guard holds the next step back.
     Held(Inaction),
     /// The language model holds the change against the house rules.

@@ -1,6 +1,6 @@
 //! Why a broker leads more or fewer partitions than the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::basics::ids::BrokerId;
 
@@ -17,4 +17,6 @@ pub struct LeadershipView {
     pub leads_for: BTreeMap<BrokerId, u32>,
     /// The brokers that lead partitions of which it is the first replica.
     pub led_by: BTreeMap<BrokerId, u32>,
+    /// The brokers that Kafka does not let lead, for example because it has fenced them.
+    pub inactive: BTreeSet<BrokerId>,
 }

@@ -50,7 +50,7 @@ pub struct AuditSearch {
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
-    /// List only records that contain this text, in upper or lower case
+    /// List only records that contain this text, in upper or lower case, also routine ones
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,

@@ -1,7 +1,7 @@
 //! Parses the questions of `tanist why`.
 //!
-//! The parser ignores filler words. All other words must name a partition, a broker, an incident or
-//! a time.
+//! The parser ignores filler words. All other words must name a topic, a partition, a broker, an
+//! incident or a time.
 
 use std::fmt;
 use std::str::FromStr;
@@ -26,6 +26,8 @@ pub struct WhyQuestion {
     pub negated: Negated,
     pub broker: Option<BrokerId>,
     pub partition: Option<NamedPartition>,
+    /// If this is set, the other optional fields are not.
+    pub topic: Option<TopicName>,
     pub incident: Option<IncidentId>,
     /// A time in UTC.
     pub moment: Option<Moment>,
@@ -121,10 +123,11 @@ impl FromStr for WhyQuestion {
             || question.partition.is_some()
             || question.incident.is_some()
             || question.moment.is_some();
-        if asks {
-            Ok(question)
-        } else {
-            Err(QuestionError::NothingToLookUp(text.to_owned()))
+        match (&question.topic, asks) {
+            // Nearly every word could name a topic. Beside another subject, it is rather a mistake.
+            (Some(topic), true) => Err(QuestionError::UnknownWord(topic.text().to_owned())),
+            (None, false) => Err(QuestionError::NothingToLookUp(text.to_owned())),
+            _ => Ok(question),
         }
     }
 }
@@ -195,7 +198,13 @@ impl WhyQuestion {
         match word.parse::<Moment>() {
             Ok(Moment::WholeDay(day)) => set_once(date, Some(day), word),
             Ok(moment) => set_once(&mut self.moment, Some(moment), word),
-            Err(_) => set_once(&mut self.partition, word.parse().ok(), word),
+            Err(_) if word.bytes().all(|byte| byte.is_ascii_digit()) => {
+                set_once(&mut self.broker, word.parse().ok(), word)
+            }
+            Err(_) => match word.parse().ok() {
+                None if self.topic.is_none() => set_once(&mut self.topic, word.parse().ok(), word),
+                partition => set_once(&mut self.partition, partition, word),
+            },
         }
     }
 
@@ -257,6 +266,9 @@ impl fmt::Display for WhyQuestion {
         if let Some(partition) = &self.partition {
             write!(f, " partition {partition}")?;
         }
+        if let Some(topic) = &self.topic {
+            write!(f, " {}", topic.text())?;
+        }
         if let Some(incident) = self.incident {
             write!(f, " {incident}")?;
         }
@@ -284,6 +296,8 @@ mod tests {
             "why did broker 2 take orders-7?",
             "why b2 partition orders-7",
         );
+        check("3", "why b3");
+        check("topic orders", "why orders");
         check("not b3", "why not b3");
         check(
             "why not Broker 3 orders.eu-west-12",
@@ -311,11 +325,14 @@ mod tests {
     fn invalid_question_error_explains_what_to_ask() {
         check_error("", "\"\" names nothing to look up");
         check_error("why not", "\"why not\" names nothing to look up");
-        check_error("orders", "\"orders\" is neither a partition");
+        check_error("b1 orders", "\"orders\" is neither a partition");
         check_error("b1 b2", "\"b2\" is one too many");
         check_error("25:99", "\"25:99\" is neither");
         check_error("or\u{1b}ders-7", "\"or\\u{1b}ders-7\" is neither");
-        check_error("orders-99999999999", "\"orders-99999999999\" is neither");
+        check_error(
+            "partition orders-99999999999",
+            "\"orders-99999999999\" is neither",
+        );
         check_error(&"x".repeat(513), "a question has at most 512 bytes");
     }
 

@@ -122,7 +122,7 @@ fn names_numbers_and_times_reach_the_command() {
         ("what happens if we lose rack a", "tanist whatif rack:a"),
         (
             "demote b2 for two hours",
-            "tanist change demote b2 --until 2h",
+            "tanist change failover b2 --until 2h",
         ),
         ("how far behind is billing?", "tanist groups billing"),
         (
@@ -289,7 +289,7 @@ fn wishes_do_not_lead_to_their_opposites() {
         ),
         ("move all data back onto b4", "drain"),
         ("move every replica off b4 today", "return"),
-        ("b2 can have its leaders back", "demote"),
+        ("b2 can have its leaders back", "failover"),
         ("stop the rebalance of the replicas", "balance"),
         ("turn off compaction for orders", "compact"),
     ] {

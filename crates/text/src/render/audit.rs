@@ -3,6 +3,7 @@
 pub mod access;
 pub mod audit_list;
 pub(super) mod cost;
+pub(super) mod first_answers;
 pub(super) mod history;
 pub(super) mod incident;
 pub(super) mod timeline;

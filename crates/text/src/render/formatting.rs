@@ -240,9 +240,52 @@ enum Naming {
     CountOnly,
     NumberOnly,
     WithTopic,
+    /// Like `WithTopic` for a few partitions, and "148 partitions of orders and clicks" for more.
+    Brief,
 }
 
+/// A brief text names at most this many partitions, or else this many topics.
+pub(super) const BRIEF_NAMES_MAX: usize = 3;
+
 impl TopicNames {
+    /// Makes long lists short enough for a sentence.
+    pub(super) fn brief(mut self) -> Self {
+        if self.naming == Naming::WithTopic {
+            self.naming = Naming::Brief;
+        }
+        self
+    }
+
+    /// Returns whether a brief text counts this many partitions instead of naming them.
+    pub(super) fn shortens(&self, partitions: usize) -> bool {
+        self.naming == Naming::Brief && partitions > BRIEF_NAMES_MAX
+    }
+
+    fn brief_partitions(&self, partitions: &PartitionSet) -> String {
+        let has_names = partitions
+            .iter()
+            .all(|id| self.names.contains_key(&id.topic));
+        if has_names && (1..=BRIEF_NAMES_MAX).contains(&partitions.len()) {
+            return join_and(partitions.iter().map(|id| self.partition(&id)));
+        }
+
+        let count = count_text(partitions.len(), "partition");
+        let topics: BTreeSet<TopicId> = partitions.iter().map(|id| id.topic).collect();
+        let mut names: Vec<&String> = topics.iter().filter_map(|id| self.names.get(id)).collect();
+        if names.is_empty() {
+            return count;
+        }
+
+        // People look for their own topics before Kafka's internal ones.
+        names.sort_by_key(|name| (name.starts_with('_'), *name));
+        names.truncate(BRIEF_NAMES_MAX);
+        let mut parts: Vec<String> = names.iter().map(|name| escape(name)).collect();
+        if topics.len() > names.len() {
+            parts.push(count_text(topics.len() - names.len(), "other topic"));
+        }
+        format!("{count} of {}", join_and(parts))
+    }
+
     /// Leaves out the topic, as in `p7`. Scenarios without `topic` lines name partitions like
     /// this.
     pub fn number_only() -> Self {
@@ -316,6 +359,9 @@ impl TopicNames {
     pub(super) fn partitions(&self, partitions: &PartitionSet) -> String {
         if self.naming == Naming::CountOnly {
             return count_text(partitions.len(), "partition");
+        }
+        if self.naming == Naming::Brief {
+            return self.brief_partitions(partitions);
         }
         ranges_text(
             partitions

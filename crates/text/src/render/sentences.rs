@@ -14,7 +14,9 @@ pub use findings::{catch_up, gray_evidence, past_problem, reachability, transiti
 pub use obstacles::{inaction, observe_only, pause_file, unfit_to_lead};
 pub use outcomes::{not_sent, outcome, refusal, resolution, withdrawal};
 
-pub(super) use candidates::{candidate, election_loss};
+pub(super) use candidates::{
+    NO_ACKS_ALL_LOSS, candidate, deleted_records, few_brokers, unknown_acks_one_loss,
+};
 pub(super) use findings::{diagnosis, evidence, finding, gray_vote, problem, unreachable_votes};
 pub(super) use obstacles::{
     SINGLE_NODE, blocking_followers, brokers_too_slow, copy_obstacle, objection, objections,

@@ -32,11 +32,12 @@ fn why_about_a_leader_shows_votes_and_scores() {
               Guard: allows the plan
               Result: done and verified (record 7)
             b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR
-              New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-                BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
-                b2      -     0               4 + 1    120
-                b3      -     -               4 + 0    not eligible
+              New leaders
+                BROKER  RACK  RECORDS BEHIND  LEADERS    RESULT
+                b2      -     0               4, then 5  chosen
+                b3      -     -               4, then 4  it was not in the ISR
                 orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
+                Scores (the lower one wins, unless it lags): b2 120
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
     );
@@ -50,12 +51,13 @@ fn why_about_a_leader_shows_votes_and_scores() {
                   known yet whether it follows the metadata log
               Guard: allows the plan
               Result: done and verified (record 7)
-            b3 won, because b2 lacked records
-              New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-                BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
-                b3      -     0               4 + 3    40
-                b2      -     up to 1280      4 + 0    120
-                orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
+            b3 won, because b2 was up to 1280 records behind
+              New leaders
+                BROKER  RACK  RECORDS BEHIND  LEADERS    RESULT
+                b3      -     0               4, then 7  chosen
+                b2      -     up to 1280      4, then 4  too far behind
+                orders-0..2: b3 won, because b2 was up to 1280 records behind. Kafka alone would choose b2.
+                Scores (the lower one wins, unless it lags): b3 40, b2 120
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
     );
@@ -73,11 +75,12 @@ fn why_not_compares_the_broker_with_the_chosen_leader() {
               Guard: allows the plan
               Result: done and verified (record 7)
             b3 was not eligible, because it was not in the ISR
-              New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-                BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
-                b2      -     0               4 + 1    120
-                b3      -     -               4 + 0    not eligible
+              New leaders
+                BROKER  RACK  RECORDS BEHIND  LEADERS    RESULT
+                b2      -     0               4, then 5  chosen
+                b3      -     -               4, then 4  it was not in the ISR
                 orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
+                Scores (the lower one wins, unless it lags): b2 120
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
     );
@@ -91,12 +94,13 @@ fn why_not_compares_the_broker_with_the_chosen_leader() {
                   known yet whether it follows the metadata log
               Guard: allows the plan
               Result: done and verified (record 7)
-            b3 won, because b2 lacked records
-              New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-                BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
-                b3      -     0               4 + 3    40
-                b2      -     up to 1280      4 + 0    120
-                orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
+            b3 won, because b2 was up to 1280 records behind
+              New leaders
+                BROKER  RACK  RECORDS BEHIND  LEADERS    RESULT
+                b3      -     0               4, then 7  chosen
+                b2      -     up to 1280      4, then 4  too far behind
+                orders-0..2: b3 won, because b2 was up to 1280 records behind. Kafka alone would choose b2.
+                Scores (the lower one wins, unless it lags): b3 40, b2 120
             Source: records 5, 7 (tanist audit show NUMBER)
         "#]],
     );
@@ -178,12 +182,19 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
     asks(
         "inc-4",
         expect![[r#"
-            inc-4: b1 has crashed; Tanist's plan was carried out; the broker is healthy and leads its partitions again
+            inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
+              Who leads? b1 got its partitions back. Before that, b3 took over orders-0 and orders-1 from b1, because b2
+                was up to 1280 records behind. b2 took over orders-7 from b1, because no other replica could lead. Tanist
+                has not moved 1 other partition.
+              Records lost? acks=all: none in this failover. acks=1: any that only b1 had; the exact number is not known.
+              How long down? It is not known how long writes stopped.
+              Kafka alone: not known
+              ended at 2026-11-22 03:20:00 UTC: the broker is healthy and leads its partitions again
               2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
                 n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it is not
                   known yet whether it follows the metadata log
               2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions; elect b2
-                for orders-7 and b3 for orders-0..2 (record 5)
+                for orders-7 and b3 for orders-0, orders-1 and orders-2 (record 5)
               2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed) (record 6)
                 n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it no
                   longer follows the metadata log
@@ -194,13 +205,14 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
                    +35 ms  step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)
                    +61 ms  step 1 answered by Kafka
                   +210 ms  two brokers show the result
-                step 1: done for orders-0..1, orders-7; not done for orders-2: the cluster had changed
-                New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-                  BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
-                  b3      -     0               4 + 3    40
-                  b2      -     up to 1280      4 + 1    120
-                  orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
+                New leaders
+                  BROKER  RACK  RECORDS BEHIND  LEADERS    RESULT
+                  b3      -     0               4, then 7  chosen
+                  b2      -     up to 1280      4, then 5  chosen
+                  orders-0, orders-1 and orders-2: b3 won, because b2 was up to 1280 records behind. Kafka alone would
+                    choose b2.
                   orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
+                  Scores (the lower one wins, unless it lags): b3 40, b2 120
               2026-11-22 03:20:00.000 incident closed: the broker is healthy and leads its partitions again (record 8)
             Source: records 4, 5, 6, 7, 8 (tanist audit show NUMBER)
         "#]],
@@ -212,8 +224,17 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
     asks(
         "b3 at 03:35",
         expect![[r#"
-            inc-10: b3 does not respond; Tanist did not act: Tanist is paused; 2 brokers are unreachable at once, and the
-              limit is 1 (guard.blast_radius): check the network first; the incident is still open
+            inc-10, since 2026-11-22 03:30:59 UTC: b3 does not respond
+              Who leads? Tanist has confirmed no new leader for the 4 partitions of b3.
+              Records lost? acks=all: none, unless Kafka elects a replica that is not in sync. acks=1: any that only b3
+                has, if another broker takes over.
+              How long down? It is not known how long writes stopped.
+                clients that were connected to a silent broker can wait longer, until their own timeout (by default up to
+                  60 s)
+              Kafka alone: not known
+              now: Tanist is paused; 2 brokers are unreachable at once, and the limit is 1 (guard.blast_radius): check the
+                network first
+              not ended yet; to see how b3 is now: tanist status
               2026-11-22 03:31:00.000 b3 does not respond (BrokerUnresponsive); it led 4 partitions (record 10)
                 n1 timed out for 1.24 s, n2 timed out for 1.24 s, n3 timed out for 1.24 s; it is 3 records behind in the
                   metadata log; no client writes to its partitions; 2 brokers are unreachable at once
@@ -223,12 +244,19 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
                 and the limit is 1 (guard.blast_radius): check the network first (record 12)
               2026-11-22 03:32:00.001 page: clients cannot reach the leader of 4 partitions: b3 does not respond. Tanist
                 does not act: Tanist is paused. Start b3 again, or replace it. (record 13)
-            inc-4: b1 has crashed; Tanist's plan was carried out; the broker is healthy and leads its partitions again
+            inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
+              Who leads? b1 got its partitions back. Before that, b3 took over orders-0 and orders-1 from b1, because b2
+                was up to 1280 records behind. b2 took over orders-7 from b1, because no other replica could lead. Tanist
+                has not moved 1 other partition.
+              Records lost? acks=all: none in this failover. acks=1: any that only b1 had; the exact number is not known.
+              How long down? It is not known how long writes stopped.
+              Kafka alone: not known
+              ended at 2026-11-22 03:20:00 UTC: the broker is healthy and leads its partitions again
               2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
                 n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it is not
                   known yet whether it follows the metadata log
               2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions; elect b2
-                for orders-7 and b3 for orders-0..2 (record 5)
+                for orders-7 and b3 for orders-0, orders-1 and orders-2 (record 5)
               2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed) (record 6)
                 n1 could not connect for 38 ms, n2 could not connect for 31 ms, n3 undecided (late) for 20 ms; it no
                   longer follows the metadata log
@@ -239,13 +267,14 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
                    +35 ms  step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)
                    +61 ms  step 1 answered by Kafka
                   +210 ms  two brokers show the result
-                step 1: done for orders-0..1, orders-7; not done for orders-2: the cluster had changed
-                New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-                  BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
-                  b3      -     0               4 + 3    40
-                  b2      -     up to 1280      4 + 1    120
-                  orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
+                New leaders
+                  BROKER  RACK  RECORDS BEHIND  LEADERS    RESULT
+                  b3      -     0               4, then 7  chosen
+                  b2      -     up to 1280      4, then 5  chosen
+                  orders-0, orders-1 and orders-2: b3 won, because b2 was up to 1280 records behind. Kafka alone would
+                    choose b2.
                   orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
+                  Scores (the lower one wins, unless it lags): b3 40, b2 120
               2026-11-22 03:20:00.000 incident closed: the broker is healthy and leads its partitions again (record 8)
             Source: records 4, 5, 6, 7, 8, 10, 11, 12, 13 (tanist audit show NUMBER)
         "#]],
@@ -266,14 +295,18 @@ fn short_answers_have_at_most_ten_lines() {
 
     expect![[r#"
         inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
-          impact: the new leaders showed after 210 ms; it is not known how long writes stopped; b1 led 4 partitions
-          new leaders: b2 and b3
+          Who leads? b1 got its partitions back. Before that, b3 took over orders-0 and orders-1 from b1, because b2 was up to 1280 records behind. b2 took over orders-7 from b1, because no other replica
+            could lead. Tanist has not moved 1 other partition.
+          Records lost? acks=all: none in this failover. acks=1: any that only b1 had; the exact number is not known.
+          How long down? It is not known how long writes stopped.
           Kafka alone: not known
           ended at 2026-11-22 03:20:00 UTC: the broker is healthy and leads its partitions again
         Details: tanist why inc-4 --details
 
         inc-10, since 2026-11-22 03:30:59 UTC: b3 does not respond
-          impact: it is not known how long writes stopped; b3 led 4 partitions
+          Who leads? Tanist has confirmed no new leader for the 4 partitions of b3.
+          Records lost? acks=all: none, unless Kafka elects a replica that is not in sync. acks=1: any that only b3 has, if another broker takes over.
+          How long down? It is not known how long writes stopped.
             clients that were connected to a silent broker can wait longer, until their own timeout (by default up to 60 s)
           Kafka alone: not known
           now: Tanist is paused; 2 brokers are unreachable at once, and the limit is 1 (guard.blast_radius): check the network first

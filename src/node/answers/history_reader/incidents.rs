@@ -28,17 +28,18 @@ impl HistoryReader {
         session_timeout: Duration,
     ) -> Result<OperatorResponse, AuditError> {
         let began = period.from_ms;
+        let first = self.first_record_since(began).await?;
         let kinds = ["alert", "alert_ended", "failed_again", "write_outage"]
             .map(|kind| format!("\"body\":{{\"{kind}\":"));
         let scan = self
-            .scan_back(RecordIndex(u64::MAX), &kinds, ScanUntil::WallMs(began))
+            .scan_back(RecordIndex(u64::MAX), &kinds, ScanUntil::Before(first))
             .await?;
         let mut pages = PageReport::all_in(scan.entries.iter().rev().map(|entry| &entry.record));
         pages.retain(|page| page.ended_wall_ms.is_none_or(|ended| began <= ended));
         pages.retain(|page| !period.ends_before(page.began_wall_ms));
         let incidents_max = usize::try_from(limit).unwrap_or(usize::MAX);
         let mut ids = self
-            .opened_in(period, incidents_max.saturating_add(1))
+            .opened_in(period, first, incidents_max.saturating_add(1))
             .await?;
 
         // An incident from before can have failed again in the period.
@@ -99,10 +100,24 @@ impl HistoryReader {
         Ok(OperatorResponse::Incidents(Box::new(view)))
     }
 
-    /// Returns the newest incidents that were opened in a period.
+    /// Returns the index below which all records are older than this time. Clocks can jump, so
+    /// later records can be older too.
+    async fn first_record_since(&self, from_ms: u64) -> Result<RecordIndex, AuditError> {
+        let filter = RecordFilter::WallTimeEnds {
+            from_ms,
+            to_ms: u64::MAX,
+        };
+        let ends = self.store.find(oldest_first(filter, 2)).await?.links;
+        Ok(ends
+            .first()
+            .map_or(RecordIndex(u64::MAX), |link| link.index))
+    }
+
+    /// Returns the newest incidents that were opened in a period, from the record `first` on.
     async fn opened_in(
         &self,
         period: Period,
+        first: RecordIndex,
         count_max: usize,
     ) -> Result<BTreeSet<IncidentId>, AuditError> {
         let mut ids = BTreeSet::new();
@@ -112,7 +127,7 @@ impl HistoryReader {
             let page = self.store.find(query).await?;
             let oldest = page.links.last().map(|link| link.index);
             for opening in page.links.into_iter().filter_map(decode_entry) {
-                if opening.record.wall_ms < period.from_ms || ids.len() >= count_max {
+                if opening.index < first || ids.len() >= count_max {
                     return Ok(ids);
                 }
                 // Changes have IDs of the same kind.

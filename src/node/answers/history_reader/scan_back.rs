@@ -14,8 +14,8 @@ pub(super) enum ScanUntil {
     FirstMatch,
     /// Search back to the first record.
     FirstRecord,
-    /// Stop after the page with a record from before this time, in milliseconds since 1970 UTC.
-    WallMs(u64),
+    /// Stop after the page with a record from before this one.
+    Before(RecordIndex),
 }
 
 /// The matching records, newest first, and the oldest record that was searched.
@@ -51,12 +51,6 @@ impl HistoryReader {
             };
 
             result.read_from = last;
-            let oldest_ms = page
-                .links
-                .last()
-                .cloned()
-                .and_then(decode_entry)
-                .map(|entry| entry.record.wall_ms);
 
             // Searching for text is much faster than parsing up to 48 KiB of JSON.
             let matching = page.links.into_iter().filter(|link| {
@@ -67,7 +61,7 @@ impl HistoryReader {
             let found = match until {
                 ScanUntil::FirstMatch => !result.entries.is_empty(),
                 ScanUntil::FirstRecord => false,
-                ScanUntil::WallMs(began) => oldest_ms.is_none_or(|oldest| oldest < began),
+                ScanUntil::Before(first) => last < first,
             };
 
             if !page.more || found {

@@ -49,6 +49,7 @@ impl HistoryReader {
             return Ok(list);
         };
 
+        let lists_routine = search.all || search.kind.is_some() || search.text.is_some();
         let mut involved = BTreeMap::new();
         let mut kinds = BTreeSet::new();
         let mut listed_bytes = 0;
@@ -74,7 +75,7 @@ impl HistoryReader {
                 if !self.is_involved(&entry, search, &mut involved).await? {
                     continue;
                 }
-                if !search.all && search.kind.is_none() && entry.record.body.is_routine() {
+                if !lists_routine && entry.record.body.is_routine() {
                     list.hidden += 1;
                     continue;
                 }

@@ -528,6 +528,34 @@ async fn why_claims_nothing_that_a_gap_can_hide() {
 }
 
 #[tokio::test]
+async fn clock_that_was_set_back_hides_no_earlier_incident() {
+    let (_, opening) = tanist_model::fixture::history()
+        .into_iter()
+        .find(|(_, record)| matches!(record.body, Body::IncidentOpened(_)))
+        .unwrap();
+    let records = [(1, 5), (2, 3)].map(|(id, hour)| Record {
+        wall_ms: hour * HOUR_MS,
+        incident: Some(IncidentId(id)),
+        ..opening.clone()
+    });
+    let node = TestNode::with(&records).await;
+
+    let period = Period {
+        from_ms: 4 * HOUR_MS,
+        to_ms: None,
+    };
+    let answer = node
+        .reader
+        .incidents(period, 10, 6 * HOUR_MS, DEFAULT_SESSION_TIMEOUT)
+        .await
+        .unwrap();
+    let OperatorResponse::Incidents(view) = answer else {
+        panic!("{answer:?}")
+    };
+    assert_eq!(view.incidents.len(), 1);
+}
+
+#[tokio::test]
 async fn report_names_the_gaps_in_its_period() {
     let node = node_with_gaps().await;
     for (hour, gaps) in [(0, 2), (4, 1), (6, 0)] {

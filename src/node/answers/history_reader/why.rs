@@ -74,6 +74,18 @@ impl HistoryReader {
             }
         }
 
+        // Other incidents and recoveries can have moved the partitions of the one that is told.
+        // An incident has the number of its first record.
+        if let Some(told) = question.incident.or(incidents.last().copied())
+            && !found.contains_key(&RecordIndex(told.0))
+        {
+            let since = AuditQuery {
+                from: RecordIndex(told.0),
+                ..oldest_first(RecordFilter::All, RECENT_RECORDS_MAX)
+            };
+            self.read_records(&mut found, since).await?;
+        }
+
         for incident in incidents {
             self.read_records(&mut found, recent_records(RecordFilter::Incident(incident)))
                 .await?;

@@ -226,6 +226,7 @@ mod tests {
         let entries: Vec<AuditEntry> = history()
             .into_iter()
             .map(|(index, record)| AuditEntry {
+                topics: BTreeMap::new(),
                 index,
                 hash: None,
                 record,

@@ -1,7 +1,7 @@
 //! The text of the alert about failed brokers: what has happened, what Tanist does, and what the
 //! reader should do next.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tanist_model::audit::write_outage::WriteStop;
@@ -39,6 +39,10 @@ pub struct Outage<'a> {
     pub brokers: Vec<FailedBroker<'a>>,
     pub partitions: AffectedPartitions,
     pub drains: Vec<DrainOffer>,
+    /// For each failed broker, those that now lead the partitions which Tanist took from it.
+    pub successors: BTreeMap<BrokerId, BTreeSet<BrokerId>>,
+    /// Whether Tanist has lately seen a partition lose acknowledged records.
+    pub has_lost_records: bool,
 
     /// Why nodes cannot judge a broker.
     pub errors: BTreeSet<ProbeError>,
@@ -160,6 +164,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         .filter(|failed| failed.kind == FindingKind::BrokerUnresponsive);
     let hung: BTreeSet<BrokerId> = hung.map(|failed| failed.broker).collect();
     let mut details = partition_details(&outage.partitions, &hung);
+    details.extend(takeover_text(outage, &down));
     details.extend(responses(outage, effect.is_some()));
     details.extend(deadline_text(&outage.brokers));
     for failed in &outage.brokers {
@@ -172,8 +177,9 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         if let Some(loss) = failed.trial_loss {
             let names = names_of(&loss.partitions, outage.topology);
             details.push(text!(
-                "{}.",
-                capitalized(&sentences::election_loss(failed.broker, loss, &names))
+                "{}. Records with acks=1 among them are lost; those with acks=all were not \
+                 acknowledged.",
+                capitalized(&sentences::deleted_records(failed.broker, loss, &names))
             ));
         }
     }
@@ -235,6 +241,41 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         is_about_partitions,
         ..AlertText::new(title, details)
     }
+}
+
+/// Says who has taken over, and what that has lost.
+fn takeover_text(outage: &Outage<'_>, down: &[&FailedBroker]) -> Vec<Text> {
+    let mut replaced = Vec::new();
+    let mut leaders = BTreeSet::new();
+    for failed in down {
+        if matches!(failed.response, Response::FailedOver { .. })
+            && let Some(successors) = outage.successors.get(&failed.broker)
+        {
+            replaced.push(failed.broker);
+            leaders.extend(successors);
+        }
+    }
+    if replaced.is_empty() {
+        return Vec::new();
+    }
+
+    let replaced = sentences::few_brokers(&replaced);
+    let losses = if outage.has_lost_records {
+        "See the alert about lost records.".to_owned()
+    } else {
+        format!(
+            "{} {}",
+            sentences::NO_ACKS_ALL_LOSS,
+            sentences::unknown_acks_one_loss(&replaced)
+        )
+    };
+    vec![
+        text!(
+            "{} took over from {replaced}.",
+            sentences::few_brokers(leaders)
+        ),
+        text!("Records lost? {losses}"),
+    ]
 }
 
 /// Returns the only broker of an outage if clients still write to it, and nothing worse is known.
@@ -567,7 +608,7 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
             inaction_text(why, topology)
         ),
         Response::WillFailBack { stable_time, .. } => text!(
-            "It leads its partitions again when it has been healthy for {}. To do this now: {}",
+            "Its failback is due once it has been healthy for {}. To skip that wait: {}",
             duration_text(*stable_time),
             actions::undo(failed.incident)
         ),

@@ -1,17 +1,20 @@
 //! What clients feel now, as one sentence: what, since when, why, and what to do.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tanist_model::answer::impact::{Availability, BrokerTrouble, Impact};
 use tanist_model::answer::leadership::LeadershipView;
 use tanist_model::answer::response::{AnswerFound, Explanation};
 use tanist_model::basics::ids::BrokerId;
+use tanist_model::change::demotion::Demotions;
 use tanist_model::change::request::BalanceGoal;
 use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::maintenance::Maintenances;
+use tanist_model::operator::question::NamedPartition;
 
 use super::risks::{have, partitions, refuse, total};
 use crate::render::Style;
-use crate::render::formatting::{count_text, full_sentence, join_and, time_text, wrap};
+use crate::render::formatting::{count_text, escape, full_sentence, join_and, time_text, wrap};
 use crate::render::sentences::{
     bring_back_or_recover, gray_remedy, problem, repair_controller_link, save_logs_first,
     start_or_restart,
@@ -279,6 +282,7 @@ pub fn leadership_text(view: &LeadershipView) -> Text {
         preferred,
         leads_for,
         led_by,
+        ..
     } = view;
     let lent: u32 = led_by.values().sum();
     let borrowed: u32 = leads_for.values().sum();
@@ -314,31 +318,97 @@ pub fn leadership_text(view: &LeadershipView) -> Text {
 /// Begins an answer about a broker with why it leads more or fewer partitions than the others.
 ///
 /// `failed` are the brokers with an open incident. They explain uneven leaders, and a balance could
-/// give them partitions.
+/// give them partitions. The same holds for brokers that are in maintenance, demoted or fenced.
 pub fn add_leadership(
     explanation: &mut Explanation,
     view: &LeadershipView,
     failed: &BTreeSet<BrokerId>,
+    maintenance: &Maintenances,
+    demotions: &Demotions,
 ) {
     let LeadershipView {
         broker, led, mean, ..
     } = view;
-    let first = if failed.is_empty() {
-        leadership_text(view)
-    } else {
+    let leads = format!(
+        "{broker} leads {}, and the mean is {mean}.",
+        count_text(*led, "partition")
+    );
+    let absent: BTreeSet<_> = maintenance
+        .keys()
+        .chain(demotions.keys())
+        .chain(&view.inactive)
+        .collect();
+
+    let first = if let Some(work) = maintenance.get(broker) {
+        let stopped = if view.inactive.contains(broker) {
+            ", and does not serve clients"
+        } else {
+            ""
+        };
         text!(
-            "{broker} leads {}, and the mean is {mean}. Leaders stay uneven until the failure of \
-             {} is over.",
-            count_text(*led, "partition"),
+            "{broker} is in maintenance ({}){stopped}. {leads}",
+            escape(&work.by.0)
+        )
+    } else if let Some(demotion) = demotions.get(broker) {
+        text!(
+            "{broker} is demoted ({}). {leads}",
+            escape(demotion.by.name())
+        )
+    } else if !failed.is_empty() {
+        text!(
+            "{leads} Leaders stay uneven until the failure of {} is over.",
             join_and(failed)
         )
+    } else if !absent.is_empty() {
+        text!(
+            "{leads} Leaders stay uneven until {} can lead again.",
+            join_and(absent)
+        )
+    } else {
+        leadership_text(view)
     };
 
-    let mut lines = vec![first];
-    if explanation.found == AnswerFound::Yes {
-        lines.extend(Text::from_lines(&explanation.lines, &explanation.actions));
+    if explanation.found == AnswerFound::No {
+        (explanation.lines, explanation.actions) = Text::to_lines(&[]);
+    }
+    begin_with(explanation, first);
+}
+
+/// Begins an answer with the present leader of a partition.
+pub fn add_partition_leader(
+    explanation: &mut Explanation,
+    partition: &NamedPartition,
+    leader: BrokerId,
+) {
+    let name = escape(&partition.to_string());
+    begin_with(explanation, text!("{leader} leads {name} now."));
+}
+
+/// Begins an answer with how many partitions of a topic each broker leads now.
+pub fn add_topic_leaders(
+    explanation: &mut Explanation,
+    topic: &str,
+    leaders: impl Iterator<Item = Option<BrokerId>>,
+) {
+    let mut counts: BTreeMap<_, u32> = BTreeMap::new();
+    for leader in leaders {
+        *counts.entry(leader).or_default() += 1;
     }
 
+    let all = count_text(counts.values().sum::<u32>(), "partition");
+    let shares = join_and(counts.iter().map(|(leader, count)| match leader {
+        Some(leader) => format!("{leader} leads {count}"),
+        None => format!("a leader is missing for {count}"),
+    }));
+    begin_with(
+        explanation,
+        text!("{} has {all}. Now {shares}.", escape(topic)),
+    );
+}
+
+fn begin_with(explanation: &mut Explanation, first: Text) {
+    let mut lines = vec![first];
+    lines.extend(Text::from_lines(&explanation.lines, &explanation.actions));
     (explanation.lines, explanation.actions) = Text::to_lines(&lines);
     explanation.found = AnswerFound::Yes;
 }

@@ -10,7 +10,7 @@ use tanist_model::basics::input::TopicName;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::query::{FailureTarget, PartitionProblem};
-use tanist_model::settings::topic::{CLEANUP_POLICY, LOCAL_RETENTION_MS, RETENTION_MS};
+use tanist_model::settings::topic::{CLEANUP_POLICY, LOCAL_RETENTION_MS, MIN_ISR, RETENTION_MS};
 
 use super::impact::impact_lines;
 use super::status::sections;
@@ -28,6 +28,9 @@ const TOPICS_MAX: usize = 4;
 /// A topic with three replicas accepts writes while one of them is down, and keeps two copies of
 /// each record.
 const SAFE_REPLICAS: u32 = 3;
+/// The remedy for a cluster with too few brokers for another replica, and its price.
+pub(crate) const LOWER_MIN_ISR: &str = "lower min.insync.replicas, and accept that fewer failed \
+    disks can then lose acknowledged records";
 /// Metadata is read every few seconds.
 const OLD_METADATA: Duration = Duration::from_secs(60);
 
@@ -248,15 +251,39 @@ fn remedy_with(risk: &Risk, brokers: usize) -> Text {
         } => replicas_needed.values().copied().max(),
         _ => None,
     };
-    match replicas.filter(|replicas| brokers < *replicas as usize) {
-        Some(replicas) => {
-            text!(
-                "Add brokers first: {replicas} replicas need {replicas} brokers, and the cluster \
-                 has only {brokers}."
-            )
-        }
-        None => remedy(risk),
-    }
+    let Some(replicas) = replicas.filter(|replicas| brokers < *replicas as usize) else {
+        return remedy(risk);
+    };
+
+    let lack =
+        format!("{replicas} replicas need {replicas} brokers, and the cluster has only {brokers}.");
+    let Risk::NoSpareReplica {
+        topics,
+        replicas_needed,
+    } = risk
+    else {
+        return text!("Add brokers first: {lack}");
+    };
+
+    let lower = largest_topics(topics).into_iter().filter_map(|(name, _)| {
+        let min_isr = replicas_needed.get(name)?.saturating_sub(1);
+        let replicas = min_isr.min(u32::try_from(brokers).ok()?);
+        Some(lower_min_isr(name.parse().ok()?, replicas))
+    });
+    text!(
+        "Add brokers: {lack} Or {LOWER_MIN_ISR}: {}",
+        Text::join(lower, "; ")
+    )
+}
+
+/// Offers the `min.insync.replicas` with which one of this many replicas may fail.
+pub(crate) fn lower_min_isr(topic: TopicName, replicas: u32) -> Text {
+    actions::change(&ChangeRequest::Setting {
+        internal: topic.looks_internal(),
+        topic,
+        name: MIN_ISR.to_owned(),
+        value: Some(replicas.saturating_sub(1).max(1).to_string()),
+    })
 }
 
 /// Returns what to do about a risk.

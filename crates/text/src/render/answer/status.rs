@@ -19,6 +19,7 @@ use tanist_model::failover::maintenance::{Maintenance, Maintenances};
 use tanist_model::failover::observation::{ProbeKind, Reachability};
 use tanist_model::failover::outcome::OutcomeStatus;
 use tanist_model::failover::snapshot::MissingData;
+use tanist_model::kafka::topology::BrokerState;
 use tanist_model::operator::notification::Notification;
 use tanist_model::settings::changeable::ChangedSettings;
 use tanist_model::settings::mode::Mode;
@@ -511,6 +512,9 @@ pub(crate) fn failback_time(failback: &FailbackView) -> String {
         Some(FailbackDelay::NeedsPerson) => {
             "when a person says that it is repaired: see the alert".to_owned()
         }
+        Some(FailbackDelay::NeedsTrial) if failback.remaining.is_zero() => {
+            "if it passes a trial with one partition".to_owned()
+        }
         Some(FailbackDelay::NeedsTrial) => {
             format!("if it passes a trial with one partition, which is due in {remaining}")
         }
@@ -698,10 +702,16 @@ fn brokers(view: &StatusView, style: Style) -> String {
             .rack
             .as_ref()
             .map_or_else(|| "-".to_owned(), |rack| escape(&rack.0));
+        // Kafka calls a dead broker active until its session expires.
+        let state = if broker.state == BrokerState::Active && broker.is_unreachable() {
+            Cell::new("unreachable")
+        } else {
+            Cell::new(broker.state)
+        };
         table.add_row([
             Cell::new(broker.id),
             Cell::new(rack),
-            Cell::new(broker.state),
+            state,
             Cell::new(broker.partitions_led),
             Cell::new(broker.replicas),
             reached_by(broker, &view.nodes, style),
@@ -748,7 +758,7 @@ fn reached_by(broker: &BrokerView, nodes: &[NodeView], style: Style) -> Cell {
 
 fn observation_text(seen: ObservationView) -> String {
     // The time that follows is not that of the lag.
-    let lag = if seen.metadata_lag.is_lagging() {
+    let lag = if seen.metadata_lag.is_lagging() && !seen.reachability.is_unreachable() {
         "lagging, and "
     } else {
         ""

@@ -18,7 +18,7 @@ const FORMULA_STARTS: &str = "=+-@＝＋－＠";
 
 /// Returns one line for each record, and says what is left out.
 pub(crate) fn records(list: &RecordList, style: Style) -> Text {
-    let names = TopicNames::from_records(list.entries.iter().map(|entry| &entry.record));
+    let names = TopicNames::from_records(list.entries.iter().map(|entry| &entry.record)).brief();
     let subjects = subjects(&list.entries);
     let mut table = table(
         style,
@@ -112,6 +112,7 @@ pub fn csv_rows(entries: &[AuditEntry]) -> String {
         index,
         hash,
         record,
+        ..
     } in entries
     {
         let about = record.incident.and_then(|id| subjects.get(&id));

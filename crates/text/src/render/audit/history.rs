@@ -291,13 +291,23 @@ pub fn record_log_line(record: &Record) -> String {
 
 /// Returns a complete record. Its JSON has the remaining numbers.
 pub(crate) fn record(entry: &AuditEntry, style: Style) -> Text {
+    let names = if entry.topics.is_empty() {
+        TopicNames::from_records([&entry.record])
+    } else {
+        TopicNames::from_map(&entry.topics)
+    };
+    record_with_names(entry, &names, style)
+}
+
+/// Like [`record`], with the names of topics from other records.
+pub(super) fn record_with_names(entry: &AuditEntry, names: &TopicNames, style: Style) -> Text {
     let AuditEntry {
         index,
         hash,
         record,
+        ..
     } = entry;
-    let names = TopicNames::from_records([record]);
-    let mut lines = vec![summary(record, &names)];
+    let mut lines = vec![summary(record, names)];
     if let Some(login) = &record.login {
         lines.push(text!("  requested {}", access::login_text(login)));
     }
@@ -306,8 +316,8 @@ pub(crate) fn record(entry: &AuditEntry, style: Style) -> Text {
     );
 
     match &record.body {
-        Body::Decided(decision) => lines.extend(texts(decision_lines(decision, &names))),
-        Body::Outcome(outcome) => lines.extend(texts(outcome_lines(outcome, &names))),
+        Body::Decided(decision) => lines.extend(texts(decision_lines(decision, names))),
+        Body::Outcome(outcome) => lines.extend(texts(outcome_lines(outcome, names))),
         Body::Review(review) => lines.extend(texts(question_lines(review))),
         Body::NodeSettingsChanged { settings, .. } => {
             lines.extend(texts(access::settings_lines(settings)));

@@ -1,6 +1,7 @@
 //! The story of an incident in parts, for the web page and for reports: the result, each stage with
 //! its time, the votes, the plan, the candidates and all records.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tanist_model::answer::audit::AuditEntry;
@@ -9,20 +10,19 @@ use tanist_model::answer::incident::{
     IncidentReport, IncidentResponse, IncidentsView, InterventionKind, PageReport, failover_plans,
     failures_in,
 };
-use tanist_model::audit::cost::{Cost, silence_before, time_until_shown};
+use tanist_model::audit::cost::{Cost, silence_before};
 use tanist_model::audit::record::{Body, Record, finding_of};
 use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{BrokerId, NodeId, RecordIndex};
 use tanist_model::failover::decision::{Decision, Inaction};
 use tanist_model::failover::finding::{Ballot, Finding};
 use tanist_model::failover::observation::Reachability;
-use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus, TimelineEntry};
+use tanist_model::failover::outcome::{FailoverStage, Outcome, TimelineEntry};
 use tanist_model::failover::plan::{Origin, PlanDigest};
 
-use super::cost::{
-    cost_notes, kafka_alone_text, kafka_alone_with_source, outage_text, total_text, writes_text,
-};
-use super::history::{record as record_text, subjects, summary, unknown_period};
+use super::cost::{cost_notes, kafka_alone_text, kafka_alone_with_source, outage_text, total_text};
+use super::first_answers::FirstAnswers;
+use super::history::{record_with_names, subjects, summary, unknown_period};
 use crate::render::failover::choices::{CANDIDATES_HEAD, ChoicesText, SUMMARY_LINES_MAX};
 use crate::render::failover::review::{cited_facts, outcome as review_outcome, review_lines};
 use crate::render::formatting::{
@@ -36,18 +36,15 @@ use crate::{Text, actions, text};
 /// The name of the stage at which the plan is ready.
 const CONFIRMED: &str = "Confirmed";
 
-/// Records have whole milliseconds, and timelines microseconds. Two times of one event can differ
-/// by this much.
-const ROUNDING_MAX: Duration = Duration::from_millis(2);
-
 /// An incident with everything that its records say about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IncidentStory {
     pub report: IncidentReport,
     /// Kafka's `broker.session.timeout.ms`.
     pub session_timeout: Duration,
-    /// What happened and for how long clients waited, in one sentence.
+    /// What happened and what Tanist did, in one sentence.
     pub headline: String,
+    pub answers: FirstAnswers,
     /// Only what happened: "b1 has crashed".
     pub problem: String,
     /// Why Tanist did not act. Empty if it did.
@@ -120,16 +117,23 @@ pub struct RecordText {
 }
 
 /// Tells an incident from its records, oldest first: its last failure, and all records. Returns
-/// `None` if they do not begin with an incident.
+/// `None` if they do not begin with an incident. `others` are further records from its time.
 pub fn incident_story(
     entries: &[AuditEntry],
+    others: &[AuditEntry],
     now_wall_ms: u64,
     session_timeout: Duration,
 ) -> Option<IncidentStory> {
     let records: Vec<&Record> = entries.iter().map(|entry| &entry.record).collect();
     let last_failure = failures_in(&records).next_back()?;
     let report = IncidentReport::from_records(last_failure, session_timeout)?;
-    let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record));
+    let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record)).brief();
+    let all: BTreeMap<_, _> = entries
+        .iter()
+        .chain(others)
+        .map(|entry| (entry.index, &entry.record))
+        .collect();
+    let all: Vec<&Record> = all.into_values().collect();
 
     // The plan that worked, or else the last one.
     let plans = failover_plans(last_failure.iter().copied());
@@ -153,7 +157,8 @@ pub fn incident_story(
         .map(|plan| &plan.choices);
 
     Some(IncidentStory {
-        headline: headline(&report, last_failure),
+        headline: headline(&report),
+        answers: FirstAnswers::new(&report, &all),
         problem: capitalized(&sentences::problem(report.kind, report.broker)),
         reason: reason(&report),
         cost_notes: cost_notes(&report)
@@ -185,42 +190,15 @@ pub fn incident_story(
     })
 }
 
-/// Says in a clause what Tanist has measured in the last failure of these records: when brokers
-/// showed the new leaders. Adds how long writes stopped if that is, or may be, another time.
-pub(crate) fn measured_text(records: &[&Record], writes: WriteStop) -> String {
-    let Some(shown) = failures_in(records).next_back().and_then(new_leaders_after) else {
-        return writes_text(writes);
-    };
-
-    let leaders = format!("the new leaders showed after {}", duration_text(shown));
-    match writes {
-        WriteStop::Lasted(time) if time.abs_diff(shown) <= ROUNDING_MAX => leaders,
-        _ => format!("{leaders}; {}", writes_text(writes)),
-    }
-}
-
-/// Returns the time from the broker's last sign of life until brokers showed all its successors.
-/// `None` unless the first failover for all its topics that changed Kafka was completed.
-fn new_leaders_after(failure: &[&Record]) -> Option<Duration> {
-    let (decision, outcome) = failover_plans(failure.iter().copied())
-        .into_iter()
-        .filter(|(decision, _)| !decision.snapshot.topology_scope.has_only_busy_topics())
-        .find(|(_, outcome)| outcome.is_some_and(|outcome| !outcome.changed_nothing()))?;
-    let outcome = outcome.filter(|outcome| outcome.status == OutcomeStatus::Done)?;
-    if decision.finding.as_ref()?.partitions_led == 0 {
-        return None;
-    }
-
-    let took = time_until_shown(decision.plan.as_ref()?, outcome)?;
-    Some(silence_before(decision) + took)
-}
-
-fn headline(report: &IncidentReport, records: &[&Record]) -> String {
+fn headline(report: &IncidentReport) -> String {
+    let writes = report.cost.map(|cost| cost.writes);
     let result = match &report.response {
-        IncidentResponse::MovedLeadership { .. } => match report.cost {
-            Some(cost) => measured_text(records, cost.writes),
-            None => "other brokers have taken over".to_owned(),
-        },
+        IncidentResponse::MovedLeadership { .. }
+            if matches!(writes, Some(WriteStop::Ongoing(_))) =>
+        {
+            "writes still fail after its failover".to_owned()
+        }
+        IncidentResponse::MovedLeadership { .. } => response_text(report),
         IncidentResponse::WouldHaveActed => "Tanist only observed".to_owned(),
         IncidentResponse::AwaitedApproval => "Tanist's plan needs approval".to_owned(),
         IncidentResponse::NoAction(_) if report.partitions_led == 0 => {
@@ -256,10 +234,13 @@ fn reason(report: &IncidentReport) -> Text {
 pub fn response_text(report: &IncidentReport) -> String {
     match &report.response {
         IncidentResponse::MovedLeadership { new_leaders, .. } if new_leaders.is_empty() => {
-            "other brokers took over".to_owned()
+            match report.partitions_led {
+                0 => "Tanist took it out of the ISRs".to_owned(),
+                _ => "other brokers took over".to_owned(),
+            }
         }
         IncidentResponse::MovedLeadership { new_leaders, .. } => {
-            format!("{} took over", join_and(new_leaders))
+            format!("{} took over", sentences::few_brokers(new_leaders))
         }
         IncidentResponse::WouldHaveActed => match report.cost.and_then(|cost| cost.in_mode_auto) {
             Some(time) => format!(
@@ -338,6 +319,7 @@ fn stages(
         .position(is_confirmed)
         .map_or(entries.len(), |last| last + 1);
     let is_gray = finding.is_some_and(|finding| finding.kind.is_gray());
+    let only_follows = finding.is_some_and(|finding| finding.leaders_to_replace() == 0);
     let stage = |entry: &TimelineEntry| {
         let nodes = finding
             .map(sentences::unreachable_votes)
@@ -359,12 +341,13 @@ fn stages(
                 format!("{nodes} cannot reach it. The plan is ready."),
             ),
             FailoverStage::Committed => ("Recorded", "Two nodes have stored the plan.".to_owned()),
-            FailoverStage::Sent(_) => ("Sent", "Tanist asks Kafka for new leaders.".to_owned()),
-            FailoverStage::Answered(_) => ("Accepted", "Kafka has elected them.".to_owned()),
-            FailoverStage::Verified => ("Verified", "Two brokers show the new leaders.".to_owned()),
-            FailoverStage::VerifiedByOne => {
-                ("Verified", "One broker shows the new leaders.".to_owned())
+            FailoverStage::Sent(_) if only_follows => {
+                ("Sent", "Tanist asks Kafka for smaller ISRs.".to_owned())
             }
+            FailoverStage::Sent(_) => ("Sent", "Tanist asks Kafka for new leaders.".to_owned()),
+            FailoverStage::Answered(_) => ("Accepted", "Kafka has made the change.".to_owned()),
+            FailoverStage::Verified => ("Verified", "Two brokers show the result.".to_owned()),
+            FailoverStage::VerifiedByOne => ("Verified", "One broker shows the result.".to_owned()),
         };
 
         let waits_for_kafka =
@@ -508,6 +491,7 @@ fn plan_facts(
 pub fn record_texts(entries: &[AuditEntry], now_wall_ms: u64) -> Vec<RecordText> {
     let subjects = subjects(entries);
     let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record));
+    let brief = names.clone().brief();
     let text = |entry: &AuditEntry| RecordText {
         index: entry.index,
         at: exact_time(entry.record.wall_ms, now_wall_ms),
@@ -516,8 +500,8 @@ pub fn record_texts(entries: &[AuditEntry], now_wall_ms: u64) -> Vec<RecordText>
             .incident
             .and_then(|id| subjects.get(&id).cloned()),
         who: entry.record.body.who().map(escape),
-        summary: capitalized(&summary(&entry.record, &names).plain()),
-        details: record_text(entry, Style::plain(u16::MAX)).plain(),
+        summary: capitalized(&summary(&entry.record, &brief).plain()),
+        details: record_with_names(entry, &names, Style::plain(u16::MAX)).plain(),
     };
 
     entries.iter().map(text).collect()
@@ -746,6 +730,13 @@ pub fn incident_markdown(story: &IncidentStory) -> String {
         text.push_str(&format!(" {}", story.reason.plain()));
     }
 
+    if let Some(doubt) = &story.answers.doubt {
+        text.push_str(&format!(" {}", markdown_cell(doubt)));
+    }
+    for (question, answer) in story.answers.with_questions() {
+        text.push_str(&format!("\n\n**{question}** {}", markdown_cell(answer)));
+    }
+
     let end = report.end.map_or_else(
         || "still open".to_owned(),
         |end| {
@@ -763,11 +754,9 @@ pub fn incident_markdown(story: &IncidentStory) -> String {
          - Began: {} UTC\n\
          - Ended: {end}\n\
          - Partitions without a working leader: {}\n\
-         - No writes for: {}\n\
          - Kafka alone: {}\n",
         utc_text(report.began_wall_ms),
         report.partitions_led,
-        outage_text(report.cost),
         kafka_alone_with_source(report.cost),
     ));
     for note in &story.cost_notes {

@@ -1,39 +1,43 @@
-//! The life of an incident: first the result, then each record with its time, and for each
-//! plan why it chose these leaders.
+//! The records of an incident with their times, and for each failover why it chose these leaders.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tanist_model::audit::cost::CostMeter;
 use tanist_model::audit::record::{Body, Record, finding_of};
-use tanist_model::audit::write_outage::WriteStop;
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
-use tanist_model::failover::decision::{DecidedAction, Decision};
+use tanist_model::failover::decision::Decision;
 use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus};
 
 use super::history::{outcome_lines, summary};
-use super::incident::measured_text;
 use crate::render::failover::choices::{ChoicesText, SUMMARY_LINES_MAX};
-use crate::render::formatting::{TopicNames, join_sentences, precise_duration_text, utc_text};
+use crate::render::formatting::{TopicNames, precise_duration_text, utc_text};
 use crate::render::sentences;
 use crate::{Text, text};
 
-/// Returns the life of an incident line by line, or nothing if no record belongs to it.
+/// Returns the life of an incident line by line, or nothing if no record belongs to it. Renewed
+/// intents are left out, and so are alerts that keep their level.
 pub(crate) fn incident_timeline(
     incident: IncidentId,
     records: &[(RecordIndex, Record)],
 ) -> Vec<Text> {
-    let own: Vec<&(RecordIndex, Record)> = records
+    let own = records
         .iter()
-        .filter(|(_, record)| record.incident == Some(incident))
-        .collect();
-    if own.is_empty() {
-        return Vec::new();
-    }
+        .filter(|(_, record)| record.incident == Some(incident));
+    let names = TopicNames::from_records(own.clone().map(|(_, record)| record)).brief();
 
-    let names = TopicNames::from_records(own.iter().map(|(_, record)| record));
-    let mut lines = vec![text!("{incident}: {}", result(&own, &names))];
-    let mut decision: Option<&Decision> = None;
-    for (index, record) in &own {
+    let mut lines = Vec::new();
+    let mut decisions = BTreeMap::new();
+    let mut levels = BTreeMap::new();
+    for (index, record) in own {
+        let is_repeated = match &record.body {
+            Body::IntentExtended { .. } => true,
+            Body::Alert { alert } => levels.insert(&alert.key, alert.level) == Some(alert.level),
+            _ => false,
+        };
+        if is_repeated {
+            continue;
+        }
+
         lines.push(text!(
             "  {} {} (record {index})",
             utc_text(record.wall_ms),
@@ -43,18 +47,19 @@ pub(crate) fn incident_timeline(
             finding_of(&record.body).map(|finding| text!("    {}", sentences::evidence(finding))),
         );
         match &record.body {
-            Body::Decided(decided) => decision = Some(decided),
+            Body::Decided(decision) => {
+                decisions.insert(decision.plan_digest, decision.as_ref());
+            }
+            Body::AlertEnded { key } => {
+                levels.remove(key);
+            }
             Body::Outcome(outcome) => {
-                lines.extend(stage_lines(outcome, decision).into_iter().map(Text::from));
+                let decision = decisions.get(&Some(outcome.plan)).copied();
                 lines.extend(
-                    outcome_lines(outcome, &names)
+                    plan_lines(outcome, decision, &names)
                         .into_iter()
-                        .map(|line| text!("  {line}")),
+                        .map(Text::from),
                 );
-                if let Some(plan) = decision.and_then(|decision| decision.plan.as_ref()) {
-                    let choices = ChoicesText::new(&plan.choices, &names, SUMMARY_LINES_MAX);
-                    lines.extend(choices.lines().iter().map(|line| text!("    {line}")));
-                }
             }
             _ => {}
         }
@@ -63,94 +68,39 @@ pub(crate) fn incident_timeline(
     lines
 }
 
-/// Says what was wrong, what Tanist did and how it ended.
-fn result(own: &[&(RecordIndex, Record)], names: &TopicNames) -> String {
-    let bodies = || own.iter().rev().map(|(_, record)| &record.body);
-    let problem = bodies()
-        .find_map(finding_of)
-        .map(|finding| sentences::problem(finding.kind, finding.broker));
-
-    // The first plan that worked is the failover. Later plans complete it or return the leadership.
-    let outcomes = own.iter().filter_map(|(_, record)| {
-        if let Body::Outcome(one) = &record.body {
-            Some(one)
-        } else {
-            None
-        }
-    });
-    let outcome = outcomes
-        .clone()
-        .find(|outcome| outcome.status == OutcomeStatus::Done)
-        .or_else(|| outcomes.clone().next_back());
-
-    let decision = || {
-        bodies().find_map(|body| {
-            if let Body::Decided(one) = body {
-                Some(verdict_text(one, names))
-            } else {
-                None
-            }
-        })
-    };
-
-    let end = bodies().find_map(|body| match body {
-        Body::IncidentClosed { resolution } => Some(sentences::resolution(*resolution)),
-        _ => None,
-    });
-    let joint = own
-        .iter()
-        .find(|(_, record)| matches!(record.body, Body::FailedOverTogether(_)));
-    let joint = joint.map(|(_, record)| summary(record, names).plain());
-
-    let records: Vec<&Record> = own.iter().map(|(_, record)| record).collect();
-    let mut meter = CostMeter::default();
-    for record in &records {
-        meter.note(record);
+/// Returns the stages and the choices of a failover, and the steps of any plan that has not worked.
+fn plan_lines(outcome: &Outcome, decision: Option<&Decision>, names: &TopicNames) -> Vec<String> {
+    let mut lines = Vec::new();
+    if outcome.status != OutcomeStatus::Done {
+        lines.extend(
+            outcome_lines(outcome, names)
+                .iter()
+                .map(|line| format!("  {line}")),
+        );
     }
-    let writes = meter.writes();
 
-    let parts = [
-        problem,
-        joint.or(outcome.map(outcome_text)).or_else(decision),
-        (writes != WriteStop::Unknown).then(|| measured_text(&records, writes)),
-        Some(end.unwrap_or("the incident is still open").to_owned()),
-    ];
-
-    join_sentences(parts.into_iter().flatten())
-}
-
-fn verdict_text(decision: &Decision, names: &TopicNames) -> String {
-    match &decision.verdict {
-        DecidedAction::Act { .. } => "Tanist is acting".to_owned(),
-        DecidedAction::WouldAct => "Tanist did not act because the mode is observe".to_owned(),
-        DecidedAction::AwaitApproval { .. } => "Tanist's plan needed approval".to_owned(),
-        DecidedAction::DoNothing(why) => format!(
-            "Tanist did not act: {}",
-            sentences::inaction(why, names).plain()
-        ),
+    if let Some(Decision {
+        finding: Some(_),
+        plan: Some(plan),
+        ..
+    }) = decision
+        && !outcome.changed_nothing()
+    {
+        lines.extend(stage_lines(outcome, decision));
+        let choices = ChoicesText::new(&plan.choices, names, SUMMARY_LINES_MAX);
+        lines.extend(
+            choices
+                .lines_with_scores()
+                .iter()
+                .map(|line| format!("    {line}")),
+        );
     }
-}
-
-fn outcome_text(outcome: &Outcome) -> String {
-    match outcome.status {
-        OutcomeStatus::Done => "Tanist's plan was carried out".to_owned(),
-        status => format!("Tanist's plan: {}", sentences::outcome(status)),
-    }
+    lines
 }
 
 /// Returns the stages of one plan with the time since the leader first failed to reach the broker.
 fn stage_lines(outcome: &Outcome, decision: Option<&Decision>) -> Vec<String> {
     let mut entries = outcome.timeline.clone();
-    // No failure precedes a failback, or a plan that a person has asked for.
-    if decision.is_some_and(|decision| decision.finding.is_none()) {
-        entries.retain(|entry| {
-            !matches!(
-                entry.stage,
-                FailoverStage::Suspected | FailoverStage::Confirmed
-            )
-        });
-    }
-
     entries.sort_by_key(|entry| (entry.after_us, entry.stage));
     let line = |entry: &tanist_model::failover::outcome::TimelineEntry| {
         let after = format!(

@@ -18,6 +18,7 @@ use tanist_model::operator::question::{Detail, Negated, WhyQuestion};
 use super::history::unknown_period;
 use super::timeline::incident_timeline;
 use crate::{Text, actions, text};
+pub(super) use choice::is_refused;
 pub use recovery::add_missing_leader;
 use story::story;
 
@@ -174,7 +175,23 @@ pub fn why_unknown(question: &WhyQuestion, gap: Period) -> Explanation {
     }
 }
 
-/// Answers a question about a partition, an incident or a broker.
+/// Returns the incident or change with the newest plan for partitions of a topic.
+fn last_incident_of(topic: &str, records: &[(RecordIndex, Record)]) -> Option<IncidentId> {
+    records.iter().rev().find_map(|(_, record)| {
+        let Body::Decided(decision) = &record.body else {
+            return None;
+        };
+
+        let mut topics = decision.snapshot.topology.topics.iter();
+        let (id, _) = topics.find(|(_, known)| known.name == topic)?;
+        let mut partitions = decision.plan.as_ref()?.partitions_in_undo();
+        partitions
+            .any(|partition| partition.topic == *id)
+            .then_some(record.incident?)
+    })
+}
+
+/// Answers a question about a topic, a partition, an incident or a broker.
 fn explain_subject(
     question: &WhyQuestion,
     records: &[(RecordIndex, Record)],
@@ -185,6 +202,12 @@ fn explain_subject(
     }
     if let Some(incident) = question.incident {
         return explain_incident(incident, records, reply);
+    }
+    if let Some(topic) = &question.topic {
+        return match last_incident_of(topic.text(), records) {
+            Some(incident) => explain_incident(incident, records, reply),
+            None => reply.add_line(format!("no recent plan is about {}", topic.text())),
+        };
     }
     match (question.broker, question.negated) {
         (Some(broker), Negated::Yes) => choice::explain_passed_over(broker, records, reply),
@@ -198,10 +221,10 @@ fn explain_incident(
     records: &[(RecordIndex, Record)],
     reply: &mut ExplanationDraft,
 ) {
-    let lines = match reply.detail {
-        Detail::Full => incident_timeline(incident, records),
-        Detail::Short => story(incident, records, reply.session_timeout),
-    };
+    let mut lines = story(incident, records, reply.session_timeout);
+    if reply.detail == Detail::Full {
+        lines.extend(incident_timeline(incident, records));
+    }
     if lines.is_empty() {
         return reply.add_line(format!("no record belongs to {incident}"));
     }

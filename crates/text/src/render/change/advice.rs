@@ -4,7 +4,7 @@
 use super::plan::{copy_costs, labelled, refusal_text};
 use crate::render::Style;
 use crate::render::answer::impact::impact_lines;
-use crate::render::answer::risks::risk_text;
+use crate::render::answer::risks::{LOWER_MIN_ISR, lower_min_isr, risk_text};
 use crate::render::formatting::{count_text, duration_text, escape, join_and, join_commas, wrap};
 use crate::render::kafka::timeouts::timeout_advice;
 use crate::{Text, actions, text};
@@ -236,10 +236,21 @@ fn rows(advice: &Advice) -> Vec<(&'static str, Text)> {
             rows
         }
         Remedy::Refused { request, refusal } => {
-            vec![
+            let mut rows = vec![
                 ("helps", actions::change(request)),
                 ("blocked", refusal_text(refusal)),
-            ]
+            ];
+            if let Problem::FewReplicas {
+                topic,
+                replicas: replicas @ 2..,
+                failures_before: 0,
+                ..
+            } = &advice.problem
+            {
+                let command = lower_min_isr(topic.clone(), u32::from(*replicas));
+                rows.push(("or", text!("{LOWER_MIN_ISR}: {}", command)));
+            }
+            rows
         }
         Remedy::LongerTimeout { timeout, raise_by } => {
             let (on, risk) = match timeout {
@@ -463,8 +474,9 @@ mod tests {
             3. orders refuses writes with acks=all whenever one of its brokers fails or restarts, because all of
               its 2 replicas must be in sync (min.insync.replicas).
               helps   tanist change replicas orders 3
-              blocked orders needs 3 brokers for 3 replicas, but only 2 can take replicas. Add brokers, or lower
-                        the replication factor.
+              blocked orders needs 3 brokers for 3 replicas, but only 2 can take replicas. Add brokers first.
+              or      lower min.insync.replicas, and accept that fewer failed disks can then lose acknowledged
+                        records: tanist change config orders min.insync.replicas=1
 
             4. Single partitions have more load than a whole broker should: clicks-3 (240 % of a broker's mean
               incoming traffic).

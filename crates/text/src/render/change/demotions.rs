@@ -66,7 +66,7 @@ pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<Text> {
         _ => text!(
             ", but leads {} (to move them: {})",
             count_text(led, "partition"),
-            actions::command(format!("tanist demote {}", broker.0))
+            actions::command(format!("tanist failover {broker}"))
         ),
     };
     Some(text!(

@@ -341,13 +341,13 @@ mod tests {
         ];
 
         expect![[r#"
-            Move the replicas back to broker 1.
+            Move the replicas back to b1.
 
               does    b1 can get new replicas again. Its old ones do not move back: they have changed since, or
                         the disk of b1 has too little space. To move others there:
                         tanist change balance --replicas
               costs   copies no data
-              undo    tanist change drain 1
+              undo    tanist change drain b1
               warning Producers get errors for batches above the new limit. Make sure that all of them send
                         smaller ones.
                       Kafka then acknowledges writes with acks=all when fewer replicas have them. If their

@@ -59,10 +59,8 @@ fn sentence(request: &ChangeRequest) -> String {
             name,
             value,
         } => {
-            let owner = broker.map_or_else(
-                || "all brokers".to_owned(),
-                |broker| format!("broker {}", broker.0),
-            );
+            let owner =
+                broker.map_or_else(|| "all brokers".to_owned(), |broker| broker.to_string());
             match value {
                 Some(value) => format!("set {} of {owner} to {}", escape(name), escape(value)),
                 None => format!("reset {} of {owner}", escape(name)),
@@ -71,9 +69,9 @@ fn sentence(request: &ChangeRequest) -> String {
         ChangeRequest::TanistSetting { name, value, .. } => {
             tanist_setting_sentence(name, value.as_deref())
         }
-        ChangeRequest::Drain { broker } => format!("drain broker {}", broker.0),
+        ChangeRequest::Drain { broker } => format!("drain {broker}"),
         ChangeRequest::Return { broker } => {
-            format!("move the replicas back to broker {}", broker.0)
+            format!("move the replicas back to {broker}")
         }
         ChangeRequest::Demote { brokers, end } => {
             let end = match end {

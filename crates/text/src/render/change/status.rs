@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tanist_model::answer::change::{ChangeSummary, ChangeView, ChangeWait};
+use tanist_model::answer::change::{ChangeSummary, ChangeView, ChangeWait, WAIT_AFTER_FAILURE};
 use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
 use tanist_model::basics::ids::ChangeId;
 use tanist_model::change::refusal::ChangeRefusal;
@@ -243,6 +243,11 @@ pub fn change_status(change: &ChangeSummary) -> Text {
                 Some(ChangeWait::TanistPaused) => {
                     text!("waits until somebody runs `{}`{copied}", actions::resume())
                 }
+                Some(ChangeWait::RecentFailure(brokers)) => text!(
+                    "takes its next step {} after the failure of {}{copied}",
+                    duration_text(WAIT_AFTER_FAILURE),
+                    join_and(brokers)
+                ),
                 Some(ChangeWait::OtherChange(other)) => text!("waits until {other} has ended"),
                 Some(ChangeWait::Review) => {
                     text!("waits until the language model has checked the house rules")

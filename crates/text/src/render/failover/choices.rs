@@ -14,11 +14,7 @@ use crate::render::formatting::{TopicNames, count_text, escape, join_and, table,
 use crate::render::{Style, sentences};
 
 /// The columns of [`ChoicesText::rows`].
-pub const CANDIDATES_HEAD: [&str; 5] = ["Broker", "Rack", "Records behind", "Leaders", "Score"];
-
-/// Says how to read the table.
-pub const CANDIDATES_LEGEND: &str =
-    "lag decides, then the lower score, which grows as a broker gets partitions";
+pub const CANDIDATES_HEAD: [&str; 5] = ["Broker", "Rack", "Records behind", "Leaders", "Result"];
 
 /// A summary shows this many brokers and reasons. A large broker has hundreds of successors.
 pub(crate) const SUMMARY_LINES_MAX: usize = 8;
@@ -30,6 +26,8 @@ pub struct ChoicesText {
     pub rows: Vec<(BrokerId, [String; 4])>,
     /// What decided, what that cost, and whether the lags are old.
     pub sentences: Vec<String>,
+    /// The lowest and the highest score of each eligible broker.
+    scores: BTreeMap<BrokerId, (u32, u32)>,
 }
 
 impl ChoicesText {
@@ -46,7 +44,20 @@ impl ChoicesText {
         }
 
         sentences.extend(lag_notes(choices, names));
-        Self { rows, sentences }
+
+        let mut scores = BTreeMap::new();
+        for candidate in choices.iter().flat_map(survivors) {
+            if let Some(score) = candidate.score().map(|score| score.weighted_permille) {
+                let (lowest, highest) = scores.entry(candidate.broker).or_insert((score, score));
+                *lowest = score.min(*lowest);
+                *highest = score.max(*highest);
+            }
+        }
+        Self {
+            rows,
+            sentences,
+            scores,
+        }
     }
 
     /// Returns the rows with all their cells as text.
@@ -70,14 +81,37 @@ impl ChoicesText {
     /// Returns a heading with indented lines below it, or nothing if the plan chooses no leader.
     pub(crate) fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
-        if !self.rows.is_empty() {
-            lines.push(format!("New leaders ({CANDIDATES_LEGEND})"));
-            lines.extend(self.table().lines().map(|row| format!("  {row}")));
-        } else if !self.sentences.is_empty() {
+        if !self.rows.is_empty() || !self.sentences.is_empty() {
             lines.push("New leaders".to_owned());
+        }
+        if !self.rows.is_empty() {
+            lines.extend(self.table().lines().map(|row| format!("  {row}")));
         }
 
         lines.extend(self.sentences.iter().map(|line| format!("  {line}")));
+        lines
+    }
+
+    /// Like [`Self::lines`], with the numbers behind the choice.
+    pub(crate) fn lines_with_scores(&self) -> Vec<String> {
+        let mut scores = Vec::new();
+        for (broker, _) in &self.rows {
+            match self.scores.get(broker) {
+                Some((lowest, highest)) if lowest < highest => {
+                    scores.push(format!("{broker} {lowest} to {highest}"))
+                }
+                Some((only, _)) => scores.push(format!("{broker} {only}")),
+                None => {}
+            }
+        }
+
+        let mut lines = self.lines();
+        if !scores.is_empty() {
+            lines.push(format!(
+                "  Scores (the lower one wins, unless it lags): {}",
+                scores.join(", ")
+            ));
+        }
         lines
     }
 }
@@ -109,19 +143,19 @@ fn partitions_gained(entries: &[(&LeaderChoice, &Candidate)]) -> usize {
 
 /// Sums up one broker in all choices that it takes part in.
 fn broker_cells(entries: &[(&LeaderChoice, &Candidate)]) -> Option<[String; 4]> {
-    let (_, first) = entries.first()?;
+    let (first_choice, first) = entries.first()?;
     let rack = match &first.rack {
         Some(rack) => escape(&rack.0),
         None => "-".to_owned(),
     };
-    let leaders = format!("{} + {}", first.partitions_led, partitions_gained(entries));
+    let before = usize::try_from(first.partitions_led).unwrap_or_default();
+    let gained = partitions_gained(entries);
+    let leaders = format!("{before}, then {}", before + gained);
 
-    let mut scores = Vec::new();
     let mut lags = Vec::new();
     let mut partitions = 0;
     for (choice, candidate) in entries {
-        if let Some(score) = candidate.score() {
-            scores.push(score.weighted_permille);
+        if candidate.score().is_some() {
             lags.push(candidate.lag_records_max);
             partitions += choice.partitions.len();
         }
@@ -133,19 +167,31 @@ fn broker_cells(entries: &[(&LeaderChoice, &Candidate)]) -> Option<[String; 4]> 
         Some(lag) => lag.to_string(),
         None => "-".to_owned(),
     };
-    let score = match (scores.iter().min(), scores.iter().max()) {
-        (Some(lowest), Some(highest)) if lowest < highest => format!("{lowest} to {highest}"),
-        (Some(only), _) => only.to_string(),
-        (None, _) => "not eligible".to_owned(),
+    let result = match (&first.result, winning_score(first_choice)) {
+        _ if gained > 0 => "chosen".to_owned(),
+        (CandidateResult::Ineligible(why), _) => sentences::ineligible(*why).to_owned(),
+        (CandidateResult::Score(score), Some(winner)) => match drawback(score, &winner) {
+            Drawback::Behind => "too far behind".to_owned(),
+            Drawback::Rule(text) => format!("it {text}"),
+            Drawback::Load(parts) => format!("it would have had more {parts}"),
+            Drawback::None => "as good, but not needed".to_owned(),
+        },
+        (CandidateResult::Score(_), None) => "not chosen".to_owned(),
     };
-    Some([rack, lag, leaders, score])
+    Some([rack, lag, leaders, result])
 }
 
-/// Returns one sentence for all partitions that get the same leader for the same reason.
+/// Returns one sentence for all partitions that get the same leader for the same reason. The table
+/// is enough for those in which only the load has decided.
 fn reasons(choices: &[LeaderChoice], names: &TopicNames) -> Vec<String> {
     let mut by_reason: BTreeMap<String, Vec<PartitionId>> = BTreeMap::new();
+    let all = Reasons::new(choices);
     for choice in choices {
-        let mut reason = format!("{}.", winner_text(choice));
+        let mut reason = match (choice.chosen, all.other_than_load(choice)) {
+            _ if next_best(choice).is_none() => format!("{}.", winner_text(choice)),
+            (Some(chosen), Some(reason)) => format!("{chosen} won, because {reason}."),
+            _ => continue,
+        };
         if let Some(other) = choice.kafka_choice
             && choice.chosen != Some(other)
         {
@@ -204,16 +250,86 @@ fn survivors(choice: &LeaderChoice) -> impl Iterator<Item = &Candidate> {
         .filter(move |candidate| candidate.result != failed)
 }
 
+/// Words the reasons of one plan. Each broker has one lag in all of them, so that partitions with
+/// the same reason get the same sentence.
+pub(crate) struct Reasons {
+    /// The largest lag of each broker that is behind, and in how many partitions it is.
+    behind: BTreeMap<BrokerId, (u64, usize)>,
+}
+
+impl Reasons {
+    pub(crate) fn new(choices: &[LeaderChoice]) -> Self {
+        let mut behind: BTreeMap<_, (u64, usize)> = BTreeMap::new();
+        for choice in choices {
+            for candidate in &choice.candidates {
+                if candidate
+                    .score()
+                    .is_some_and(|score| score.lag == Lag::Behind)
+                    && let Some(lag) = candidate.lag_records_max
+                {
+                    let (largest, partitions) = behind.entry(candidate.broker).or_default();
+                    *largest = lag.max(*largest);
+                    *partitions += choice.partitions.len();
+                }
+            }
+        }
+        Self { behind }
+    }
+
+    /// Says in a clause why the chosen broker won. `None` if only the load has decided, or nothing.
+    pub(crate) fn other_than_load(&self, choice: &LeaderChoice) -> Option<String> {
+        let Some((loser, score)) = next_best(choice) else {
+            return Some("no other replica could lead".to_owned());
+        };
+        match drawback(&score, &winning_score(choice)?) {
+            Drawback::Load(_) | Drawback::None => None,
+            other => Some(self.clause(loser, other)),
+        }
+    }
+
+    fn clause(&self, loser: BrokerId, drawback: Drawback) -> String {
+        match drawback {
+            Drawback::Behind => match self.behind.get(&loser) {
+                Some((lag, 1)) => format!("{loser} was {} behind", count_text(*lag, "record")),
+                Some((lag, _)) => {
+                    format!("{loser} was up to {} behind", count_text(*lag, "record"))
+                }
+                None => format!("{loser} lacked records"),
+            },
+            Drawback::Rule(text) => format!("{loser} {text}"),
+            Drawback::Load(parts) => format!("{loser} would have had more {parts}"),
+            Drawback::None => format!("{loser} comes later in the replica list"),
+        }
+    }
+}
+
+/// Why an eligible candidate has lost.
+enum Drawback {
+    Behind,
+    /// A statement about the loser.
+    Rule(&'static str),
+    /// What it would have had more of.
+    Load(String),
+    None,
+}
+
+fn winning_score(choice: &LeaderChoice) -> Option<Score> {
+    choice.candidate(choice.chosen?)?.score()
+}
+
+fn losers(choice: &LeaderChoice) -> impl Iterator<Item = &Candidate> {
+    survivors(choice).filter(|other| Some(other.broker) != choice.chosen)
+}
+
+fn next_best(choice: &LeaderChoice) -> Option<(BrokerId, Score)> {
+    losers(choice)
+        .filter_map(|other| Some((other.broker, other.score()?)))
+        .min_by_key(|(broker, score)| score.key(*broker))
+}
+
 /// Compares the chosen broker with the next best candidate.
 pub(crate) fn winner_text(choice: &LeaderChoice) -> String {
-    let others: Vec<&Candidate> = survivors(choice)
-        .filter(|other| Some(other.broker) != choice.chosen)
-        .collect();
-    let next_best = others
-        .iter()
-        .filter_map(|other| Some((other.score()?.key(other.broker), other.broker)))
-        .min();
-    if let Some((_, next_best)) = next_best {
+    if let Some((next_best, _)) = next_best(choice) {
         return passed_over_text(choice, next_best);
     }
 
@@ -224,11 +340,7 @@ pub(crate) fn winner_text(choice: &LeaderChoice) -> String {
         Some(chosen) => format!("{chosen} was the only eligible replica"),
         None => "no replica was eligible to lead".to_owned(),
     }];
-    parts.extend(
-        others
-            .iter()
-            .map(|other| passed_over_text(choice, other.broker)),
-    );
+    parts.extend(losers(choice).map(|other| passed_over_text(choice, other.broker)));
     parts.join("; ")
 }
 
@@ -244,19 +356,20 @@ pub(crate) fn passed_over_text(choice: &LeaderChoice, broker: BrokerId) -> Strin
     };
 
     if let Some(chosen) = choice.chosen
-        && let Some(winner) = choice.candidate(chosen).and_then(Candidate::score)
+        && let Some(winner) = winning_score(choice)
     {
+        let reasons = Reasons::new(std::slice::from_ref(choice));
         format!(
-            "{chosen} won, because {broker} {}",
-            drawback(score, &winner)
+            "{chosen} won, because {}",
+            reasons.clause(broker, drawback(score, &winner))
         )
     } else {
         format!("{broker} was eligible, but no broker was chosen")
     }
 }
 
-/// Names the first difference in the order of [`Score::key`], as a statement about the loser.
-fn drawback(loser: &Score, winner: &Score) -> String {
+/// Returns the first difference in the order of [`Score::key`].
+fn drawback(loser: &Score, winner: &Score) -> Drawback {
     let text = if loser.promotion != winner.promotion {
         match loser.promotion {
             Promotion::Prefer | Promotion::Neutral => "is not preferred in score.promotion",
@@ -267,7 +380,7 @@ fn drawback(loser: &Score, winner: &Score) -> String {
         "is in a rack in which several brokers were failing"
     } else if loser.lag != winner.lag {
         match loser.lag {
-            Lag::WithinNoise | Lag::Behind => "lacked records",
+            Lag::WithinNoise | Lag::Behind => return Drawback::Behind,
             Lag::Unknown => "had no log end from the present leader epoch",
         }
     } else if loser.promotion == Promotion::LastResort {
@@ -280,11 +393,11 @@ fn drawback(loser: &Score, winner: &Score) -> String {
     {
         "is in the rack of the failed broker"
     } else if loser.weighted_permille != winner.weighted_permille {
-        return format!("would have had more {}", worse_parts(loser, winner));
+        return Drawback::Load(worse_parts(loser, winner));
     } else {
-        "was no better, and comes later in the replica list"
+        return Drawback::None;
     };
-    text.to_owned()
+    Drawback::Rule(text)
 }
 
 fn worse_parts(loser: &Score, winner: &Score) -> String {

@@ -60,12 +60,25 @@ pub(crate) fn reason(why: NoFastFailover) -> &'static str {
 
 /// Says how many partitions get no fast failover, and why.
 pub fn left_in_isr(left: &[LeftInIsr]) -> String {
-    let count: usize = left.iter().map(|left| left.partitions.len()).sum();
-    format!(
-        "acks=all writes to {} wait until Kafka removes the broker from the ISR, because {}",
-        count_text(count, "partition"),
-        join_and(left.iter().map(|left| reason(left.why)))
-    )
+    let (refused, waiting): (Vec<_>, Vec<_>) = left
+        .iter()
+        .partition(|left| left.why == NoFastFailover::TooFewReplicas);
+
+    let mut clauses = Vec::new();
+    for (left, effect) in [
+        (refused, "fail until more replicas are in sync"),
+        (waiting, "wait until Kafka removes the broker from the ISR"),
+    ] {
+        let count: usize = left.iter().map(|left| left.partitions.len()).sum();
+        if count > 0 {
+            clauses.push(format!(
+                "acks=all writes to {} {effect}, because {}",
+                count_text(count, "partition"),
+                join_and(left.iter().map(|left| reason(left.why)))
+            ));
+        }
+    }
+    clauses.join("; ")
 }
 
 /// Says what the setting means on those of these releases that the project has not tested.

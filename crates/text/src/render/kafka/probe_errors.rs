@@ -30,13 +30,20 @@ pub(crate) fn probe_error_lines(
             .map(|failed| probe_subject(failed.probe))
             .collect();
         let brokers: BTreeSet<_> = probes.iter().filter_map(|failed| failed.broker).collect();
+        let cluster_answers = probes
+            .iter()
+            .all(|failed| failed.broker.is_some() && failed.probe != ProbeKind::Metadata);
+        let remedy = if why == ProbeError::NoAnswer && cluster_answers {
+            format!("check {}", join_and(&brokers))
+        } else {
+            remedy(why, cluster)
+        };
         let brokers = if brokers.is_empty() {
             String::new()
         } else {
             format!(" of {}", join_and(brokers))
         };
 
-        let remedy = remedy(why, cluster);
         format!(
             "{}{brokers} ({}): {remedy}",
             join_commas(subjects),

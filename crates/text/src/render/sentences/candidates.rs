@@ -4,10 +4,32 @@
 use tanist_model::basics::ids::{BrokerId, Rack};
 use tanist_model::failover::plan::{Ineligible, RecordsAtRisk};
 
-use crate::render::formatting::{TopicNames, count_text, escape};
+use crate::render::formatting::{TopicNames, count_text, escape, join_and};
+
+/// Tanist's failovers elect only replicas that have all acknowledged acks=all records.
+pub(in crate::render) const NO_ACKS_ALL_LOSS: &str = "acks=all: none in this failover.";
+
+/// No broker can tell how far the log of a dead leader went.
+pub(in crate::render) fn unknown_acks_one_loss(broker: impl std::fmt::Display) -> String {
+    format!("acks=1: any that only {broker} had; the exact number is not known.")
+}
+
+/// Names a few brokers, and counts more.
+pub(in crate::render) fn few_brokers<'a>(
+    brokers: impl IntoIterator<Item = &'a BrokerId>,
+) -> String {
+    const NAMED_MAX: usize = 5;
+
+    let brokers: Vec<_> = brokers.into_iter().collect();
+    if brokers.len() > NAMED_MAX {
+        count_text(brokers.len(), "broker")
+    } else {
+        join_and(brokers)
+    }
+}
 
 /// Says what replacing a leader without followers has cost. Has no final full stop.
-pub(in crate::render) fn election_loss(
+pub(in crate::render) fn deleted_records(
     broker: BrokerId,
     loss: &RecordsAtRisk,
     names: &TopicNames,
@@ -21,8 +43,7 @@ pub(in crate::render) fn election_loss(
     };
 
     format!(
-        "electing another leader for {} deleted what only {broker} had: {amount}. Records with \
-         acks=1 among them are lost; those with acks=all were not acknowledged",
+        "electing another leader for {} deleted what only {broker} had: {amount}",
         names.partitions(&loss.partitions)
     )
 }

@@ -84,9 +84,6 @@ pub(in crate::render) fn action(action: &Action) -> String {
 
 /// Says what all steps of a plan do together, with the names of new leaders and their partitions.
 pub(in crate::render) fn plan_in_short(plan: &Plan, names: &TopicNames) -> String {
-    /// More names would not fit into a row of a table.
-    const NAMED_LEADERS_MAX: usize = 4;
-
     let named = |ids: &[PartitionId]| names.partitions(&ids.iter().copied().collect());
     let mut parts = Vec::new();
     let mut removed: BTreeMap<BrokerId, usize> = BTreeMap::new();
@@ -133,16 +130,8 @@ pub(in crate::render) fn plan_in_short(plan: &Plan, names: &TopicNames) -> Strin
         ));
     }
 
-    let mut leaders: Vec<String> = elected
-        .iter()
-        .take(NAMED_LEADERS_MAX)
-        .map(|(broker, ids)| format!("{broker} for {}", named(ids)))
-        .collect();
-    if elected.len() > NAMED_LEADERS_MAX {
-        leaders.push(count_text(elected.len() - NAMED_LEADERS_MAX, "more broker"));
-    }
-    if !leaders.is_empty() {
-        parts.push(format!("elect {}", join_and(leaders)));
+    if !elected.is_empty() {
+        parts.push(elections_in_short(&elected, names));
     }
     if !reordered.is_empty() {
         parts.push(format!(
@@ -159,6 +148,30 @@ pub(in crate::render) fn plan_in_short(plan: &Plan, names: &TopicNames) -> Strin
         _ => "",
     };
     parts.join("; ") + purpose
+}
+
+fn elections_in_short(
+    elected: &BTreeMap<BrokerId, Vec<PartitionId>>,
+    names: &TopicNames,
+) -> String {
+    /// More names would not fit into a row of a table.
+    const NAMED_LEADERS_MAX: usize = 4;
+
+    let named = elected.iter().take(NAMED_LEADERS_MAX);
+    let more = (elected.len() > NAMED_LEADERS_MAX)
+        .then(|| count_text(elected.len() - NAMED_LEADERS_MAX, "more broker"));
+
+    if elected.values().any(|ids| names.shortens(ids.len())) {
+        let leaders = named.map(|(broker, _)| broker.to_string());
+        let all = names.partitions(&elected.values().flatten().copied().collect());
+        return format!("elect {} for {all}", join_and(leaders.chain(more)));
+    }
+
+    let leaders = named.map(|(broker, ids)| {
+        let own = names.partitions(&ids.iter().copied().collect());
+        format!("{broker} for {own}")
+    });
+    format!("elect {}", join_and(leaders.chain(more)))
 }
 
 /// Says what a step of a change does: "copy the replicas of 3 partitions".

@@ -70,6 +70,8 @@ fn check(
         .collect();
     shows(
         &outage(&Outage {
+            successors: [(BrokerId(2), [BrokerId(3)].into())].into(),
+            has_lost_records: false,
             brokers,
             partitions,
             drains: Vec::new(),
@@ -115,6 +117,8 @@ fn only_silent_brokers_leave_clients_waiting() {
         (FindingKind::BrokerCrashed, Recovery::Down, false),
     ] {
         let alert = outage(&Outage {
+            successors: [(BrokerId(2), [BrokerId(3)].into())].into(),
+            has_lost_records: false,
             brokers: vec![failed(2, kind, 1, recovery)],
             partitions: AffectedPartitions::default(),
             drains: Vec::new(),
@@ -144,12 +148,14 @@ fn alert_about_a_handled_failure_asks_for_a_new_broker() {
         partitions,
         failed_over,
         expect![[r#"
-        b2 has crashed, and other brokers have taken over
-        - Writes stopped for 430 ms.
-        - Start b2 again, or replace it.
-        - 2 partitions have no copy to spare. Do not stop another broker until this alert ends.
-        - Details: tanist why inc-4
-    "#]],
+            b2 has crashed, and other brokers have taken over
+            - b3 took over from b2.
+            - Records lost? acks=all: none in this failover. acks=1: any that only b2 had; the exact number is not known.
+            - Writes stopped for 430 ms.
+            - Start b2 again, or replace it.
+            - 2 partitions have no copy to spare. Do not stop another broker until this alert ends.
+            - Details: tanist why inc-4
+        "#]],
     );
 
     let back = FailedBroker {
@@ -232,6 +238,8 @@ fn title_names_a_reassignment_that_waits_for_the_broker() {
         },
         expect![[r#"
             b2 has crashed, and the reassignment of orders-0 waits for it
+            - b3 took over from b2.
+            - Records lost? acks=all: none in this failover. acks=1: any that only b2 had; the exact number is not known.
             - Writes stopped for 430 ms.
             - Start b2 again, or replace it.
             - Until then, the reassignment of orders-0 cannot finish. To use another broker instead: kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional --reassignment-json-file FILE
@@ -279,7 +287,7 @@ fn broker_that_keeps_pausing_is_named_with_the_likely_cause() {
         },
         expect![[r#"
             b2 keeps pausing for seconds
-            - It leads its partitions again when it has been healthy for 5 min. To do this now: tanist undo inc-4
+            - Its failback is due once it has been healthy for 5 min. To skip that wait: tanist undo inc-4
             - Frequent causes are garbage collection with too small a heap, and a disk that hangs. Check the broker's GC log, then the disks and the CPU of its host.
             - Details: tanist why inc-4
         "#]],

@@ -11,10 +11,13 @@ use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
 use tanist_model::answer::status::{PlanDifference, PlanState, PlanView};
 use tanist_model::answer::verification::{AuditVerification, ChainFault, HeadCopy, HeadSource};
 use tanist_model::audit::record::Body;
-use tanist_model::basics::ids::{Digest, IncidentId, NodeId, Person, RecordIndex, Term};
+use tanist_model::basics::ids::{
+    Digest, IncidentId, NodeId, PartitionId, Person, RecordIndex, Term,
+};
 use tanist_model::failover::outcome::{
     Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
 };
+use tanist_model::failover::plan::Action;
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::fixture::{ORDERS, PLAN, b, history, orders, plan};
 use tanist_model::settings::people::UserRole;
@@ -33,7 +36,8 @@ fn audit_list_has_one_row_per_record() {
             3       2026-11-22 03:10:00  -       -       new settings are in force (policy 0c0c0c0c0c0c, mode auto)
             4       2026-11-22 03:12:07  inc-4   -       b1 is unreachable (LeaderUnreachable); it led 4 partitions
             5       2026-11-22 03:12:07  inc-4   Tanist  Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4
-                                                         partitions; elect b2 for orders-7 and b3 for orders-0..2
+                                                         partitions; elect b2 for orders-7 and b3 for orders-0, orders-1
+                                                         and orders-2
             6       2026-11-22 03:12:07  inc-4   -       new diagnosis: b1 has crashed (BrokerCrashed)
             7       2026-11-22 03:12:07  inc-4   Tanist  plan 5e5e5e5e5e5e: done and verified
             8       2026-11-22 03:20:00  inc-4   Tanist  incident closed: the broker is healthy and leads its partitions
@@ -78,11 +82,11 @@ fn audit_show_contains_the_complete_record() {
                    majority still cannot reach b1
             Side effects
               orders-1 could lose 1 acks=1 record, and those since the last reading
-            New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-              BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
-              b3      -     0               4 + 3    40
-              b2      -     up to 1280      4 + 1    120
-              orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
+            New leaders
+              BROKER  RACK  RECORDS BEHIND  LEADERS    RESULT
+              b3      -     0               4, then 7  chosen
+              b2      -     up to 1280      4, then 5  chosen
+              orders-0..2: b3 won, because b2 was up to 1280 records behind. Kafka alone would choose b2.
               orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
             Replica order that failback and `tanist undo` restore
               orders-0..2, orders-7: b1, b2, b3
@@ -137,11 +141,11 @@ fn plan_show_contains_the_complete_plan() {
                    majority still cannot reach b1
             Side effects
               orders-1 could lose 1 acks=1 record, and those since the last reading
-            New leaders (lag decides, then the lower score, which grows as a broker gets partitions)
-              BROKER  RACK  RECORDS BEHIND  LEADERS  SCORE
-              b3      -     0               4 + 3    40
-              b2      -     up to 1280      4 + 1    120
-              orders-0..2: b3 won, because b2 lacked records. Kafka alone would choose b2.
+            New leaders
+              BROKER  RACK  RECORDS BEHIND  LEADERS    RESULT
+              b3      -     0               4, then 7  chosen
+              b2      -     up to 1280      4, then 5  chosen
+              orders-0..2: b3 won, because b2 was up to 1280 records behind. Kafka alone would choose b2.
               orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
             Replica order that failback and `tanist undo` restore
               orders-0..2, orders-7: b1, b2, b3
@@ -299,6 +303,7 @@ fn entries() -> Vec<AuditEntry> {
     history()
         .into_iter()
         .map(|(index, record)| AuditEntry {
+            topics: BTreeMap::new(),
             index,
             hash: None,
             record,
@@ -321,4 +326,34 @@ fn plan_view() -> PlanView {
         ruling: Some(GuardRuling::Allowed),
         topics: BTreeMap::from([(ORDERS, "orders".to_owned())]),
     }
+}
+
+#[test]
+fn list_counts_the_partitions_that_show_names() {
+    let mut entry = entries().swap_remove(4);
+    let Body::Decided(decision) = &mut entry.record.body else {
+        panic!("{entry:?}")
+    };
+    for step in &mut decision.plan.as_mut().unwrap().steps {
+        if let Action::RemoveFromIsr { moves, .. } | Action::ReorderAndElect { moves, .. } =
+            &mut step.action
+        {
+            moves.truncate(1);
+            moves[0].partitions = (0..148)
+                .map(|number| PartitionId {
+                    topic: ORDERS,
+                    number,
+                })
+                .collect();
+        }
+    }
+
+    let text = |answer| crate::render::answer(&answer, crate::render::Style::plain(500));
+    let list = RecordList {
+        entries: vec![entry.clone()],
+        ..RecordList::default()
+    };
+    let listed = text(OperatorResponse::Records(Box::new(list)));
+    assert!(listed.contains("for 148 partitions of orders"), "{listed}");
+    assert!(text(OperatorResponse::Record(Box::new(entry))).contains("orders-0..147"));
 }

@@ -47,11 +47,11 @@ fn status_shows_incidents_before_tables() {
             Plans
               5e5e5e5e5e5e for inc-4 is running (details: tanist plan show 5e5e5e5e5e5e)
 
-            BROKER  RACK          STATE   LEADS  REPLICAS  REACHED BY
-            b1      r1            active  4      12        n1 and n2: lagging, and refused for 1.40 s; n3: no report
-            b2      r2\u{1b}[31m  active  4      12        n3: no report; n1 and n2: reachable for 1.40 s
-            b3      r3            active  4      12        n2: lagging, and late for 1.40 s; n3: no report; n1:
-                                                           reachable for 1.40 s
+            BROKER  RACK          STATE        LEADS  REPLICAS  REACHED BY
+            b1      r1            unreachable  4      12        n3: no report; n1 and n2: refused for 1.40 s
+            b2      r2\u{1b}[31m  active       4      12        n3: no report; n1 and n2: reachable for 1.40 s
+            b3      r3            active       4      12        n2: lagging, and late for 1.40 s; n3: no report; n1:
+                                                                reachable for 1.40 s
 
             NODE  ROLE      LAST REPORT  HEALTH SCORE         KAFKA CONTROLLER
             n1    leader    this node    0 (0 best, 8 worst)  reachable

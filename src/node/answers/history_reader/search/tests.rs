@@ -90,6 +90,7 @@ async fn each_filter_finds_its_records() {
         ("--incident inc-10 --last 2", vec![11, 13]),
         ("--kind leader-elected", vec![2]),
         ("--text ops-7", vec![6]),
+        ("--text became --to 3", vec![2]),
     ] {
         assert_eq!(
             numbers(&list(&reader, options).await),

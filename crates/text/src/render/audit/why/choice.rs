@@ -88,7 +88,7 @@ pub(super) fn explain(
         }
     }
 
-    for line in ChoicesText::new(choice, &names, usize::MAX).lines() {
+    for line in ChoicesText::new(choice, &names, usize::MAX).lines_with_scores() {
         reply.add_detail(format!("  {line}"));
     }
     let older = all.iter().filter(matching).count().saturating_sub(1);
@@ -288,7 +288,7 @@ pub(super) fn outcome_of<'a>(
 }
 
 /// Returns whether Kafka has refused a step for this partition.
-pub(super) fn is_refused(partition: PartitionId, outcome: &Outcome) -> bool {
+pub(in crate::render) fn is_refused(partition: PartitionId, outcome: &Outcome) -> bool {
     outcome.steps.iter().any(|step| match &step.status {
         StepStatus::Done { refused, .. } => refused.iter().any(|(_, set)| set.contains(&partition)),
         _ => false,

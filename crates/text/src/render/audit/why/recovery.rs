@@ -1,7 +1,5 @@
 //! Explains a partition that has no leader, or that got its leader from `tanist recover`.
 
-use std::collections::BTreeMap;
-
 use tanist_model::answer::response::{AnswerFound, Explanation};
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
@@ -63,36 +61,19 @@ fn is_elected(recovery: &PartitionRecovery, outcome: &Outcome) -> bool {
         && !is_refused(recovery.partition, outcome)
 }
 
-/// Returns a line for each recovery that Kafka has confirmed: that of the change `id`, or those of
-/// a broker's partitions during its incident `id`.
-pub(super) fn recoveries_in(id: IncidentId, records: &[(RecordIndex, Record)]) -> Vec<Text> {
-    let mut broker = None;
-    let mut elected: BTreeMap<IncidentId, Vec<&PartitionRecovery>> = BTreeMap::new();
+/// Says which copies the change `id` has elected, if it is a recovery that Kafka has confirmed.
+pub(super) fn recoveries_in(id: IncidentId, records: &[(RecordIndex, Record)]) -> Option<Text> {
+    let mut elected = Vec::new();
     for (index, record) in records {
-        let Some(owner) = record.incident else {
-            continue;
-        };
-
-        match &record.body {
-            Body::IncidentOpened(finding) if owner == id => broker = Some(finding.broker),
-            Body::IncidentClosed { .. } if owner == id => break,
-            Body::Decided(decision) => {
-                for recovery in confirmed_recoveries(*index, record, decision, records) {
-                    if owner == id || broker.is_some_and(|own| recovery.replicas.contains(&own)) {
-                        elected.entry(owner).or_default().push(recovery);
-                    }
-                }
-            }
-            _ => {}
+        if record.incident == Some(id)
+            && let Body::Decided(decision) = &record.body
+        {
+            elected.extend(confirmed_recoveries(*index, record, decision, records));
         }
     }
 
-    let mut lines = Vec::new();
-    for (owner, all) in elected {
-        let change = ChangeId(owner);
-        lines.push(text!("  recovery in {change}: {}", elected_text(&all)));
-    }
-    lines
+    let change = ChangeId(id);
+    (!elected.is_empty()).then(|| text!("  recovery in {change}: {}", elected_text(&elected)))
 }
 
 fn confirmed_recoveries<'a>(

@@ -4,22 +4,21 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tanist_model::answer::incident::{IncidentReport, IncidentResponse, failures_in};
+use tanist_model::answer::incident::{IncidentReport, failures_in};
 use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
-use tanist_model::audit::record::{Body, Record, finding_of};
-use tanist_model::basics::ids::{ChangeId, IncidentId, RecordIndex};
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, RecordIndex};
 use tanist_model::change::plan::ChangePlan;
-use tanist_model::failover::decision::{DecidedAction, Decision, Inaction};
-use tanist_model::failover::plan::{Origin, Plan, RecordsAtRisk};
+use tanist_model::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
+use tanist_model::failover::ruling::Objection;
 
 use super::super::cost::{cost_notes, kafka_alone_with_source};
-use super::super::incident::{interventions_text, measured_text, response_text};
+use super::super::first_answers::FirstAnswers;
+use super::super::incident::{interventions_text, response_text};
 use crate::render::change::requests::request_text;
 use crate::render::change::status::{change_record, why_stopped};
 use crate::render::failover::review::{hold_reason, review_lines};
-use crate::render::formatting::{
-    TopicNames, count_text, escape, join_and, quoted, reason_suffix, utc_seconds,
-};
+use crate::render::formatting::{TopicNames, escape, join_and, quoted, reason_suffix, utc_seconds};
 use crate::render::sentences;
 use crate::{Text, actions, text};
 
@@ -55,7 +54,7 @@ pub(super) fn story(
 
     match requested {
         Some((at, plan, by)) => change_story(id, at, plan, by, &own),
-        None => incident_story(id, &own, incident_reviews(id, records), session_timeout),
+        None => incident_story(id, &own, records, session_timeout),
     }
 }
 
@@ -155,8 +154,13 @@ fn change_story(
 }
 
 /// Returns what the language model has said since the last failure: its first review, which is
-/// about the failover, and the first doubt or else the newest review.
-fn incident_reviews(id: IncidentId, records: &[(RecordIndex, Record)]) -> Vec<Text> {
+/// about the failover, and the first doubt or else the newest review. `shown` is the verdict
+/// that stands beside the headline already.
+fn incident_reviews(
+    id: IncidentId,
+    records: &[(RecordIndex, Record)],
+    shown: Option<&String>,
+) -> Vec<Text> {
     let mut reviews = Vec::new();
     for (index, record) in records
         .iter()
@@ -180,7 +184,12 @@ fn incident_reviews(id: IncidentId, records: &[(RecordIndex, Record)]) -> Vec<Te
             escape(&review.brief.plan),
             actions::command(format!("tanist audit show {}", index.0))
         ));
-        lines.extend(review_lines(review).iter().map(|line| text!("    {line}")));
+        lines.extend(
+            review_lines(review)
+                .iter()
+                .filter(|line| Some(*line) != shown)
+                .map(|line| text!("    {line}")),
+        );
     }
     lines
 }
@@ -188,88 +197,61 @@ fn incident_reviews(id: IncidentId, records: &[(RecordIndex, Record)]) -> Vec<Te
 fn incident_story(
     id: IncidentId,
     own: &[&Record],
-    reviews: Vec<Text>,
+    records: &[(RecordIndex, Record)],
     session_timeout: Duration,
 ) -> Vec<Text> {
-    let names = TopicNames::from_records(own.iter().copied());
+    let names = TopicNames::from_records(own.iter().copied()).brief();
     let failures = failures_in(own).count();
-    let losses = election_losses(own);
     let Some(own) = failures_in(own).next_back() else {
         return Vec::new();
     };
 
-    let opened = own.iter().find_map(|record| match &record.body {
-        Body::IncidentOpened(finding) | Body::FailedAgain(finding) => {
-            Some((record.wall_ms, finding))
-        }
-        _ => None,
-    });
-    let Some((opened_ms, first)) = opened else {
+    let Some(report) = IncidentReport::from_records(own, session_timeout) else {
         return Vec::new();
     };
 
-    let last = own
-        .iter()
-        .rev()
-        .find_map(|record| finding_of(&record.body))
-        .unwrap_or(first);
-    let began = opened_ms
-        .saturating_sub(u64::try_from(first.unreachable_for.as_millis()).unwrap_or_default());
-    let report = IncidentReport::from_records(own, session_timeout);
-    let kind = report.as_ref().map_or(last.kind, |report| report.kind);
+    let all: Vec<&Record> = records.iter().map(|(_, record)| record).collect();
+    let answers = FirstAnswers::new(&report, &all);
     let mut lines = vec![text!(
         "{id}, since {}: {}",
-        time(began),
-        sentences::problem(kind, last.broker)
+        time(report.began_wall_ms),
+        sentences::problem(report.kind, report.broker)
     )];
+    lines.extend(answers.doubt.iter().map(|doubt| text!("  {doubt}")));
+    for (question, answer) in answers.with_questions() {
+        lines.push(text!("  {question} {answer}"));
+    }
+    let notes = cost_notes(&report);
+    if !notes.is_empty() {
+        lines.push(text!("    {}", notes.join("; ")));
+    }
 
     if failures > 1 {
+        lines.push(text!("  this is its last failure of {failures}"));
+    }
+    lines.extend(interventions_text(&report).map(|people| text!("  people: {people}")));
+    if report.cost.is_some_and(|cost| cost.in_mode_auto.is_some()) {
+        lines.push(text!("  Tanist: {}", response_text(&report)));
+    }
+    if report.cost.is_some() {
         lines.push(text!(
-            "  this is its last failure of {failures}: {}",
-            actions::more_details(&format!("why {id}"))
+            "  Kafka alone: {}",
+            kafka_alone_with_source(report.cost)
         ));
     }
+    lines.extend(present_state(report.broker, own, records, &names));
+    lines.extend(incident_reviews(id, records, answers.doubt.as_ref()));
+    lines
+}
 
-    let response = report.as_ref().map(|report| &report.response);
-    let cost = report.as_ref().and_then(|report| report.cost);
-    if let Some(cost) = &cost {
-        lines.push(text!(
-            "  impact: {}; {} led {}",
-            measured_text(own, cost.writes),
-            first.broker,
-            count_text(first.partitions_led, "partition")
-        ));
-        lines.extend(
-            report
-                .iter()
-                .flat_map(cost_notes)
-                .map(|note| text!("    {note}")),
-        );
-    }
-    for loss in losses {
-        lines.push(text!(
-            "  loss: {}",
-            sentences::election_loss(last.broker, loss, &names)
-        ));
-    }
-    if let Some(IncidentResponse::MovedLeadership { new_leaders, .. }) = response
-        && !new_leaders.is_empty()
-    {
-        lines.push(text!("  new leaders: {}", join_and(new_leaders)));
-    }
-
-    if let Some(report) = &report {
-        lines.extend(interventions_text(report).map(|people| text!("  people: {people}")));
-        if cost.is_some_and(|cost| cost.in_mode_auto.is_some()) {
-            lines.push(text!("  Tanist: {}", response_text(report)));
-        }
-        if cost.is_some() {
-            lines.push(text!("  Kafka alone: {}", kafka_alone_with_source(cost)));
-        }
-    }
-
-    lines.extend(reviews);
-
+/// Says how an incident has ended, or what it waits for.
+fn present_state(
+    broker: BrokerId,
+    own: &[&Record],
+    records: &[(RecordIndex, Record)],
+    names: &TopicNames,
+) -> Vec<Text> {
+    let mut lines = Vec::new();
     let closed = own.iter().rev().find_map(|record| match &record.body {
         Body::IncidentClosed { resolution } => Some((record.wall_ms, *resolution)),
         _ => None,
@@ -284,57 +266,47 @@ fn incident_story(
     }
 
     let latest = own.iter().rev().find_map(|record| match &record.body {
-        Body::Decided(decision) => Some(now(decision, &names)),
+        Body::Decided(decision) if waited_for_ended_plan(decision, records) => None,
+        Body::Decided(decision) => Some(now(decision, names)),
+        Body::InactionRepeated {
+            why: Inaction::NoPlan(NoPlan::NothingAffected),
+            ..
+        } => Some(None),
         // A failback that waits has no plan to decide about.
         Body::InactionRepeated {
             why: why @ Inaction::NoPlan(_),
             ..
-        } => Some(Some(sentences::inaction(why, &names))),
+        } => Some(Some(sentences::inaction(why, names))),
         _ => None,
     });
     lines.extend(latest.flatten().map(|now| text!("  now: {}", now)));
 
     // The records do not show whether the broker answers at this moment.
     lines.push(text!(
-        "  not ended yet; to see how {} is now: {}",
-        last.broker,
+        "  not ended yet; to see how {broker} is now: {}",
         actions::status()
     ));
     lines
 }
 
-/// Returns what the elections of an incident have deleted.
-fn election_losses<'a>(records: &[&'a Record]) -> Vec<&'a RecordsAtRisk> {
-    let mut losses = Vec::new();
-    let mut planned = Vec::new();
-    for record in records {
-        match &record.body {
-            Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }) => {
-                planned = decision.plan.iter().flat_map(uncopied_records).collect();
-            }
-            Body::Outcome(outcome) if !outcome.changed_nothing() => losses.append(&mut planned),
-            _ => {}
-        }
-    }
-    losses
-}
+/// Returns whether only another plan held a decision back, and has ended since. The decision before
+/// it then applies again, without a new record.
+fn waited_for_ended_plan(decision: &Decision, records: &[(RecordIndex, Record)]) -> bool {
+    let DecidedAction::DoNothing(Inaction::Held(objections)) = &decision.verdict else {
+        return false;
+    };
 
-/// Returns the records that followers could not copy. After other failures, they may have copied
-/// the records at risk since the last reading.
-fn uncopied_records(plan: &Plan) -> Vec<&RecordsAtRisk> {
-    match plan.origin {
-        Origin::Finding { kind, .. } if kind.lacks_followers() => plan
-            .records_at_risk
-            .iter()
-            .filter(|risk| risk.records != Some(0))
-            .collect(),
-        _ => Vec::from_iter(plan.trial_loss()),
-    }
+    matches!(objections.as_slice(), [Objection::PlanInFlight(_)])
+        && records.iter().any(|(_, record)| {
+            matches!(record.body, Body::Outcome(_)) && record.at >= decision.snapshot.taken_at
+        })
 }
 
 /// Says what Tanist last decided, if that still matters.
 fn now(decision: &Decision, names: &TopicNames) -> Option<Text> {
     match &decision.verdict {
+        DecidedAction::Act { .. }
+        | DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected)) => None,
         DecidedAction::DoNothing(why) => Some(sentences::inaction(why, names)),
         DecidedAction::WouldAct => Some("Tanist did not act, because the mode is observe".into()),
         DecidedAction::AwaitApproval { .. } => Some(match decision.blocking_followers() {
@@ -345,6 +317,5 @@ fn now(decision: &Decision, names: &TopicNames) -> Option<Text> {
             ),
             None => text!("a plan waits for approval: {}", actions::list_plans()),
         }),
-        DecidedAction::Act { .. } => None,
     }
 }

@@ -123,8 +123,7 @@ fn reason(refusal: &ChangeRefusal) -> Text {
                 format!(" and {more} more")
             };
             text!(
-                "There is no broker {}. Brokers: {}{more}.",
-                broker.0,
+                "There is no broker {broker}. Brokers: {}{more}.",
                 join_commas(known.iter().take(NAMES_MAX))
             )
         }
@@ -191,8 +190,7 @@ fn reason(refusal: &ChangeRefusal) -> Text {
             available,
             ..
         } => text!(
-            "{} needs {} for {}, but only {available} can take replicas. Add brokers, or lower \
-             the replication factor.",
+            "{} needs {} for {}, but only {available} can take replicas. Add brokers first.",
             escape(topic),
             count_text(*needed, "broker"),
             count_text(*needed, "replica")
@@ -453,12 +451,12 @@ mod tests {
 
         expect![[r#"
             There is no topic orders. Similar names: orders-v2.
-            There is no broker 7. Brokers: b1, b2, b3.
+            There is no broker b7. Brokers: b1, b2, b3.
             Tanist cannot change the setting retention. Similar names: retention.ms.
             soon is no valid value for retention.ms. Allowed: a time such as 7d.
             Nothing would change: everything is already as requested.
             The topic has 12 partitions, and Kafka cannot remove any. Create a new topic instead, and let the clients move to it.
-            orders needs 5 brokers for 5 replicas, but only 3 can take replicas. Add brokers, or lower the replication factor. b4 gets no replicas, because it is drained. To use it again: tanist change return 4. b5 gets no replicas during its maintenance. To end that: tanist maintenance end --broker 5.
+            orders needs 5 brokers for 5 replicas, but only 3 can take replicas. Add brokers first. b4 gets no replicas, because it is drained. To use it again: tanist change return b4. b5 gets no replicas during its maintenance. To end that: tanist maintenance end --broker b5.
             You can run: tanist change replicas orders 3 --internal
             Each partition must keep at least 2 replicas, because min.insync.replicas is 2. To have fewer, lower min.insync.replicas first.
             You can run: tanist change replicas orders 2 --internal
@@ -472,7 +470,7 @@ mod tests {
             chg-31 has not ended yet. End it first: tanist reject chg-31 --reason TEXT
             There is nothing to undo, because somebody has changed this since: retention.ms of orders.
             b2 is down and has a replica of orders-0. Kafka could not finish this change until b2 returns. Bring b2 back, or replace its replicas first.
-            You can run: tanist change drain 2
+            You can run: tanist change drain b2
             orders-0, orders-2, orders-4, orders-6, orders-8, orders-10, orders-12, orders-14 and 4 more cannot change now, because replicas are missing or Kafka is moving them. Try again when they are healthy: see `tanist risks`."#]].assert_eq(&Text::join(refusals.iter().map(refusal_text), "\n").plain());
     }
 }
