@@ -246,12 +246,17 @@ fn is_paged(scene: Scene<'_>, id: PartitionId) -> bool {
     let truth = scene.kafka.truth();
     let replicas = truth.replicas(id).unwrap_or_default();
     let names: Vec<String> = replicas.iter().map(ToString::to_string).collect();
+    // While a broker works, a page about all of them would send people the wrong way.
+    let are_all_down = !truth
+        .registrations()
+        .keys()
+        .any(|broker| truth.is_operational(*broker));
 
     let mut pages = scene.inbox.active().filter(|alert| alert.is_ongoing_page());
     pages.any(|page| {
         let mut words = page.title.split(|c: char| !c.is_alphanumeric());
         page.is_about_partitions
-            || page.title == "no Kafka broker answers"
+            || (are_all_down && page.title == "no Kafka broker answers")
             || words.any(|word| names.iter().any(|name| name == word))
     })
 }
