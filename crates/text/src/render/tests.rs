@@ -228,13 +228,11 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
               Who leads? Tanist has confirmed no new leader for the 4 partitions of b3.
               Records lost? acks=all: none, unless Kafka elects a replica that is not in sync. acks=1: any that only b3
                 has, if another broker takes over.
-              How long down? It is not known how long writes stopped.
-                clients that were connected to a silent broker can wait longer, until their own timeout (by default up to
-                  60 s)
+              How long down? It is not known how long writes stopped. Clients that were connected to a silent broker can
+                wait longer, until their own timeout (by default up to 60 s).
               Kafka alone: not known
-              now: Tanist is paused; 2 brokers are unreachable at once, and the limit is 1 (guard.blast_radius): check the
-                network first
-              not ended yet; to see how b3 is now: tanist status
+              not ended yet: Tanist is paused; 2 brokers are unreachable at once, and the limit is 1 (guard.blast_radius):
+                check the network first
               2026-11-22 03:31:00.000 b3 does not respond (BrokerUnresponsive); it led 4 partitions (record 10)
                 n1 timed out for 1.24 s, n2 timed out for 1.24 s, n3 timed out for 1.24 s; it is 3 records behind in the
                   metadata log; no client writes to its partitions; 2 brokers are unreachable at once
@@ -306,11 +304,9 @@ fn short_answers_have_at_most_ten_lines() {
         inc-10, since 2026-11-22 03:30:59 UTC: b3 does not respond
           Who leads? Tanist has confirmed no new leader for the 4 partitions of b3.
           Records lost? acks=all: none, unless Kafka elects a replica that is not in sync. acks=1: any that only b3 has, if another broker takes over.
-          How long down? It is not known how long writes stopped.
-            clients that were connected to a silent broker can wait longer, until their own timeout (by default up to 60 s)
+          How long down? It is not known how long writes stopped. Clients that were connected to a silent broker can wait longer, until their own timeout (by default up to 60 s).
           Kafka alone: not known
-          now: Tanist is paused; 2 brokers are unreachable at once, and the limit is 1 (guard.blast_radius): check the network first
-          not ended yet; to see how b3 is now: tanist status
+          not ended yet: Tanist is paused; 2 brokers are unreachable at once, and the limit is 1 (guard.blast_radius): check the network first
         inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
         Details: tanist why b3 --details
 

@@ -18,7 +18,9 @@ use super::super::incident::{interventions_text, response_text};
 use crate::render::change::requests::request_text;
 use crate::render::change::status::{change_record, why_stopped};
 use crate::render::failover::review::{hold_reason, review_lines};
-use crate::render::formatting::{TopicNames, escape, join_and, quoted, reason_suffix, utc_seconds};
+use crate::render::formatting::{
+    TopicNames, escape, full_sentence, join_and, quoted, reason_suffix, utc_seconds,
+};
 use crate::render::sentences;
 use crate::{Text, actions, text};
 
@@ -221,9 +223,10 @@ fn incident_story(
     for (question, answer) in answers.with_questions() {
         lines.push(text!("  {question} {answer}"));
     }
-    let notes = cost_notes(&report);
-    if !notes.is_empty() {
-        lines.push(text!("    {}", notes.join("; ")));
+    if let Some(downtime) = lines.last_mut() {
+        for note in cost_notes(&report) {
+            downtime.push(&format!(" {}", full_sentence(&note)));
+        }
     }
 
     if failures > 1 {
@@ -239,7 +242,7 @@ fn incident_story(
             kafka_alone_with_source(report.cost)
         ));
     }
-    lines.extend(present_state(report.broker, own, records, &names));
+    lines.push(present_state(report.broker, own, records, &names));
     lines.extend(incident_reviews(id, records, answers.doubt.as_ref()));
     lines
 }
@@ -250,19 +253,17 @@ fn present_state(
     own: &[&Record],
     records: &[(RecordIndex, Record)],
     names: &TopicNames,
-) -> Vec<Text> {
-    let mut lines = Vec::new();
+) -> Text {
     let closed = own.iter().rev().find_map(|record| match &record.body {
         Body::IncidentClosed { resolution } => Some((record.wall_ms, *resolution)),
         _ => None,
     });
     if let Some((at, resolution)) = closed {
-        lines.push(text!(
+        return text!(
             "  ended at {}: {}",
             time(at),
             sentences::resolution(resolution)
-        ));
-        return lines;
+        );
     }
 
     let latest = own.iter().rev().find_map(|record| match &record.body {
@@ -279,14 +280,15 @@ fn present_state(
         } => Some(Some(sentences::inaction(why, names))),
         _ => None,
     });
-    lines.extend(latest.flatten().map(|now| text!("  now: {}", now)));
 
-    // The records do not show whether the broker answers at this moment.
-    lines.push(text!(
-        "  not ended yet; to see how {broker} is now: {}",
-        actions::status()
-    ));
-    lines
+    match latest.flatten() {
+        Some(now) => text!("  not ended yet: {}", now),
+        // The records do not show whether the broker answers at this moment.
+        None => text!(
+            "  not ended yet; to see how {broker} is now: {}",
+            actions::status()
+        ),
+    }
 }
 
 /// Returns whether only another plan held a decision back, and has ended since. The decision before
