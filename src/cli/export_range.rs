@@ -109,7 +109,8 @@ impl ExportRange {
         }
 
         let period = Period::between(part.since, part.until, clock::wall_ms());
-        let (mut first, mut last) = (None, None);
+        let mut first = None;
+        let mut last = None;
         let mut gaps = Vec::new();
         for line in open()?.skip(1) {
             let line = line?;

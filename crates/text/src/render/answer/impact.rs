@@ -406,7 +406,8 @@ pub fn add_topic_leaders(
     );
 }
 
-fn begin_with(explanation: &mut Explanation, first: Text) {
+/// Puts a line about the present before an answer from the records.
+pub(crate) fn begin_with(explanation: &mut Explanation, first: Text) {
     let mut lines = vec![first];
     lines.extend(Text::from_lines(&explanation.lines, &explanation.actions));
     (explanation.lines, explanation.actions) = Text::to_lines(&lines);

@@ -38,7 +38,7 @@ impl FirstAnswers {
     /// Answers for the last failure of an incident. `records` come oldest first, and should include
     /// those of other incidents, because these can move the same partitions.
     pub(super) fn new(report: &IncidentReport, records: &[&Record]) -> Self {
-        let mut course = Course::default();
+        let mut history = IncidentHistory::default();
         let mut plans = BTreeMap::new();
         let is_own = |record: &Record| record.incident == Some(report.id);
         for &record in records.iter().skip_while(|record| !is_own(record)) {
@@ -46,49 +46,49 @@ impl FirstAnswers {
                 Body::IncidentClosed { .. } if is_own(record) => break,
                 Body::FailedAgain(_) if is_own(record) => {
                     // The partitions that have returned to the broker need a new takeover.
-                    course
+                    history
                         .last_elected
                         .retain(|_, leader| *leader != report.broker);
-                    course
+                    history
                         .takeovers
-                        .retain(|id, _| course.last_elected.contains_key(id));
-                    course.has_led_nothing = false;
-                    course.doubt = None;
+                        .retain(|id, _| history.last_elected.contains_key(id));
+                    history.has_led_nothing = false;
+                    history.doubt = None;
                 }
                 Body::Review(review) if is_own(record) && review.is_doubt() => {
-                    course.doubt = course.doubt.or(review_lines(review).into_iter().next());
+                    history.doubt = history.doubt.or(review_lines(review).into_iter().next());
                 }
                 Body::Alert { alert } if alert.key == LOST_RECORDS && !alert.is_over => {
-                    course.lost_in_cluster = Some(&alert.title);
+                    history.lost_in_cluster = Some(&alert.title);
                 }
                 Body::Decided(decision) => {
                     plans.extend(decision.plan_digest.zip(decision.plan.as_ref()));
                     if is_own(record)
                         && let Some(finding) = &decision.finding
                     {
-                        course.has_led_nothing |= finding.partitions_led == 0;
+                        history.has_led_nothing |= finding.partitions_led == 0;
                     }
                 }
                 Body::Outcome(outcome) if !outcome.changed_nothing() => {
                     if let Some(plan) = plans.get(&outcome.plan) {
-                        course.note_elections(report.broker, plan, outcome);
-                        course.note_recoveries(report.broker, plan, outcome);
+                        history.note_elections(report.broker, plan, outcome);
+                        history.note_recoveries(report.broker, plan, outcome);
                         if is_own(record) {
-                            course.deleted.extend(uncopied_records(plan));
+                            history.deleted.extend(uncopied_records(plan));
                         }
                     }
                 }
-                _ if !is_own(record) => course.note_other_incident(record),
+                _ if !is_own(record) => history.note_other_incident(record),
                 _ => {}
             }
         }
 
         let names = TopicNames::from_records(records.iter().copied()).brief();
         Self {
-            leaders: course.leaders_text(report, &names),
-            losses: course.losses_text(report, &names),
+            leaders: history.leaders_text(report, &names),
+            losses: history.losses_text(report, &names),
             downtime: downtime_text(report),
-            doubt: course.doubt,
+            doubt: history.doubt,
         }
     }
 
@@ -104,7 +104,7 @@ impl FirstAnswers {
 
 /// What has happened to the partitions of a failed broker during its incident.
 #[derive(Default)]
-struct Course<'a> {
+struct IncidentHistory<'a> {
     /// Who took each partition over, and why. Without a reason, the load has decided.
     takeovers: BTreeMap<PartitionId, (BrokerId, Option<String>)>,
     /// Whom Tanist has elected last for these partitions.
@@ -122,7 +122,7 @@ struct Course<'a> {
     doubt: Option<String>,
 }
 
-impl<'a> Course<'a> {
+impl<'a> IncidentHistory<'a> {
     fn note_elections(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
         let is_failover = plan.failed_brokers().any(|(failed, _)| failed == broker);
         let mut taken = BTreeMap::new();

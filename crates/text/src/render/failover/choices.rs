@@ -174,7 +174,7 @@ fn broker_cells(entries: &[(&LeaderChoice, &Candidate)]) -> Option<[String; 4]> 
             Drawback::Behind => "too far behind".to_owned(),
             Drawback::Rule(text) => format!("it {text}"),
             Drawback::Load(parts) => format!("it would have had more {parts}"),
-            Drawback::None => "as good, but not needed".to_owned(),
+            Drawback::Tie => "as good, but not needed".to_owned(),
         },
         (CandidateResult::Score(_), None) => "not chosen".to_owned(),
     };
@@ -282,7 +282,7 @@ impl Reasons {
             return Some("no other replica could lead".to_owned());
         };
         match drawback(&score, &winning_score(choice)?) {
-            Drawback::Load(_) | Drawback::None => None,
+            Drawback::Load(_) | Drawback::Tie => None,
             other => Some(self.clause(loser, other)),
         }
     }
@@ -298,7 +298,7 @@ impl Reasons {
             },
             Drawback::Rule(text) => format!("{loser} {text}"),
             Drawback::Load(parts) => format!("{loser} would have had more {parts}"),
-            Drawback::None => format!("{loser} comes later in the replica list"),
+            Drawback::Tie => format!("{loser} comes later in the replica list"),
         }
     }
 }
@@ -310,7 +310,7 @@ enum Drawback {
     Rule(&'static str),
     /// What it would have had more of.
     Load(String),
-    None,
+    Tie,
 }
 
 fn winning_score(choice: &LeaderChoice) -> Option<Score> {
@@ -395,7 +395,7 @@ fn drawback(loser: &Score, winner: &Score) -> Drawback {
     } else if loser.weighted_permille != winner.weighted_permille {
         return Drawback::Load(worse_parts(loser, winner));
     } else {
-        return Drawback::None;
+        return Drawback::Tie;
     };
     Drawback::Rule(text)
 }

@@ -11,6 +11,7 @@ use tanist_model::operator::question::NamedPartition;
 
 use super::ExplanationDraft;
 use super::choice::{is_refused, outcome_of};
+use crate::render::answer::impact::begin_with;
 use crate::render::change::recovery::{copy_lines, elected_text};
 use crate::render::formatting::{TopicNames, escape, utc_seconds};
 use crate::{Text, actions, text};
@@ -138,17 +139,16 @@ impl RecordedRecovery<'_> {
 /// Begins an answer with what to do about a partition without a leader. The audit log does not show
 /// that Kafka has removed a leader.
 pub fn add_missing_leader(explanation: &mut Explanation, partition: &NamedPartition) {
-    let mut lines = vec![text!(
+    let first = text!(
         "{} has no leader, according to the last metadata from Kafka. Start its brokers with the \
          old disks if you can. Otherwise, recover first (`{}`), and replace brokers or disks only \
          afterwards.",
         escape(&partition.to_string()),
         actions::recover_all()
-    )];
-    if explanation.found == AnswerFound::Yes {
-        lines.extend(Text::from_lines(&explanation.lines, &explanation.actions));
+    );
+    if explanation.found == AnswerFound::No {
+        explanation.lines.clear();
+        explanation.actions.clear();
     }
-
-    (explanation.lines, explanation.actions) = Text::to_lines(&lines);
-    explanation.found = AnswerFound::Yes;
+    begin_with(explanation, first);
 }
