@@ -256,6 +256,10 @@ impl TopicNames {
         self
     }
 
+    pub(super) fn is_brief(&self) -> bool {
+        self.naming == Naming::Brief
+    }
+
     /// Returns whether a brief text counts this many partitions instead of naming them.
     pub(super) fn shortens(&self, partitions: usize) -> bool {
         self.naming == Naming::Brief && partitions > BRIEF_NAMES_MAX

@@ -240,8 +240,8 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
                 limit is 1 (guard.blast_radius): check the network first (record 11)
               2026-11-22 03:32:00.000 Tanist has not acted for 1 min: Tanist is paused; 2 brokers are unreachable at once,
                 and the limit is 1 (guard.blast_radius): check the network first (record 12)
-              2026-11-22 03:32:00.001 page: clients cannot reach the leader of 4 partitions: b3 does not respond. Tanist
-                does not act: Tanist is paused. Start b3 again, or replace it. (record 13)
+              2026-11-22 03:32:00.001 page: clients cannot reach the leader of 4 partitions: b3 does not respond (record
+                13)
             inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
               Who leads? b1 got its partitions back. Before that, b3 took over orders-0 and orders-1 from b1, because b2
                 was up to 1280 records behind. b2 took over orders-7 from b1, because no other replica could lead. Tanist

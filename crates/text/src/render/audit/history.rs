@@ -186,6 +186,9 @@ pub(crate) fn summary(record: &Record, names: &TopicNames) -> Text {
                 join_and(brokers)
             )
         }
+        Body::Alert { alert } if names.is_brief() => {
+            text!("{}: {}", level_name(alert.level), escape(&alert.title))
+        }
         Body::Alert { alert } => text!("{}: {}", level_name(alert.level), alert_text(alert)),
         Body::AlertEnded { key } => text!("alert {key} has ended"),
         Body::AuditGap { gap, .. } => gap.to_string().into(),

@@ -51,8 +51,7 @@ fn audit_list_has_one_row_per_record() {
                                                          unreachable at once, and the limit is 1 (guard.blast_radius):
                                                          check the network first
             13      2026-11-22 03:32:00  inc-10  Tanist  page: clients cannot reach the leader of 4 partitions: b3 does
-                                                         not respond. Tanist does not act: Tanist is paused. Start b3
-                                                         again, or replace it.
+                                                         not respond
             14      2026-11-22 03:40:00  -       olga    olga resumed Tanist
 
             Details of a record: tanist audit show NUMBER
