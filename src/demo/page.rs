@@ -285,8 +285,8 @@ fn running_clients(fault: &str) -> String {
         return String::new();
     }
     format!(
-        " These times are for new clients: running ones wait for their own timeout, by default up \
-         to {} s.",
+        " These times are for new clients: running producers wait for their own timeout, by \
+         default up to {} s.",
         CLIENT_TIMEOUT.as_secs()
     )
 }

@@ -229,7 +229,7 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
               Records lost? acks=all: none, unless Kafka elects a replica that is not in sync. acks=1: any that only b3
                 has, if another broker takes over.
               How long down? It is not known how long writes stopped. Clients that were connected to a silent broker can
-                wait longer, until their own timeout (by default up to 60 s).
+                wait longer, until their own timeout (for producers, by default up to 60 s).
               Kafka alone: not known
               not ended yet: Tanist is paused; 2 brokers are unreachable at once, and the limit is 1 (guard.blast_radius):
                 check the network first
@@ -304,7 +304,7 @@ fn short_answers_have_at_most_ten_lines() {
         inc-10, since 2026-11-22 03:30:59 UTC: b3 does not respond
           Who leads? Tanist has confirmed no new leader for the 4 partitions of b3.
           Records lost? acks=all: none, unless Kafka elects a replica that is not in sync. acks=1: any that only b3 has, if another broker takes over.
-          How long down? It is not known how long writes stopped. Clients that were connected to a silent broker can wait longer, until their own timeout (by default up to 60 s).
+          How long down? It is not known how long writes stopped. Clients that were connected to a silent broker can wait longer, until their own timeout (for producers, by default up to 60 s).
           Kafka alone: not known
           not ended yet: Tanist is paused; 2 brokers are unreachable at once, and the limit is 1 (guard.blast_radius): check the network first
         inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed

@@ -390,6 +390,10 @@ fn what_tanist_did(incident: &IncidentView) -> Text {
         (Some(IncidentState::InFlight(_)), None) => {
             "Tanist is moving the leadership to other brokers.".into()
         }
+        (_, Some(failback)) if *kind == FindingKind::SlowFollower => text!(
+            "Tanist returns to the old leaders and replica orders {}.",
+            super::status::failback_time(failback)
+        ),
         (_, Some(failback)) => {
             text!(
                 "Tanist returns the leadership to {broker} {}.",

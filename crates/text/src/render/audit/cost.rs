@@ -147,7 +147,7 @@ pub(crate) fn cost_notes(report: &IncidentReport) -> Vec<String> {
 fn connected_clients() -> String {
     format!(
         "clients that were connected to a silent broker can wait longer, until their own timeout \
-         (by default up to {} s)",
+         (for producers, by default up to {} s)",
         CLIENT_TIMEOUT.as_secs()
     )
 }
