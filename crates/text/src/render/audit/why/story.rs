@@ -266,6 +266,10 @@ fn present_state(
         );
     }
 
+    if let Some(waits) = pending_failback(own).and_then(|decision| now(decision, names)) {
+        return text!("  not ended yet: {}", waits);
+    }
+
     let latest = own.iter().rev().find_map(|record| match &record.body {
         Body::Decided(decision) if waited_for_ended_plan(decision, records) => None,
         Body::Decided(decision) => Some(now(decision, names)),
@@ -289,6 +293,26 @@ fn present_state(
             actions::status()
         ),
     }
+}
+
+/// Returns the failback or undo that waits for a person. Obstacles that were recorded after it can
+/// have ended without a record.
+fn pending_failback<'a>(own: &[&'a Record]) -> Option<&'a Decision> {
+    let mut pending: Option<&Decision> = None;
+    for &record in own {
+        match &record.body {
+            Body::Decided(decision) => match decision.verdict {
+                DecidedAction::AwaitApproval { .. } => pending = Some(decision),
+                DecidedAction::Act { .. } => pending = None,
+                DecidedAction::WouldAct | DecidedAction::DoNothing(_) => {}
+            },
+            Body::Withdrawn { plan, .. } | Body::Rejected { plan, .. } => {
+                pending = pending.filter(|decision| decision.plan_digest != Some(*plan));
+            }
+            _ => {}
+        }
+    }
+    pending.filter(|decision| decision.finding.is_none())
 }
 
 /// Returns whether only another plan held a decision back, and has ended since. The decision before
