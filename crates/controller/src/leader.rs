@@ -49,6 +49,7 @@ use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::topology::Topology;
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::request::OperatorRequest;
+use tanist_text::render::Takeovers;
 
 /// How long the leader does not decide after it made a plan, for each partition of the cluster.
 /// Planning takes 0.4 µs per partition, and after a failure in a large cluster, many reports arrive
@@ -69,6 +70,8 @@ const REPORT_REPEATED_MAX: Duration = Duration::from_secs(10);
 pub(super) struct Leader {
     pub(super) records: RecordWriter,
     memories: IncidentMemories,
+    /// What the plans of this leader have done in each open incident. Only alerts depend on this.
+    takeovers: BTreeMap<IncidentId, Takeovers>,
     transient_findings: TransientFindings,
     execution: Option<PlanExecution>,
     /// When the last plan of this leader ended. An older topology does not show what the plan
@@ -122,6 +125,7 @@ impl Leader {
         let mut leader = Self {
             records: RecordWriter::new(term, now, state.last_record_at),
             memories: BTreeMap::new(),
+            takeovers: BTreeMap::new(),
             transient_findings: BTreeMap::new(),
             execution: None,
             plan_ended_at: None,
@@ -393,6 +397,12 @@ impl Leader {
     /// replaced.
     fn write_outcome(&mut self, context: &StepContext<'_>, incident: IncidentId, outcome: Outcome) {
         let notes = self.joint_failovers(context, incident, &outcome);
+        if let Some(open) = context.state.incidents.get(&incident)
+            && let Some(intent) = context.state.intents.get(&outcome.plan)
+        {
+            let takeovers = self.takeovers.entry(incident).or_default();
+            takeovers.note_own_plan(open.broker, &intent.plan, &outcome);
+        }
 
         self.records
             .write(IncidentRef::Open(incident), Body::Outcome(outcome));
@@ -711,7 +721,10 @@ impl Leader {
         }
 
         let state = context.state;
-        let situation = Situation::new(context, health, snapshot, None);
+        self.takeovers
+            .retain(|id, _| state.incidents.contains_key(id));
+        let mut situation = Situation::new(context, health, snapshot, None);
+        situation.takeovers = Some(&self.takeovers);
         let active = self.alerts.check(context.now, situation, &state.alerts);
 
         for alert in active.values() {

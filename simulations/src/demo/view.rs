@@ -12,7 +12,7 @@ use tanist_model::answer::audit::AuditEntry;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
-use tanist_text::render::{IncidentStory, incident_story};
+use tanist_text::render::{IncidentStory, PresentLeaders, incident_story};
 
 /// A copy of everything that the page shows, so that the simulation can go on meanwhile.
 #[derive(Debug, Clone)]
@@ -179,6 +179,7 @@ impl Demo {
         incident_story(
             &entries,
             &[],
+            PresentLeaders::Unknown,
             entries.last()?.record.wall_ms,
             DEFAULT_SESSION_TIMEOUT,
         )

@@ -520,13 +520,17 @@ impl Player {
     /// Answers a question as the command line does.
     fn ask(&mut self, world: &mut World, request: &RequestBody) -> String {
         if let RequestBody::Why { question } = request {
+            let monitor = world.leader().and_then(|leader| world.monitor(leader));
+            let topology = monitor
+                .as_ref()
+                .and_then(|monitor| monitor.with(|monitor| monitor.readings().topology().cloned()));
             let mut explanation = why(
                 question,
                 &self.records,
                 ReadFrom::START,
+                topology.as_ref(),
                 DEFAULT_SESSION_TIMEOUT,
             );
-            let monitor = world.leader().and_then(|leader| world.monitor(leader));
             if let Some(monitor) = &monitor {
                 monitor.with(|monitor| monitor.add_present_leaders(question, &mut explanation));
             }

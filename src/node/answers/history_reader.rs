@@ -28,6 +28,7 @@ use tanist_model::basics::canonical_json::from_canonical_bytes;
 use tanist_model::basics::chain::{ChainHead, ChainedRecord};
 use tanist_model::basics::ids::{ClusterId, NodeId, RecordIndex};
 use tanist_model::basics::moment::Period;
+use tanist_model::kafka::topology::Topology;
 use tanist_model::operator::audit_search::AuditSearch;
 use tanist_model::operator::request::RequestBody;
 
@@ -90,6 +91,7 @@ impl HistoryReader {
     pub(crate) async fn answer(
         &self,
         body: &RequestBody,
+        topology: Option<&Topology>,
         session_timeout: Duration,
     ) -> Option<OperatorResponse> {
         let answered = match body {
@@ -98,7 +100,7 @@ impl HistoryReader {
             RequestBody::AuditExport { from, with_header } => {
                 self.export(*from, *with_header).await
             }
-            RequestBody::Why { question } => self.why(question, session_timeout).await,
+            RequestBody::Why { question } => self.why(question, topology, session_timeout).await,
             RequestBody::Replay(question) => self.replay(question).await,
             _ => return None,
         };

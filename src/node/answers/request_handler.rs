@@ -119,9 +119,13 @@ impl RequestHandler {
         let session_timeout = self
             .monitor
             .with(|monitor| monitor.readings().session_timeout());
+        let topology = self.monitor.with(|monitor| {
+            let current = monitor.readings().topology.as_ref()?;
+            Some(Arc::clone(&current.topology))
+        });
         if let Some(answer) = self
             .history_reader
-            .answer(&request.body, session_timeout)
+            .answer(&request.body, topology.as_deref(), session_timeout)
             .await
         {
             return self.with_leaders(&request, answer).await;

@@ -13,18 +13,21 @@ use super::site::{Page, PageError, Site};
 use crate::server::access::Visitor;
 use tanist_model::answer::audit::AuditEntry;
 use tanist_model::answer::incident::{IncidentReport, IncidentResponse, IncidentsView};
+use tanist_model::answer::replication::PartitionView;
 use tanist_model::answer::response::{NotFound, OperatorResponse};
 use tanist_model::answer::status::{IncidentView, StatusView};
+use tanist_model::audit::record::finding_of;
 use tanist_model::basics::ids::{IncidentId, RecordIndex};
 use tanist_model::basics::moment::Moment;
 use tanist_model::failover::outlook::{BrokerFailure, Outage};
 use tanist_model::operator::audit_search::AuditSearch;
+use tanist_model::operator::query::{PartitionPage, PartitionQuery};
 use tanist_model::operator::request::RequestBody;
 use tanist_model::settings::mode::Mode;
 use tanist_text::render::failover::choices::CANDIDATES_HEAD;
 use tanist_text::render::{
-    self, IncidentStory, Stage, WaitedFor, incident_markdown, incident_story, kafka_alone_text,
-    outage_text, response_text,
+    self, IncidentStory, PresentLeaders, Stage, WaitedFor, incident_markdown, incident_story,
+    kafka_alone_text, outage_text, response_text,
 };
 
 /// How far back the list of incidents goes.
@@ -137,9 +140,26 @@ async fn story(
         other => return Err(PageError::Unanswered(Box::new(other))),
     };
 
+    let partitions = partitions_of_broker(site, &entries).await;
+    let present = partitions
+        .as_deref()
+        .map_or(PresentLeaders::Unknown, PresentLeaders::InList);
     let missing =
         || PageError::Unanswered(Box::new(OperatorResponse::NotFound(NotFound::Incident(id))));
-    incident_story(&entries, &others, now_wall_ms, session_timeout).ok_or_else(missing)
+    incident_story(&entries, &others, present, now_wall_ms, session_timeout).ok_or_else(missing)
+}
+
+/// Returns the first page of the partitions that have a replica on the broker of an incident.
+async fn partitions_of_broker(site: &Site, entries: &[AuditEntry]) -> Option<Vec<PartitionView>> {
+    let broker = finding_of(&entries.first()?.record.body)?.broker;
+    let query = PartitionQuery {
+        page: PartitionPage::After(None),
+        ..only(|filter| filter.broker = Some(broker))
+    };
+    match site.ask(RequestBody::Partitions(query)).await {
+        OperatorResponse::Partitions(view) => Some(view.partitions),
+        _ => None,
+    }
 }
 
 /// Returns a report about an incident as Markdown.

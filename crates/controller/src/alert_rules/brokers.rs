@@ -14,7 +14,7 @@ use crate::state::{Incident, State};
 use tanist_failover::detect::{ClusterHealth, Contact, current_kind, led_alone};
 use tanist_failover::guard::deleted_acks_one_records;
 use tanist_failover::plan::is_all_restored;
-use tanist_failover::policy::{Mode, Policy};
+use tanist_failover::policy::Policy;
 use tanist_failover::timing::{DOWN_MAX, FENCED_WITHIN, PERSISTENT_AFTER, SHUT_DOWN_MAX};
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
@@ -35,7 +35,7 @@ use tanist_observe::disk_growth::NEARLY_FULL_PERCENT;
 use tanist_observe::partition_health::{UnhealthyPartition, is_in_sync};
 use tanist_observe::readings::Readings;
 use tanist_text::render::alerts::{
-    AffectedPartitions, BrokerData, DrainOffer, FailedBroker, Outage, Recovery, Response,
+    AffectedPartitions, BrokerData, DrainOffer, Failback, FailedBroker, Outage, Recovery, Response,
     controllers_down, new_connections_fail, outage, pauses, recovered, slow_brokers,
 };
 
@@ -285,9 +285,8 @@ fn failed_broker<'a>(
             .and_then(|record| record.failures().get(&kind).copied())
             .unwrap_or(1),
         deadline_wall_ms: approval_deadline_wall_ms(id, incident, situation),
-        gets_another_trial: policy.mode == Mode::Auto
-            && record
-                .is_some_and(|record| record.next_trial_at(policy.act.failback_after).is_some()),
+        failback: failback(id, broker, situation),
+        takeovers: situation.takeovers.and_then(|all| all.get(&id)),
         awaits_proof: awaits_proof && unreplicated_records.is_none(),
         follower_to_blame: match kind {
             FindingKind::WritesStuck => situation.readings.follower_to_blame(broker),
@@ -310,6 +309,35 @@ fn failed_broker<'a>(
         } else {
             BrokerData::Copied
         },
+    }
+}
+
+fn failback(id: IncidentId, broker: BrokerId, situation: Situation<'_>) -> Failback {
+    let Situation {
+        state,
+        snapshot,
+        policy,
+        ..
+    } = situation;
+    let is_on_trial = state
+        .outage(broker)
+        .is_some_and(|outage| matches!(outage.phase, Phase::OnTrial(_)));
+    let is_restoring = state.intents.values().any(|intent| {
+        intent.incident == id
+            && matches!(
+                intent.plan.origin,
+                Origin::Failback { .. } | Origin::Undo { .. }
+            )
+    });
+
+    if is_on_trial || is_restoring {
+        Failback::Runs
+    } else if state.will_plan_trial(broker, policy)
+        && !is_all_restored(&state.original_orders_of(broker), snapshot)
+    {
+        Failback::TrialPlanned
+    } else {
+        Failback::Waits
     }
 }
 

@@ -13,6 +13,7 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::readings::Readings;
+use tanist_text::render::Takeovers;
 use tanist_text::render::alerts::AlertText;
 use tanist_text::render::answer::groups::GroupAlerts;
 
@@ -84,6 +85,8 @@ pub(crate) struct Situation<'a> {
     pub(super) in_other_trio: &'a BTreeMap<NodeId, Timestamp>,
     pub(super) duplicates: &'a BTreeMap<NodeId, Timestamp>,
     pub(super) faults: &'a BTreeMap<NodeId, (Timestamp, String)>,
+    /// `None` unless this node leads.
+    pub(crate) takeovers: Option<&'a BTreeMap<IncidentId, Takeovers>>,
     pub(super) now: Timestamp,
 }
 
@@ -109,6 +112,7 @@ impl<'a> Situation<'a> {
             in_other_trio: &step.observations.in_other_trio,
             duplicates: &step.observations.duplicates,
             faults: &step.observations.faults,
+            takeovers: None,
             now: step.now.at,
         }
     }

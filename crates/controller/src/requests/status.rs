@@ -23,7 +23,6 @@ use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId, TopicId};
 use tanist_model::basics::input::DigestPrefix;
 use tanist_model::basics::time::truncate_to_ms;
-use tanist_model::failover::broker_record::Eligibility;
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::maintenance::Maintenances;
 use tanist_model::failover::observation::{ProbeError, ProbeKind, Reachability};
@@ -286,17 +285,16 @@ fn failback_view(
 
     let policy = &context.options.policy;
     let stable_time = policy.act.failback_after;
-    let remaining = stable_time.saturating_sub(healthy_for(broker, snapshot)?);
-    let eligibility = snapshot.may_lead(broker);
-    let awaits_approval = context
-        .state
-        .pending_approvals
-        .values()
-        .any(|pending| snapshot.broker_of(pending.incident) == Some(broker));
+    let mut remaining = stable_time.saturating_sub(healthy_for(broker, snapshot)?);
+    if let Some(record) = context.state.brokers.get(&broker)
+        && let Some(next_trial_at) = record.next_trial_at(stable_time)
+    {
+        remaining = remaining.max(next_trial_at.since(snapshot.taken_at));
+    }
 
-    let delay = if eligibility == Eligibility::AfterTrial && !awaits_approval {
+    let delay = if context.state.will_plan_trial(broker, policy) {
         Some(FailbackDelay::NeedsTrial)
-    } else if eligibility.is_suspected() {
+    } else if snapshot.may_lead(broker).is_suspected() {
         Some(FailbackDelay::NeedsPerson)
     } else if context
         .state

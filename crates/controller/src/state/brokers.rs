@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{OriginalPartitionOrder, State};
 use tanist_failover::plan::write_rate;
+use tanist_failover::policy::{Mode, Policy};
 use tanist_failover::timing::{DOWN_MAX, SHUT_DOWN_MAX};
 use tanist_model::audit::record::{Body, Record, Resolution};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
@@ -23,7 +24,7 @@ use tanist_model::failover::plan::{Action, Origin, OriginalAssignment, Plan, Pla
 use tanist_model::failover::review::ReviewOutcome;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::topology::{Topology, has_same_brokers};
 use tanist_observe::partition_health::has_only_some_of;
 
 /// A committed transition that cannot follow the phase of its broker. The leader has a bug.
@@ -142,6 +143,25 @@ impl State {
             .iter()
             .filter(|(_, order)| order.moved_for.contains(&broker))
             .any(|(partition, order)| has_only_some_of(&order.replicas, partition, topology))
+    }
+
+    /// Returns whether Tanist will plan a trial of a suspected broker by itself. Otherwise, the
+    /// next step is a person's. Only texts depend on this.
+    pub(crate) fn will_plan_trial(&self, broker: BrokerId, policy: &Policy) -> bool {
+        let (Some(record), Some(outage)) = (self.brokers.get(&broker), self.outage(broker)) else {
+            return false;
+        };
+        if self.pending_plan_for(outage.incident).is_some()
+            || !record.repair.rejected_plans.is_empty()
+        {
+            return false;
+        }
+
+        if record.failed_trial().is_some() {
+            policy.mode == Mode::Auto && record.next_trial_at(policy.act.failback_after).is_some()
+        } else {
+            policy.mode != Mode::Observe && !record.suspicions.is_empty()
+        }
     }
 
     /// Returns whether the failback of a broker includes a partition without a leader.
@@ -405,6 +425,20 @@ impl State {
     /// is skipped then, but its list with both the old and the new replicas is remembered already.
     /// Tanist would later take the old replicas for lost, and copy them back.
     pub(super) fn forget_temporary_orders(&mut self, snapshot: &Snapshot) {
+        if snapshot.reassigning.is_empty() || self.original_orders.is_empty() {
+            return;
+        }
+
+        // For Tanist's own changes, the plan says which replicas a partition really had. Late
+        // metadata can still show these while Kafka lists the reassignment.
+        let before_change: BTreeMap<PartitionId, &[BrokerId]> = self
+            .changes
+            .values()
+            .filter(|change| change.is_active())
+            .flat_map(|change| change.plan.replica_changes())
+            .map(|moved| (moved.partition, moved.from.as_slice()))
+            .collect();
+
         for id in &snapshot.reassigning {
             let (Some(order), Some(partition)) = (
                 self.original_orders.get(id),
@@ -412,6 +446,13 @@ impl State {
             ) else {
                 continue;
             };
+
+            if before_change
+                .get(id)
+                .is_some_and(|real| has_same_brokers(real, &order.replicas))
+            {
+                continue;
+            }
 
             // A late request of Tanist looks like a reassignment too, and does cost replicas.
             let is_untouched = order.moved_for.iter().all(|broker| {

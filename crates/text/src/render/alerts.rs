@@ -20,7 +20,9 @@ pub use changes::{
     broken_rule, harmful_change, held_change, slow_copies, stopped_change, stopped_restart,
 };
 pub use listing::{alert_log_line, open_alerts};
-pub use outages::{BrokerData, DrainOffer, FailedBroker, Outage, Recovery, Response, outage};
+pub use outages::{
+    BrokerData, DrainOffer, Failback, FailedBroker, Outage, Recovery, Response, outage,
+};
 pub use partitions::{
     LOST_RECORDS, OTHER_CLUSTER_REMEDY, ReplicaLoss, StuckFollowers, cluster, lost_records,
     lost_replicas, no_copy_to_spare, other_cluster, replica_loss, wrong_advertised_address,

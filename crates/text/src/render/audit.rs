@@ -6,5 +6,6 @@ pub(super) mod cost;
 pub(super) mod first_answers;
 pub(super) mod history;
 pub(super) mod incident;
+pub(super) mod takeovers;
 pub(super) mod timeline;
 pub(super) mod why;

@@ -355,6 +355,7 @@ fn why_calculates_with_the_session_timeout_of_the_cluster() {
             &"inc-4".parse().unwrap(),
             &records,
             ReadFrom::START,
+            None,
             timeout,
         )
         .lines
@@ -535,6 +536,7 @@ fn why_claims_nothing_about_records_that_were_not_read() {
             &"03:40".parse().unwrap(),
             &records,
             read,
+            None,
             DEFAULT_SESSION_TIMEOUT,
         )
         .lines
@@ -556,6 +558,7 @@ fn why(question: &str, records: &[(RecordIndex, Record)]) -> Explanation {
         &question.parse().unwrap(),
         records,
         ReadFrom::START,
+        None,
         DEFAULT_SESSION_TIMEOUT,
     )
 }

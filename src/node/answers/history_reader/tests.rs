@@ -73,7 +73,7 @@ impl TestNode {
     async fn ask(&self, body: RequestBody) -> (ExitStatus, String) {
         let answer = self
             .reader
-            .answer(&body, DEFAULT_SESSION_TIMEOUT)
+            .answer(&body, None, DEFAULT_SESSION_TIMEOUT)
             .await
             .unwrap();
         let answer = serde_json::from_str(&serde_json::to_string(&answer).unwrap()).unwrap();

@@ -10,6 +10,7 @@ use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{IncidentId, PartitionId, RecordIndex};
 use tanist_model::basics::moment::{Moment, Period};
+use tanist_model::kafka::topology::Topology;
 use tanist_model::operator::question::{NamedPartition, WhyQuestion};
 use tanist_text::render::{self, ReadFrom};
 
@@ -36,6 +37,7 @@ impl HistoryReader {
     pub(super) async fn why(
         &self,
         question: &WhyQuestion,
+        topology: Option<&Topology>,
         session_timeout: Duration,
     ) -> Result<OperatorResponse, AuditError> {
         let mut found = RecordsByIndex::new();
@@ -110,7 +112,7 @@ impl HistoryReader {
         }
 
         let records: Vec<(RecordIndex, Record)> = found.into_iter().collect();
-        let mut explanation = render::why(question, &records, read_from, session_timeout);
+        let mut explanation = render::why(question, &records, read_from, topology, session_timeout);
         if let Some(first) = explanation.cites.first().copied() {
             for (_, gap) in unknown.iter().filter(|(missing, _)| *missing >= first) {
                 explanation.lines.push(render::unknown_period(*gap));

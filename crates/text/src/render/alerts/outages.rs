@@ -24,6 +24,7 @@ use super::brokers::{PAUSE_CAUSES, in_sync_title, pauses};
 use super::partitions::{NOT_COPYING_CAUSES, error_text};
 use super::{AlertText, log_dirs};
 use crate::render::audit::cost::{approval_text, writes_text};
+use crate::render::audit::takeovers::Takeovers;
 use crate::render::formatting::{
     TopicNames, as_sentence, bytes_text, capitalized, count_text, duration_text, join_and,
 };
@@ -82,11 +83,22 @@ pub struct FailedBroker<'a> {
     pub awaits_proof: bool,
     /// If writes to it are stuck: the follower that also stands still with other leaders.
     pub follower_to_blame: Option<BrokerId>,
-    /// Whether Tanist will repeat its failed trial.
-    pub gets_another_trial: bool,
+    pub failback: Failback,
+    /// `None` unless this node has run the failover as the present Raft leader.
+    pub takeovers: Option<&'a Takeovers>,
     /// When `replica.lag.time.max.ms` has passed, in milliseconds since 1970 UTC. `None` unless a
     /// failover waits for a person, and the followers leave the ISR after this kind of failure.
     pub deadline_wall_ms: Option<u64>,
+}
+
+/// What Tanist does by itself to return the leadership to a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Failback {
+    /// It has not begun, and no trial is planned.
+    Waits,
+    TrialPlanned,
+    /// One of its plans runs, or its trial does.
+    Runs,
 }
 
 /// Whether records would be lost with the disks of a failed broker.
@@ -168,11 +180,13 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     details.extend(responses(outage, effect.is_some()));
     details.extend(deadline_text(&outage.brokers));
     for failed in &outage.brokers {
-        if failed.gets_another_trial {
-            details.push(text!(
-                "Tanist will repeat the trial of {} after a longer pause.",
+        match failed.failback {
+            Failback::Waits => {}
+            Failback::TrialPlanned => details.push(text!(
+                "Tanist will later plan a trial in which {} leads one partition.",
                 failed.broker
-            ));
+            )),
+            Failback::Runs => details.push(text!("The failback of {} is running.", failed.broker)),
         }
         if let Some(loss) = failed.trial_loss {
             let names = names_of(&loss.partitions, outage.topology);
@@ -251,7 +265,7 @@ fn takeover_text(outage: &Outage<'_>, down: &[&FailedBroker]) -> Vec<Text> {
         if matches!(failed.response, Response::FailedOver { .. })
             && let Some(successors) = outage.successors.get(&failed.broker)
         {
-            replaced.push(failed.broker);
+            replaced.push(*failed);
             leaders.extend(successors);
         }
     }
@@ -259,23 +273,31 @@ fn takeover_text(outage: &Outage<'_>, down: &[&FailedBroker]) -> Vec<Text> {
         return Vec::new();
     }
 
-    let replaced = sentences::few_brokers(&replaced);
+    let brokers = sentences::few_brokers(replaced.iter().map(|failed| &failed.broker));
+    let mut who = format!(
+        "The leadership of {brokers} is now with {}.",
+        sentences::few_brokers(leaders)
+    );
+    // Without the plans, this node does not know whether the audit log has a count.
+    let mut acks_one = format!("acks=1: at least those that only {brokers} had.");
+    if let [failed] = replaced.as_slice()
+        && let Some(takeovers) = failed.takeovers
+    {
+        let names = names_of(&takeovers.partitions(), outage.topology).brief();
+        if takeovers.are_current(outage.topology) {
+            who = takeovers.sentences(failed.broker, &names).join(" ");
+        }
+        acks_one = takeovers
+            .acks_one_loss(failed.broker, &names)
+            .unwrap_or_else(|| sentences::unknown_acks_one_loss(failed.broker));
+    }
+
     let losses = if outage.has_lost_records {
         "See the alert about lost records.".to_owned()
     } else {
-        format!(
-            "{} {}",
-            sentences::NO_ACKS_ALL_LOSS,
-            sentences::unknown_acks_one_loss(&replaced)
-        )
+        format!("{} {acks_one}", sentences::NO_ACKS_ALL_LOSS)
     };
-    vec![
-        text!(
-            "{} took over from {replaced}.",
-            sentences::few_brokers(leaders)
-        ),
-        text!("Records lost? {losses}"),
-    ]
+    vec![who.into(), text!("Records lost? {losses}")]
 }
 
 /// Returns the only broker of an outage if clients still write to it, and nothing worse is known.
@@ -535,6 +557,7 @@ fn deadline_text(brokers: &[FailedBroker]) -> Option<Text> {
 fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
     Some(match &failed.response {
         Response::None => return None,
+        Response::WillFailBack { .. } if failed.failback == Failback::Runs => return None,
         Response::FailedOver { writes, approval } => {
             let writes = capitalized(&writes_text(*writes));
             match approval_text(*approval) {
@@ -595,6 +618,9 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
         ),
         Response::FailbackFailed if failed.recovery == Recovery::Down => {
             "It has failed its trial with one partition.".into()
+        }
+        Response::FailbackFailed if failed.failback != Failback::Waits => {
+            text!("It has failed its trial with one partition. {NOT_COPYING_CAUSES}")
         }
         Response::FailbackFailed => text!(
             "It has failed its trial with one partition. {NOT_COPYING_CAUSES} Then run: {}",
@@ -795,7 +821,9 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
 
     for FailedBroker {
         broker, incident, ..
-    } in down.iter().filter(|failed| failed.awaits_proof)
+    } in down
+        .iter()
+        .filter(|failed| failed.awaits_proof && failed.failback == Failback::Waits)
     {
         steps.push(text!(
             "Tanist has seen no proof that {broker} can lead again. When it is repaired, run: {}",

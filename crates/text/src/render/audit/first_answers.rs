@@ -1,26 +1,27 @@
 //! The three questions after a failure: who leads now, were records lost, and how long did writes
 //! stop? `tanist why`, the incident's page and its report all begin with these answers.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tanist_model::answer::incident::{IncidentReport, IncidentResponse};
+use tanist_model::answer::replication::PartitionView;
 use tanist_model::audit::record::{Body, Record, Resolution, finding_of};
-use tanist_model::audit::write_outage::WriteStop;
+use tanist_model::audit::write_outage::{WriteOutage, WriteStop};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::change::recovery::PartitionRecovery;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::outcome::{Outcome, StepStatus};
-use tanist_model::failover::plan::{Action, Origin, Plan, RecordsAtRisk};
+use tanist_model::failover::outcome::Outcome;
+use tanist_model::failover::plan::{Action, Plan};
+use tanist_model::kafka::topology::Topology;
 
 use super::cost::writes_text;
+use super::takeovers::{Takeovers, by_leader};
 use super::why::is_refused;
 use crate::render::alerts::LOST_RECORDS;
 use crate::render::change::recovery::elected_text;
-use crate::render::failover::choices::Reasons;
 use crate::render::failover::review::review_lines;
 use crate::render::formatting::{
-    BRIEF_NAMES_MAX, TopicNames, count_text, escape, full_sentence, join_and,
+    TopicNames, count_text, duration_text, escape, full_sentence, utc_seconds,
 };
 use crate::render::sentences;
 
@@ -34,10 +35,45 @@ pub struct FirstAnswers {
     pub doubt: Option<String>,
 }
 
+/// Who leads now. The audit log does not show the elections of Kafka itself.
+#[derive(Debug, Clone, Copy)]
+pub enum PresentLeaders<'a> {
+    Unknown,
+    InTopology(&'a Topology),
+    InList(&'a [PartitionView]),
+}
+
+/// `None` stands for a partition without a leader.
+type Leaders = BTreeMap<PartitionId, Option<BrokerId>>;
+
+impl PresentLeaders<'_> {
+    /// Returns `None` unless all of these partitions are known.
+    fn of(self, ids: impl Iterator<Item = PartitionId>, names: &TopicNames) -> Option<Leaders> {
+        match self {
+            Self::Unknown => None,
+            Self::InTopology(topology) => ids
+                .map(|id| Some((id, topology.partitions.get(&id)?.leader)))
+                .collect(),
+            Self::InList(list) => {
+                let by_name: BTreeMap<_, _> = list
+                    .iter()
+                    .map(|view| (format!("{}-{}", view.topic, view.partition), view.leader))
+                    .collect();
+                ids.map(|id| Some((id, *by_name.get(&names.partition(&id))?)))
+                    .collect()
+            }
+        }
+    }
+}
+
 impl FirstAnswers {
     /// Answers for the last failure of an incident. `records` come oldest first, and should include
     /// those of other incidents, because these can move the same partitions.
-    pub(super) fn new(report: &IncidentReport, records: &[&Record]) -> Self {
+    pub(super) fn new(
+        report: &IncidentReport,
+        records: &[&Record],
+        present: PresentLeaders<'_>,
+    ) -> Self {
         let mut history = IncidentHistory::default();
         let mut plans = BTreeMap::new();
         let is_own = |record: &Record| record.incident == Some(report.id);
@@ -46,12 +82,13 @@ impl FirstAnswers {
                 Body::IncidentClosed { .. } if is_own(record) => break,
                 Body::FailedAgain(_) if is_own(record) => {
                     // The partitions that have returned to the broker need a new takeover.
-                    history
-                        .last_elected
-                        .retain(|_, leader| *leader != report.broker);
-                    history
-                        .takeovers
-                        .retain(|id, _| history.last_elected.contains_key(id));
+                    let Takeovers {
+                        chosen,
+                        last_elected,
+                        ..
+                    } = &mut history.takeovers;
+                    last_elected.retain(|_, leader| *leader != report.broker);
+                    chosen.retain(|id, _| last_elected.contains_key(id));
                     history.has_led_nothing = false;
                     history.doubt = None;
                 }
@@ -67,16 +104,25 @@ impl FirstAnswers {
                         && let Some(finding) = &decision.finding
                     {
                         history.has_led_nothing |= finding.partitions_led == 0;
+                        history.note_led(report.broker, &decision.snapshot.topology);
                     }
                 }
                 Body::Outcome(outcome) if !outcome.changed_nothing() => {
                     if let Some(plan) = plans.get(&outcome.plan) {
-                        history.note_elections(report.broker, plan, outcome);
                         history.note_recoveries(report.broker, plan, outcome);
                         if is_own(record) {
-                            history.deleted.extend(uncopied_records(plan));
+                            history
+                                .takeovers
+                                .note_own_plan(report.broker, plan, outcome);
+                        } else {
+                            history
+                                .takeovers
+                                .note_elections(report.broker, plan, outcome);
                         }
                     }
+                }
+                Body::WriteOutage(outage) if is_own(record) => {
+                    history.last_outage = Some((record.wall_ms, outage));
                 }
                 _ if !is_own(record) => history.note_other_incident(record),
                 _ => {}
@@ -85,9 +131,9 @@ impl FirstAnswers {
 
         let names = TopicNames::from_records(records.iter().copied()).brief();
         Self {
-            leaders: history.leaders_text(report, &names),
+            leaders: history.leaders_text(report, present, &names),
             losses: history.losses_text(report, &names),
-            downtime: downtime_text(report),
+            downtime: downtime_text(report, history.last_outage),
             doubt: history.doubt,
         }
     }
@@ -105,17 +151,16 @@ impl FirstAnswers {
 /// What has happened to the partitions of a failed broker during its incident.
 #[derive(Default)]
 struct IncidentHistory<'a> {
-    /// Who took each partition over, and why. Without a reason, the load has decided.
-    takeovers: BTreeMap<PartitionId, (BrokerId, Option<String>)>,
-    /// Whom Tanist has elected last for these partitions.
-    last_elected: BTreeMap<PartitionId, BrokerId>,
+    takeovers: Takeovers,
+    /// The partitions that the broker led, as far as decisions show them.
+    led: BTreeSet<PartitionId>,
     /// Whether a decision has seen the broker without partitions to lead.
     has_led_nothing: bool,
     /// The other brokers that have failed meanwhile.
     failed: BTreeMap<IncidentId, BrokerId>,
 
-    deleted: Vec<&'a RecordsAtRisk>,
-    records_given_up: u64,
+    /// With the time of its record, in milliseconds since 1970 UTC.
+    last_outage: Option<(u64, &'a WriteOutage)>,
     recoveries: Vec<&'a PartitionRecovery>,
     /// The title of an alert about lost records. It can be about any partition.
     lost_in_cluster: Option<&'a str>,
@@ -123,35 +168,12 @@ struct IncidentHistory<'a> {
 }
 
 impl<'a> IncidentHistory<'a> {
-    fn note_elections(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
-        let is_failover = plan.failed_brokers().any(|(failed, _)| failed == broker);
-        let mut taken = BTreeMap::new();
-        for (id, from, to) in elections(plan, outcome) {
-            if is_failover && from == Some(broker) {
-                taken.insert(id, (to, None));
-                self.last_elected.insert(id, to);
-            } else if let Some(leader) = self.last_elected.get_mut(&id) {
-                *leader = to;
+    fn note_led(&mut self, broker: BrokerId, topology: &Topology) {
+        for (id, partition) in &topology.partitions {
+            if partition.leader == Some(broker) {
+                self.led.insert(*id);
             }
         }
-
-        let reasons = Reasons::new(&plan.choices);
-        for choice in &plan.choices {
-            let mut is_carried_out = false;
-            let reason = reasons.other_than_load(choice);
-            for id in choice.partitions.iter() {
-                if let Some((_, why)) = taken.get_mut(&id) {
-                    why.clone_from(&reason);
-                    is_carried_out = true;
-                }
-            }
-            if is_carried_out {
-                self.records_given_up = self
-                    .records_given_up
-                    .saturating_add(choice.records_given_up);
-            }
-        }
-        self.takeovers.extend(taken);
     }
 
     fn note_recoveries(&mut self, broker: BrokerId, plan: &'a Plan, outcome: &Outcome) {
@@ -164,7 +186,8 @@ impl<'a> IncidentHistory<'a> {
                     && outcome.has_worked()
                     && !is_refused(recovery.partition, outcome)
                 {
-                    self.last_elected
+                    self.takeovers
+                        .last_elected
                         .insert(recovery.partition, recovery.new_leader());
                     self.recoveries.push(recovery);
                 }
@@ -183,80 +206,93 @@ impl<'a> IncidentHistory<'a> {
     }
 
     /// Begins with what has changed since the failover, if anything has.
-    fn leaders_text(&self, report: &IncidentReport, names: &TopicNames) -> String {
+    fn leaders_text(
+        &self,
+        report: &IncidentReport,
+        present: PresentLeaders<'_>,
+        names: &TopicNames,
+    ) -> String {
         let broker = report.broker;
-        let mut sentences = if self.takeovers.is_empty() {
-            vec![without_takeover(report, self.has_led_nothing)]
-        } else {
-            self.takeover_sentences(report, names)
-        };
-
+        let Takeovers {
+            chosen,
+            last_elected,
+            ..
+        } = &self.takeovers;
+        let present = self.present_leaders(report, present, names);
         let is_restored = report.end.is_some_and(|end| {
             matches!(end.resolution, Resolution::FailedBack | Resolution::Undone)
         });
-        let leaders: BTreeSet<_> = self.last_elected.values().collect();
-        let has_changed = self.last_elected.iter().any(|(id, last)| {
-            self.takeovers
-                .get(id)
-                .is_none_or(|(first, _)| first != last)
-        });
+        let first_leader = |id: &PartitionId| chosen.get(id).map(|(leader, _)| *leader);
+        let mut leaders: BTreeSet<_> = last_elected.values().collect();
+
+        let mut sentences = Vec::new();
         if is_restored && !leaders.is_empty() {
-            sentences.insert(0, format!("{broker} got its partitions back. Before that,"));
-        } else if has_changed {
-            sentences.insert(
-                0,
-                format!(
-                    "{}, after later elections. At first,",
-                    sentences::few_brokers(leaders.iter().copied())
-                ),
-            );
+            sentences.push(format!("{broker} got its partitions back. Before that,"));
+        } else if let Some(present) = &present {
+            leaders.extend(present.values().flatten());
+            if chosen.is_empty() {
+                sentences.push(present_text(present, names));
+            } else if present
+                .iter()
+                .any(|(id, now)| now.is_none() || *now != first_leader(id))
+            {
+                sentences.push(present_text(present, names) + " At first,");
+            }
+        } else if last_elected
+            .iter()
+            .any(|(id, last)| Some(*last) != first_leader(id))
+        {
+            sentences.push(format!(
+                "{}, after later elections. At first,",
+                sentences::few_brokers(leaders.iter().copied())
+            ));
         }
 
+        if chosen.is_empty() {
+            sentences.push(without_takeover(report, self.has_led_nothing));
+            if present.is_none() && self.has_led_nothing && !self.led.is_empty() {
+                sentences.push("`tanist partitions` shows who leads now.".to_owned());
+            }
+        } else {
+            sentences.extend(self.takeovers.sentences(broker, names));
+            let led = usize::try_from(report.partitions_led).unwrap_or(usize::MAX);
+            if let left @ 1.. = led.saturating_sub(chosen.len()) {
+                sentences.push(format!(
+                    "Tanist has not moved {}.",
+                    count_text(left, "other partition")
+                ));
+            }
+        }
+
+        leaders.extend(chosen.values().map(|(leader, _)| leader));
         for (incident, failed) in &self.failed {
             if report.end.is_none() && leaders.contains(failed) {
-                sentences.push(format!(
-                    "{failed} failed too, so see `tanist why {incident}`."
-                ));
+                sentences.push(format!("{failed} failed too ({incident})."));
             }
         }
         sentences.join(" ")
     }
 
-    /// Returns at most two sentences about new leaders. A large broker has hundreds of reasons.
-    fn takeover_sentences(&self, report: &IncidentReport, names: &TopicNames) -> Vec<String> {
-        let mut by_reason: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (id, (leader, reason)) in &self.takeovers {
-            by_reason.entry(reason).or_default().push((*id, *leader));
-        }
-        let mut groups: Vec<_> = by_reason.into_iter().collect();
-        groups.sort_by_key(|(reason, taken)| (reason.is_none(), Reverse(taken.len())));
-        let others = groups.split_off(if groups.len() > 2 { 1 } else { groups.len() });
+    /// Returns who leads the broker's partitions now, or `None` if that is not known.
+    fn present_leaders(
+        &self,
+        report: &IncidentReport,
+        present: PresentLeaders<'_>,
+        names: &TopicNames,
+    ) -> Option<Leaders> {
+        let Takeovers {
+            chosen,
+            last_elected,
+            ..
+        } = &self.takeovers;
+        let leaders = present.of(self.led.iter().chain(chosen.keys()).copied(), names)?;
 
-        let mut sentences = Vec::new();
-        for (reason, taken) in groups {
-            let why = match reason {
-                Some(reason) => format!("because {reason}"),
-                None => "chosen by load among the in-sync followers".to_owned(),
-            };
-            sentences.push(format!(
-                "{} from {}, {why}.",
-                took_over(&taken, names),
-                report.broker
-            ));
-        }
-        let others: Vec<_> = others.into_iter().flat_map(|(_, taken)| taken).collect();
-        if !others.is_empty() {
-            sentences.push(format!("For other reasons, {}.", took_over(&others, names)));
-        }
-
-        let led = usize::try_from(report.partitions_led).unwrap_or(usize::MAX);
-        if let left @ 1.. = led.saturating_sub(self.takeovers.len()) {
-            sentences.push(format!(
-                "Tanist has not moved {}.",
-                count_text(left, "other partition")
-            ));
-        }
-        sentences
+        // This node can have the record of a failover before it has the metadata.
+        let may_be_stale = report.end.is_none()
+            && last_elected.iter().any(|(id, last)| {
+                *last != report.broker && leaders.get(id) == Some(&Some(report.broker))
+            });
+        (!leaders.is_empty() && !may_be_stale).then_some(leaders)
     }
 
     fn losses_text(&self, report: &IncidentReport, names: &TopicNames) -> String {
@@ -264,7 +300,7 @@ impl<'a> IncidentHistory<'a> {
         let alerted = self
             .lost_in_cluster
             .map(|title| format!("During this incident, {}.", escape(title)));
-        let has_elected = !self.takeovers.is_empty() || !successors(report).is_empty();
+        let has_elected = !self.takeovers.chosen.is_empty() || !successors(report).is_empty();
         let acks_all = match alerted {
             _ if !self.recoveries.is_empty() => {
                 let recovery = format!("In a recovery, {}.", elected_text(&self.recoveries));
@@ -280,24 +316,8 @@ impl<'a> IncidentHistory<'a> {
             None => "acks=all: none, unless Kafka elects a replica that is not in sync.".to_owned(),
         };
 
-        let acks_one = if !self.deleted.is_empty() {
-            let all = RecordsAtRisk {
-                partitions: self
-                    .deleted
-                    .iter()
-                    .flat_map(|loss| loss.partitions.iter())
-                    .collect(),
-                records: self.deleted.iter().map(|loss| loss.records).sum(),
-            };
-            format!(
-                "acks=1: {}.",
-                sentences::deleted_records(broker, &all, names)
-            )
-        } else if self.records_given_up > 0 {
-            format!(
-                "acks=1: up to {} that another follower had, and any that only {broker} had.",
-                count_text(self.records_given_up, "record")
-            )
+        let acks_one = if let Some(loss) = self.takeovers.acks_one_loss(broker, names) {
+            loss
         } else if has_elected || self.has_led_nothing {
             sentences::unknown_acks_one_loss(broker)
         } else {
@@ -307,41 +327,28 @@ impl<'a> IncidentHistory<'a> {
     }
 }
 
-/// Returns each partition that a plan has given another leader, with the old and the new one.
-fn elections(plan: &Plan, outcome: &Outcome) -> Vec<(PartitionId, Option<BrokerId>, BrokerId)> {
-    let mut elections = Vec::new();
-    for result in &outcome.steps {
-        if let StepStatus::Done { applied, .. } = &result.status
-            && let Some(step) = plan.steps.iter().find(|step| step.number == result.step)
-        {
-            for moved in step.action.moves() {
-                if moved.leader != Some(moved.new_leader) {
-                    let done = moved.partitions.iter().filter(|id| applied.contains(id));
-                    elections.extend(done.map(|id| (id, moved.leader, moved.new_leader)));
-                }
-            }
+/// Says who leads these partitions, and which of them have no leader.
+fn present_text(leaders: &Leaders, names: &TopicNames) -> String {
+    let mut led = Vec::new();
+    let mut offline = Vec::new();
+    for (id, leader) in leaders {
+        match leader {
+            Some(leader) => led.push((*id, *leader)),
+            None => offline.push(*id),
         }
     }
-    elections
-}
 
-fn took_over(taken: &[(PartitionId, BrokerId)], names: &TopicNames) -> String {
-    let leaders: BTreeSet<_> = taken.iter().map(|(_, leader)| leader).collect();
-    // "b2 and b3 took over orders-0 and orders-4" would suggest pairs that can be wrong.
-    if leaders.len() > 1 && taken.len() <= BRIEF_NAMES_MAX {
-        return join_and(
-            taken
-                .iter()
-                .map(|(id, leader)| format!("{leader} took over {}", names.partition(id))),
-        );
+    let mut clauses = Vec::new();
+    if !led.is_empty() {
+        clauses.push(by_leader(&led, ("leads", "lead"), names));
     }
-
-    let partitions = taken.iter().map(|(id, _)| *id).collect();
-    format!(
-        "{} took over {}",
-        sentences::few_brokers(leaders),
-        names.partitions(&partitions)
-    )
+    if !offline.is_empty() {
+        clauses.push(format!(
+            "no broker leads {}",
+            names.partitions(&offline.into_iter().collect())
+        ));
+    }
+    format!("In Kafka's latest metadata, {}.", clauses.join(", but "))
 }
 
 fn successors(report: &IncidentReport) -> Vec<&BrokerId> {
@@ -366,8 +373,7 @@ fn without_takeover(report: &IncidentReport, has_led_nothing: bool) -> String {
         format!("{broker} led no partitions when Tanist saw the failure.")
     } else if has_led_nothing {
         format!(
-            "{broker} lost its {} without a confirmed failover. `tanist partitions` shows whom \
-             Kafka has elected.",
+            "{broker} lost its {} without a confirmed failover by Tanist.",
             count_text(report.partitions_led, "partition")
         )
     } else {
@@ -378,23 +384,27 @@ fn without_takeover(report: &IncidentReport, has_led_nothing: bool) -> String {
     }
 }
 
-/// Returns the records that followers could not copy. After other failures, they may have copied
-/// the records at risk since the last reading.
-fn uncopied_records(plan: &Plan) -> Vec<&RecordsAtRisk> {
-    match plan.origin {
-        Origin::Finding { kind, .. } if kind.lacks_followers() => plan
-            .records_at_risk
-            .iter()
-            .filter(|risk| risk.records != Some(0))
-            .collect(),
-        _ => Vec::from_iter(plan.trial_loss()),
-    }
-}
-
-fn downtime_text(report: &IncidentReport) -> String {
+fn downtime_text(report: &IncidentReport, last_outage: Option<(u64, &WriteOutage)>) -> String {
     let Some(cost) = report.cost else {
         return format!("Tanist saw no writes that waited for {}.", report.broker);
     };
+
+    if let (WriteStop::Ongoing(total), Some((recorded_ms, outage))) = (cost.writes, last_outage) {
+        let (began_ms, _) = outage.span_ms(recorded_ms);
+        let mut text = format!(
+            "Since {} UTC: {}.",
+            utc_seconds(began_ms),
+            writes_text(cost.writes)
+        );
+        let earlier = total.saturating_sub(outage.lasted);
+        if !earlier.is_zero() {
+            text.push_str(&format!(
+                " Earlier, writes had stopped for about {}.",
+                duration_text(earlier)
+            ));
+        }
+        return text;
+    }
 
     // The clients of a silent broker get a note of their own.
     let has_time = !matches!(cost.writes, WriteStop::Ongoing(_) | WriteStop::Unknown);

@@ -21,7 +21,7 @@ use tanist_model::failover::outcome::{FailoverStage, Outcome, TimelineEntry};
 use tanist_model::failover::plan::{Origin, PlanDigest};
 
 use super::cost::{cost_notes, kafka_alone_text, kafka_alone_with_source, outage_text, total_text};
-use super::first_answers::FirstAnswers;
+use super::first_answers::{FirstAnswers, PresentLeaders};
 use super::history::{record_with_names, subjects, summary, unknown_period};
 use crate::render::failover::choices::{CANDIDATES_HEAD, ChoicesText, SUMMARY_LINES_MAX};
 use crate::render::failover::review::{cited_facts, outcome as review_outcome, review_lines};
@@ -121,6 +121,7 @@ pub struct RecordText {
 pub fn incident_story(
     entries: &[AuditEntry],
     others: &[AuditEntry],
+    present: PresentLeaders<'_>,
     now_wall_ms: u64,
     session_timeout: Duration,
 ) -> Option<IncidentStory> {
@@ -158,7 +159,7 @@ pub fn incident_story(
 
     Some(IncidentStory {
         headline: headline(&report),
-        answers: FirstAnswers::new(&report, &all),
+        answers: FirstAnswers::new(&report, &all, present),
         problem: capitalized(&sentences::problem(report.kind, report.broker)),
         reason: reason(&report),
         cost_notes: cost_notes(&report)

@@ -13,8 +13,10 @@ use tanist_model::answer::response::{AnswerFound, Explanation};
 use tanist_model::audit::record::{Body, Record, finding_of};
 use tanist_model::basics::ids::{BrokerId, IncidentId, RecordIndex};
 use tanist_model::basics::moment::{Moment, Period};
+use tanist_model::kafka::topology::Topology;
 use tanist_model::operator::question::{Detail, Negated, WhyQuestion};
 
+use super::first_answers::PresentLeaders;
 use super::history::unknown_period;
 use super::timeline::incident_timeline;
 use crate::{Text, actions, text};
@@ -85,11 +87,12 @@ impl ExplanationDraft {
 
 /// Answers a question from records that are sorted by their index.
 ///
-/// `session_timeout` is Kafka's `broker.session.timeout.ms`.
+/// `topology` is the latest metadata. `session_timeout` is Kafka's `broker.session.timeout.ms`.
 pub fn why(
     question: &WhyQuestion,
     records: &[(RecordIndex, Record)],
     read: ReadFrom,
+    topology: Option<&Topology>,
     session_timeout: Duration,
 ) -> Explanation {
     let moment = question
@@ -120,10 +123,13 @@ pub fn why(
                 .filter(|(_, record)| record.wall_ms < until)
                 .cloned()
                 .collect();
-            explain_subject(question, &then, &mut reply);
+            explain_subject(question, &then, PresentLeaders::Unknown, &mut reply);
         }
         (_, Some(at)) => at_time::explain(at, records, read, &mut reply),
-        (_, None) => explain_subject(question, records, &mut reply),
+        (_, None) => {
+            let present = topology.map_or(PresentLeaders::Unknown, PresentLeaders::InTopology);
+            explain_subject(question, records, present, &mut reply);
+        }
     }
 
     if let (true, Some(first)) = (reply.cites.is_empty(), read.first_if_partial()) {
@@ -195,23 +201,24 @@ fn last_incident_of(topic: &str, records: &[(RecordIndex, Record)]) -> Option<In
 fn explain_subject(
     question: &WhyQuestion,
     records: &[(RecordIndex, Record)],
+    present: PresentLeaders<'_>,
     reply: &mut ExplanationDraft,
 ) {
     if let Some(partition) = &question.partition {
         return choice::explain(partition, question, records, reply);
     }
     if let Some(incident) = question.incident {
-        return explain_incident(incident, records, reply);
+        return explain_incident(incident, records, present, reply);
     }
     if let Some(topic) = &question.topic {
         return match last_incident_of(topic.text(), records) {
-            Some(incident) => explain_incident(incident, records, reply),
+            Some(incident) => explain_incident(incident, records, present, reply),
             None => reply.add_line(format!("no recent plan is about {}", topic.text())),
         };
     }
     match (question.broker, question.negated) {
         (Some(broker), Negated::Yes) => choice::explain_passed_over(broker, records, reply),
-        (Some(broker), Negated::No) => explain_broker(broker, records, reply),
+        (Some(broker), Negated::No) => explain_broker(broker, records, present, reply),
         (None, _) => reply.add_line("name a partition, a broker, an incident or a time"),
     }
 }
@@ -219,9 +226,10 @@ fn explain_subject(
 fn explain_incident(
     incident: IncidentId,
     records: &[(RecordIndex, Record)],
+    present: PresentLeaders<'_>,
     reply: &mut ExplanationDraft,
 ) {
-    let mut lines = story(incident, records, reply.session_timeout);
+    let mut lines = story(incident, records, present, reply.session_timeout);
     if reply.detail == Detail::Full {
         lines.extend(incident_timeline(incident, records));
     }
@@ -249,6 +257,7 @@ fn explain_incident(
 fn explain_broker(
     broker: BrokerId,
     records: &[(RecordIndex, Record)],
+    present: PresentLeaders<'_>,
     reply: &mut ExplanationDraft,
 ) {
     let incidents: BTreeSet<IncidentId> = records
@@ -264,13 +273,13 @@ fn explain_broker(
     newest_first
         .by_ref()
         .take(1)
-        .for_each(|incident| explain_incident(*incident, records, reply));
+        .for_each(|incident| explain_incident(*incident, records, present, reply));
     for incident in newest_first {
         match reply.detail {
-            Detail::Full => explain_incident(*incident, records, reply),
+            Detail::Full => explain_incident(*incident, records, present, reply),
             // The first line names the cause and the time.
             Detail::Short => {
-                let story = story(*incident, records, reply.session_timeout);
+                let story = story(*incident, records, present, reply.session_timeout);
                 story
                     .into_iter()
                     .take(1)

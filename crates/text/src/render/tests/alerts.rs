@@ -7,7 +7,7 @@ use std::time::Duration;
 use expect_test::{Expect, expect};
 
 use crate::render::alerts::{
-    AffectedPartitions, AlertText, BrokerData, FailedBroker, Outage, Recovery, Response,
+    AffectedPartitions, AlertText, BrokerData, Failback, FailedBroker, Outage, Recovery, Response,
     StuckFollowers, cluster, controllers_down, new_connections_fail, outage, slow_copies,
 };
 use tanist_model::audit::write_outage::WriteStop;
@@ -99,7 +99,8 @@ const CRASHED: FailedBroker = FailedBroker {
     unreplicated_records: None,
     full_disk: None,
     trial_loss: None,
-    gets_another_trial: false,
+    failback: Failback::Waits,
+    takeovers: None,
     deadline_wall_ms: None,
     data: BrokerData::Copied,
     incident: IncidentId(4),
@@ -149,8 +150,8 @@ fn alert_about_a_handled_failure_asks_for_a_new_broker() {
         failed_over,
         expect![[r#"
             b2 has crashed, and other brokers have taken over
-            - b3 took over from b2.
-            - Records lost? acks=all: none in this failover. acks=1: any that only b2 had; the exact number is not known.
+            - The leadership of b2 is now with b3.
+            - Records lost? acks=all: none in this failover. acks=1: at least those that only b2 had.
             - Writes stopped for 430 ms.
             - Start b2 again, or replace it.
             - 2 partitions have no copy to spare. Do not stop another broker until this alert ends.
@@ -224,6 +225,47 @@ fn failed_failback_names_the_broker_and_what_to_check() {
 }
 
 #[test]
+fn planned_trial_needs_no_undo() {
+    check(
+        &[FailedBroker {
+            failback: Failback::TrialPlanned,
+            awaits_proof: true,
+            ..failed(2, FindingKind::FollowersCutOff, 1, Recovery::Down)
+        }],
+        AffectedPartitions::default(),
+        Response::FailbackFailed,
+        expect![[r#"
+            other brokers do not copy from b2
+            - It has failed its trial with one partition.
+            - Tanist will later plan a trial in which b2 leads one partition.
+            - Check the network from the other brokers to b2, and the address that it advertises to them.
+            - Details: tanist why inc-4
+        "#]],
+    );
+}
+
+#[test]
+fn running_failback_is_not_called_due() {
+    check(
+        &[FailedBroker {
+            failback: Failback::Runs,
+            recovery: Recovery::InSync,
+            ..CRASHED
+        }],
+        AffectedPartitions::default(),
+        Response::WillFailBack {
+            stable_time: Duration::from_mins(5),
+            waits_for: None,
+        },
+        expect![[r#"
+            b2 is back and in sync
+            - The failback of b2 is running.
+            - Details: tanist why inc-4
+        "#]],
+    );
+}
+
+#[test]
 fn title_names_a_reassignment_that_waits_for_the_broker() {
     let partitions = AffectedPartitions {
         reassigning: orders([0]),
@@ -238,8 +280,8 @@ fn title_names_a_reassignment_that_waits_for_the_broker() {
         },
         expect![[r#"
             b2 has crashed, and the reassignment of orders-0 waits for it
-            - b3 took over from b2.
-            - Records lost? acks=all: none in this failover. acks=1: any that only b2 had; the exact number is not known.
+            - The leadership of b2 is now with b3.
+            - Records lost? acks=all: none in this failover. acks=1: at least those that only b2 had.
             - Writes stopped for 430 ms.
             - Start b2 again, or replace it.
             - Until then, the reassignment of orders-0 cannot finish. To use another broker instead: kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional --reassignment-json-file FILE

@@ -125,7 +125,10 @@ async fn continued_search_loses_nothing_if_the_clock_jumped() {
 async fn why_report_and_csv_name_who_approved() {
     let (reader, _folder) = reader_of(approved_failover()).await;
     let why = read_request("tanist why inc-4").unwrap();
-    let why = reader.answer(&why, DEFAULT_SESSION_TIMEOUT).await.unwrap();
+    let why = reader
+        .answer(&why, None, DEFAULT_SESSION_TIMEOUT)
+        .await
+        .unwrap();
     let period = Period::between(None, "2026-11-22T03:25".parse().ok(), NOW_MS);
     let report = reader
         .incidents(period, 10, NOW_MS, DEFAULT_SESSION_TIMEOUT)

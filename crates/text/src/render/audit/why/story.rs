@@ -13,7 +13,7 @@ use tanist_model::failover::decision::{DecidedAction, Decision, Inaction, NoPlan
 use tanist_model::failover::ruling::Objection;
 
 use super::super::cost::{cost_notes, kafka_alone_with_source};
-use super::super::first_answers::FirstAnswers;
+use super::super::first_answers::{FirstAnswers, PresentLeaders};
 use super::super::incident::{interventions_text, response_text};
 use crate::render::change::requests::request_text;
 use crate::render::change::status::{change_record, why_stopped};
@@ -29,6 +29,7 @@ use crate::{Text, actions, text};
 pub(super) fn story(
     id: IncidentId,
     records: &[(RecordIndex, Record)],
+    present: PresentLeaders<'_>,
     session_timeout: Duration,
 ) -> Vec<Text> {
     let own: Vec<&Record> = records
@@ -56,7 +57,7 @@ pub(super) fn story(
 
     match requested {
         Some((at, plan, by)) => change_story(id, at, plan, by, &own),
-        None => incident_story(id, &own, records, session_timeout),
+        None => incident_story(id, &own, records, present, session_timeout),
     }
 }
 
@@ -200,6 +201,7 @@ fn incident_story(
     id: IncidentId,
     own: &[&Record],
     records: &[(RecordIndex, Record)],
+    present: PresentLeaders<'_>,
     session_timeout: Duration,
 ) -> Vec<Text> {
     let names = TopicNames::from_records(own.iter().copied()).brief();
@@ -213,7 +215,7 @@ fn incident_story(
     };
 
     let all: Vec<&Record> = records.iter().map(|(_, record)| record).collect();
-    let answers = FirstAnswers::new(&report, &all);
+    let answers = FirstAnswers::new(&report, &all, present);
     let mut lines = vec![text!(
         "{id}, since {}: {}",
         time(report.began_wall_ms),
