@@ -4,8 +4,8 @@
 The file is UTF-8. Each line ends with a newline and is canonical JSON: keys sorted by code point, no spaces, only
 integers, and no escapes except those that JSON requires. The first line is the header:
     {"after":{"hash":H,"index":N},"cluster":ID,"format":"tanist-audit-1","genesis":Z}
-"after" is the record before the first one in the file (0 and Z = 64 zeros for a complete log). Every other line is a
-record:
+"after" is the record before the first one in the file (0 and Z = 64 zeros for a complete log). An export with --until
+also has "part":true. Every other line is a record:
     {"hash":H,"index":N,"record":R}
 Indexes rise by one. H is the SHA-256, in lower-case hex, of the previous hash (32 bytes), N (8 bytes, big-endian)
 and the bytes of R as they are in the line.
@@ -69,6 +69,9 @@ def read_canonical(raw):
 def read_header(raw):
     try:
         header = read_canonical(raw)
+        ends_early = header.get("part") is True
+        if ends_early:
+            del header["part"]
         if sorted(header) != ["after", "cluster", "format", "genesis"]:
             raise ValueError("its fields are others")
         if header["format"] != FORMAT:
@@ -78,7 +81,7 @@ def read_header(raw):
         after = (int(header["after"]["index"]), bytes.fromhex(header["after"]["hash"]))
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
         raise Broken(f"not an audit export: {error}") from error
-    return header["cluster"], after
+    return header["cluster"], after, ends_early
 
 
 def read_record(raw):
@@ -134,13 +137,10 @@ def comes_later(lines, wanted, before):
 def verify(lines, head):
     """Returns a summary of an intact log, or raises Broken."""
     lines = iter(lines)
-    cluster, (last, before) = read_header(next(lines, b"").rstrip(b"\n"))
+    cluster, (last, before), ends_early = read_header(next(lines, b"").rstrip(b"\n"))
     count, at_head, notes, unrecorded = 0, None, "", []
-    if last > 0:
-        notes = f"; this part of the log starts at record {last + 1}"
+    part = f"; this part of the log starts at record {last + 1}" if last > 0 or ends_early else ""
     for number, raw in enumerate(lines, start=2):
-        if head and head[0] == last:
-            at_head = before
         wanted = last + 1
         raw = raw[:-1] if raw.endswith(b"\n") else raw
         try:
@@ -155,6 +155,8 @@ def verify(lines, head):
         if index == wanted and chain_hash(before, index, record) == stored:
             last, before = index, stored
             count += 1
+            if head and head[0] == index:
+                at_head = stored
             unrecorded = [gap for gap in unrecorded if gap not in gaps_named_by(record)]
             continue
         if index < wanted:
@@ -163,8 +165,8 @@ def verify(lines, head):
         if index == wanted:
             raise Broken(f"broken: record {wanted} was {'inserted' if later else 'changed'}")
         raise Broken(f"broken: record {wanted} was {'re-ordered' if later else 'dropped'}")
-    if head and head[0] == last:
-        at_head = before
+    if ends_early:
+        part += f" and ends at record {last}"
     if unrecorded:
         raise Broken(f"broken: record {unrecorded[0]['after']['index'] + 1} was dropped")
     if head and last < head[0]:
@@ -173,7 +175,7 @@ def verify(lines, head):
         raise Broken(f"not verified: record {head[0]} is not in this log, so use a newer head")
     if head and at_head != head[1]:
         raise Broken(f"broken: the history differs from the given head at or before record {head[0]}")
-    return f"intact: {count} records of cluster {cluster}, head {last}:{before.hex()}{notes}"
+    return f"intact: {count} records of cluster {cluster}, head {last}:{before.hex()}{part}{notes}"
 
 
 def head_argument(text):

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use serde_json::json;
 
 use super::backup;
-use super::export_range::ExportRange;
+use super::export_range::{ExportRange, marked_header};
 use super::input_file::InputFile;
 use crate::adapters::store::audit::{export_folder, verify_folder};
 use crate::command_language::arguments::ExportPart;
@@ -43,8 +43,13 @@ pub(super) fn verify(
     match output {
         OutputFormat::Table => {
             writeln!(out, "{}", render::escape(&result))?;
-            if is_intact && head.is_none() {
-                writeln!(out, "{WITHOUT_HEAD}")?;
+            if is_intact {
+                match head {
+                    Some(head) => {
+                        writeln!(out, "Your head covers no record after {}.", head.index)?
+                    }
+                    None => writeln!(out, "{WITHOUT_HEAD}")?,
+                }
             }
         }
         OutputFormat::Json => {
@@ -118,8 +123,11 @@ pub(super) fn export(
     };
 
     let copy = folder_for_copy();
-    for line in open(&copy, range.first)? {
-        let line = line.context("the export is incomplete: use another node")?;
+    for (place, line) in open(&copy, range.first)?.enumerate() {
+        let mut line = line.context("the export is incomplete: use another node")?;
+        if place == 0 {
+            line = marked_header(line, part)?;
+        }
         out.write_all(&line)?;
         out.write_all(b"\n")?;
         if range.ends_with(&line) {

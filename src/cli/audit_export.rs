@@ -42,8 +42,8 @@ pub(super) async fn ask(
 ) -> anyhow::Result<ExitStatus> {
     let mut input = InputFile::open(file, &std::env::temp_dir())?;
     let (header, head) = verify(&mut input, file)?;
-    let is_part = header.after != ChainHead::GENESIS;
-    if is_part {
+    let is_part = header.is_part();
+    if header.after != ChainHead::GENESIS {
         // Explanations and replays also rest on earlier records, such as the settings.
         ensure!(
             matches!(
@@ -54,6 +54,8 @@ pub(super) async fn ask(
             "{} lacks the first records: run `tanist audit export` again, without --from and --since",
             file.display()
         );
+    }
+    if is_part {
         ensure!(header.after != head, "{} has no records", file.display());
         writeln!(
             io::stderr(),
@@ -157,7 +159,7 @@ impl Respondent for Export {
             // The records do not have the brokers' session timeout.
             _ => self
                 .reader
-                .answer(&body, DEFAULT_SESSION_TIMEOUT)
+                .answer(&body, None, DEFAULT_SESSION_TIMEOUT)
                 .await
                 .unwrap_or(OperatorResponse::Refused(RequestRefusal::Unanswered)),
         };

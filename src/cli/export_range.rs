@@ -14,7 +14,7 @@ use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::OutputStyle;
 use crate::command_language::respondent::Respondent;
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::audit::export::{from_line, gap_from_line};
+use tanist_model::audit::export::{ExportHeader, from_line, gap_from_line};
 use tanist_model::audit::gap::{AuditGap, AuditGapReason, remove_recorded};
 use tanist_model::basics::ids::RecordIndex;
 use tanist_model::basics::moment::Period;
@@ -140,6 +140,18 @@ impl ExportRange {
         remove_recorded(&mut self.unrecorded, &link.bytes);
         link.index >= last && self.unrecorded.is_empty()
     }
+}
+
+/// Returns the first line of an export. The records alone would not show that `--until` has left
+/// out later ones.
+pub(super) fn marked_header(line: Vec<u8>, part: ExportPart) -> anyhow::Result<Vec<u8>> {
+    if part.until.is_none() {
+        return Ok(line);
+    }
+
+    let mut header: ExportHeader = serde_json::from_slice(&line)?;
+    header.ends_early = true;
+    Ok(header.to_line()?)
 }
 
 /// Returns the first result of a search, and the gaps of the log.

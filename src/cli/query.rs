@@ -9,7 +9,7 @@ use tokio::time::MissedTickBehavior;
 use super::chat::{Prompt, ask, chat};
 use super::client::{ApiEndpoint, is_unavailable};
 use super::demotion::{await_maintenance, follow_change};
-use super::export_range::ExportRange;
+use super::export_range::{ExportRange, marked_header};
 use super::repeat::watch;
 use super::{dry_run, mcp};
 use crate::command_language::address::AskError;
@@ -350,7 +350,10 @@ async fn export(
         let OperatorResponse::ExportPage { lines, next } = answer else {
             return style.print(&answer, out);
         };
-        for line in lines {
+        for (place, mut line) in lines.into_iter().enumerate() {
+            if with_header && place == 0 {
+                line = String::from_utf8(marked_header(line.into_bytes(), part)?)?;
+            }
             writeln!(out, "{line}")?;
             if range.ends_with(line.as_bytes()) {
                 return Ok(ExitStatus::Yes);

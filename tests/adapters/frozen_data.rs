@@ -275,6 +275,19 @@ fn part_of_the_log_is_exported_and_read() {
     assert!(shown.contains("orders-"), "{shown}");
     let why = trio.command("why b1 --export part").output().unwrap();
     assert_eq!(why.status.code(), Some(2));
+
+    let start = trio.run(&format!("audit export node-1 --until {until}"));
+    fs::write(trio.folder.path().join("start"), start).unwrap();
+    let verified = trio.run("audit verify start");
+    assert!(verified.contains("this part of the log"), "{verified}");
+    for line in ["audit list", "audit show 1", "why b1"] {
+        let output = trio
+            .command(&format!("{line} --export start"))
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("a part of the audit log"));
+    }
 }
 
 #[test]

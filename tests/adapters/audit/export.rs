@@ -11,7 +11,7 @@ use tanist::adapters::store::audit::{
     AuditQuery, AuditStore, IndexKeys, NewRecord, RecordFilter, StoreCondition, export_folder,
     verify_folder,
 };
-use tanist_model::audit::export::{read_lines, verify_export};
+use tanist_model::audit::export::{ExportHeader, read_lines, to_line, verify_export};
 use tanist_model::audit::gap::{AuditGap, AuditGapReason};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
 use tanist_model::basics::chain::{ChainCheck, ChainHead, ChainedRecord};
@@ -291,7 +291,8 @@ fn gaps_are_valid_only_with_their_record() {
         text
     });
 
-    check(&text, Some(lost.end), Ok("records 11 to 20 were lost"));
+    check(&text, None, Ok("records 11 to 20 were lost"));
+    check(&text, Some(lost.end), Err("record 20 is not in this log"));
     check(
         &text,
         Some(head_of(15)),
@@ -307,4 +308,23 @@ fn gaps_are_valid_only_with_their_record() {
         None,
         Err("the gap there follows another record"),
     );
+}
+
+#[test]
+fn part_that_only_continues_from_the_head_is_refused() {
+    let header = ExportHeader {
+        ends_early: true,
+        ..ExportHeader::new("c", head_of(4))
+    };
+    let forged = head_of(4).extend(b"{}");
+    let record = ChainedRecord {
+        index: forged.index,
+        bytes: b"{}".to_vec(),
+        hash: forged.hash,
+    };
+    let lines = [header.to_line().expect("canonical"), to_line(&record)];
+    let text = String::from_utf8(lines.join(&b'\n')).expect("utf-8");
+
+    check(&text, None, Ok("starts at record 5 and ends at record 5"));
+    check(&text, Some(head_of(4)), Err("record 4 is not in this log"));
 }

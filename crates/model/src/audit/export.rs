@@ -3,7 +3,7 @@
 //! Every line is canonical JSON and ends in one newline. The first line is the header
 //! `{"after":{"hash":H,"index":N},"cluster":ID,"format":"tanist-audit-1","genesis":Z}`. The export
 //! begins after record `N` with the hash `H`, which are 0 and `Z` in a complete export. `Z` is 64
-//! zeros.
+//! zeros. An export with `--until` also has `"part":true`.
 //!
 //! Every other line is `{"hash":H,"index":N,"record":R}`. `R` contains the original bytes of the
 //! record: everything between `"record":` and the last `}` of the line. `H` is the hash of the
@@ -40,6 +40,9 @@ pub struct ExportHeader {
     pub cluster: String,
     pub format: String,
     pub genesis: Digest,
+    /// Whether later records were left out on purpose. No hash covers this field.
+    #[serde(rename = "part", default, skip_serializing_if = "std::ops::Not::not")]
+    pub ends_early: bool,
 }
 
 impl ExportHeader {
@@ -50,7 +53,13 @@ impl ExportHeader {
             cluster: cluster.to_owned(),
             format: FORMAT.to_owned(),
             genesis: GENESIS_HASH,
+            ends_early: false,
         }
+    }
+
+    /// Returns whether the export says that it is only a part of the log.
+    pub fn is_part(&self) -> bool {
+        self.after != ChainHead::GENESIS || self.ends_early
     }
 
     /// Returns the line without its newline.
@@ -192,9 +201,12 @@ impl fmt::Display for ExportCheck {
                     "intact: {records} records of cluster {}, head {head}",
                     header.cluster
                 )?;
-                if header.after.index.0 > 0 {
+                if header.is_part() {
                     let first = header.after.next_index();
                     write!(f, "; this part of the log starts at record {first}")?;
+                }
+                if header.ends_early {
+                    write!(f, " and ends at record {}", head.index)?;
                 }
                 gaps.iter().try_for_each(|gap| write!(f, "; {gap}"))
             }
@@ -263,6 +275,8 @@ pub fn verify_export(
     let mut head = header.after;
     let mut gaps = Vec::new();
     let mut unrecorded: Vec<AuditGap> = Vec::new();
+
+    // Only a record counts. Anybody can copy a hash into the header or a gap, and go on from there.
     let mut hash_at_wanted = None;
     let mut note_head = |seen: ChainHead| {
         if wanted.is_some_and(|wanted| wanted.index == seen.index) {
@@ -272,7 +286,6 @@ pub fn verify_export(
 
     // Each round verifies the records up to the next line that is not a record.
     loop {
-        note_head(head);
         let mut stop = Ok(None);
         let links = lines.by_ref().map_while(|(line, bytes)| {
             match bytes.map(|bytes| (from_line(&bytes), bytes)) {
@@ -317,12 +330,16 @@ pub fn verify_export(
         }));
     }
 
+    if let Some(wanted) = wanted
+        && wanted.index <= head.index
+        && hash_at_wanted.is_none()
+    {
+        return Ok(ExportCheck::HeadNotStored(wanted.index));
+    }
+
     let comparison = wanted.map(|wanted| compare_heads(head, wanted, |_| hash_at_wanted));
     Ok(match comparison {
         None | Some(HeadComparison::Contains { .. }) => ExportCheck::Good { header, head, gaps },
-        Some(HeadComparison::Differs { at }) if hash_at_wanted.is_none() => {
-            ExportCheck::HeadNotStored(at)
-        }
         Some(comparison) => ExportCheck::HeadMismatch { head, comparison },
     })
 }
@@ -397,7 +414,7 @@ mod tests {
         );
         check(|_| {}, Some(7), "intact: 7 records");
         check(|_| {}, Some(3), "intact: 7 records");
-        check(|lines| lines.truncate(1), Some(0), "intact: 0 records");
+        check(|lines| lines.truncate(1), None, "intact: 0 records");
     }
 
     #[test]
@@ -410,7 +427,10 @@ mod tests {
         ];
         part.extend_from_slice(&lines[5..]);
         assert!(judge(part.clone(), Some(heads[7])).is_good());
-        assert!(judge(part.clone(), Some(heads[4])).is_good());
+        assert_eq!(
+            judge(part.clone(), Some(heads[4])),
+            ExportCheck::HeadNotStored(heads[4].index)
+        );
         part[0] = lines[0].clone();
         assert_eq!(
             judge(part, None).to_string(),
