@@ -5,15 +5,21 @@ use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
 
 use rmcp::ServiceExt;
+use rmcp::service::ServerInitializeError;
 use tokio::fs::File;
+use tokio::io::DuplexStream;
 
 use super::client::ApiEndpoint;
+use super::standard_output::mark_if_closed;
 use crate::command_language::exit::ExitStatus;
 use crate::command_language::respondent::Respondent;
 use crate::server::access::Visitor;
 use crate::server::mcp::{AssistantServer, AssistedNode};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::operator::request::RequestBody;
+
+/// As much as a pipe of Linux holds.
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// Serves until the assistant closes the connection.
 pub(super) async fn serve(node: ApiEndpoint) -> anyhow::Result<ExitStatus> {
@@ -27,13 +33,29 @@ pub(super) async fn serve(node: ApiEndpoint) -> anyhow::Result<ExitStatus> {
     }
 
     let input = File::from_std(io::stdin().as_fd().try_clone_to_owned()?.into());
-    let output = File::from_std(io::stdout().as_fd().try_clone_to_owned()?.into());
-    AssistantServer(node)
-        .serve((input, output))
-        .await?
-        .waiting()
-        .await?;
-    Ok(ExitStatus::Yes)
+    let mut output = File::from_std(io::stdout().as_fd().try_clone_to_owned()?.into());
+
+    // rmcp goes on after a failed write, so this function writes the answers itself.
+    let (writer, mut answers) = tokio::io::duplex(BUFFER_BYTES);
+    let (served, _) = tokio::try_join!(
+        async { Ok(answer_requests(node, input, writer).await) },
+        tokio::io::copy(&mut answers, &mut output),
+    )
+    .map_err(mark_if_closed)?;
+    served.map(|()| ExitStatus::Yes)
+}
+
+async fn answer_requests(
+    node: ApiEndpoint,
+    input: File,
+    output: DuplexStream,
+) -> anyhow::Result<()> {
+    let service = match AssistantServer(node).serve((input, output)).await {
+        Err(ServerInitializeError::ConnectionClosed(_)) => return Ok(()),
+        started => started?,
+    };
+    service.waiting().await?;
+    Ok(())
 }
 
 impl AssistedNode for ApiEndpoint {

@@ -19,7 +19,7 @@ impl Write for StandardOutput {
     }
 }
 
-fn mark_if_closed(error: io::Error) -> io::Error {
+pub(super) fn mark_if_closed(error: io::Error) -> io::Error {
     if error.kind() == io::ErrorKind::BrokenPipe {
         io::Error::new(error.kind(), ClosedOutput)
     } else {

@@ -4,6 +4,7 @@
 //! Never make them again to get these tests to pass: people have such data.
 
 use std::fs::{self, File};
+use std::io::Write as _;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command};
@@ -298,6 +299,31 @@ fn closed_pipe_ends_a_command_silently() {
         drop(reader);
         let output = trio.command(line).stdout(writer).output().unwrap();
         assert_eq!(output.status.code(), Some(141), "{line}");
+        assert!(output.stderr.is_empty(), "{output:?}");
+    }
+}
+
+#[test]
+fn closed_pipe_ends_mcp_silently() {
+    let trio = FrozenTrio::unpack(RECORD_VERSION);
+    let line = "mcp --server unix:/nowhere";
+    let without_input = trio.command(line).output().unwrap();
+
+    let (input, mut requests) = std::io::pipe().unwrap();
+    requests
+        .write_all(b"{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"ping\"}\n")
+        .unwrap();
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let without_reader = trio
+        .command(line)
+        .stdin(input)
+        .stdout(writer)
+        .output()
+        .unwrap();
+
+    for (output, code) in [(without_input, 0), (without_reader, 141)] {
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
         assert!(output.stderr.is_empty(), "{output:?}");
     }
 }
