@@ -43,7 +43,6 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "change",
             "failover",
             "failback",
-            "promote",
             "maintenance",
             "restart-check",
             "restart",
@@ -144,6 +143,8 @@ mod tests {
     fn each_command_is_listed_once() {
         let mut program = program();
         let help = program.render_help().to_string();
+        assert!(!help.contains("promote"), "{help}");
+
         let visible = program
             .get_subcommands()
             .filter(|command| !command.is_hide_set());

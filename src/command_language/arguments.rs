@@ -311,6 +311,7 @@ enum CommandArguments {
         reason: Option<Reason>,
     },
     /// Fail back several brokers at once, after `tanist failover`
+    #[command(hide = true)]
     Promote {
         #[command(flatten)]
         arguments: PromoteArguments,
@@ -321,6 +322,8 @@ enum CommandArguments {
     /// Give a broker its leadership back, after `tanist failover` or a failure
     ///
     /// After a failure, this is `tanist undo` for the broker's incident, with the usual trial.
+    ///
+    /// For several brokers after `tanist failover`: tanist change failback b2 b3
     Failback {
         /// The broker, for example b3
         broker: BrokerId,
