@@ -18,7 +18,7 @@ use super::requests::request_text;
 use crate::render::Style;
 use crate::render::formatting::{quoted, wrap};
 use crate::{Text, actions, text};
-use steps::moves;
+use steps::{moves, new_leaders};
 use warnings::warning_text;
 
 pub use refusals::{RefusalParts, refusal_parts};
@@ -109,6 +109,7 @@ pub(crate) fn plan_lines(
 
     let mut lines: Vec<(&str, Text)> = Vec::new();
     lines.extend(moves(plan, names).into_iter().map(|line| ("does", line)));
+    lines.extend(new_leaders(plan).map(|line| ("leaders", line)));
     lines.extend(costs(plan).into_iter().map(|line| ("costs", line.into())));
     lines.extend(safety(plan, names).map(|line| ("safety", line.into())));
     lines.extend(undo.map(|line| ("undo", line)));
@@ -288,6 +289,25 @@ mod tests {
     }
 
     #[test]
+    fn plan_that_removes_a_leader_names_the_new_one() {
+        let request = ChangeRequest::Drain {
+            broker: BrokerId(1),
+        };
+        let partitions = vec![change(0, &[1, 2], &[3, 2]), change(1, &[2, 1], &[2, 3])];
+        let plan = plan(
+            request,
+            Risk::Costly,
+            vec![ChangeStep::Reassign { partitions }],
+        );
+
+        let text = text(&plan, None);
+        assert!(
+            text.contains("leaders newly preferred: b3 for 1 partition\n"),
+            "{text}"
+        );
+    }
+
+    #[test]
     fn plan_for_a_setting_shows_its_effect() {
         let request = ChangeRequest::Setting {
             topic: topic(),
@@ -397,6 +417,7 @@ mod tests {
             Give topic orders 5 partitions in total.
 
               does    orders gets 2 more partitions: 5 instead of 3, each with 2 replicas
+              leaders newly preferred: b1 for 1 partition, b2 for 1 partition
               costs   copies no data
               undo    Not possible: Kafka cannot remove partitions, and Tanist deletes no topics.
               warning If the records have keys, new records of a key can go to another partition than the old

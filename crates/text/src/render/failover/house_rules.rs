@@ -80,10 +80,12 @@ pub fn change_description(plan: &ChangePlan, topology: &Topology) -> Vec<String>
         topics,
     } = Receivers::of(plan, topology);
 
-    // `change_figures` has the rest.
+    // The leaders follow below, with their racks. `change_figures` has the rest.
     let facts = plan_lines(plan, None, topology)
         .into_iter()
-        .filter(|(label, _)| plan.request.is_recovery() || !matches!(*label, "costs" | "safety"));
+        .filter(|(label, _)| {
+            plan.request.is_recovery() || !matches!(*label, "leaders" | "costs" | "safety")
+        });
     let mut lines = vec![request_text(&plan.request)];
     lines.extend(facts.map(|(label, line)| format!("{label}: {}", line.plain())));
     lines.extend(brokers_line("get leadership", &leaders, topology));

@@ -117,6 +117,42 @@ pub(super) fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
     lines
 }
 
+/// Names the brokers that become preferred leaders. Returns `None` if there are none, or if the plan
+/// only moves leaders: [`moves`] names those.
+pub(super) fn new_leaders(plan: &ChangePlan) -> Option<Text> {
+    let mut moved = BTreeMap::new();
+    let mut created = Vec::new();
+    for step in &plan.steps {
+        match step {
+            // A partition can be in two steps. The last one counts.
+            ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
+                moved.extend(partitions.iter().map(|change| (change.partition, change)));
+            }
+            ChangeStep::AddPartitions { replicas, .. }
+            | ChangeStep::CreateTopic(TopicToCreate { replicas, .. }) => created.extend(replicas),
+            _ => {}
+        }
+    }
+    if created.is_empty() && plan.replica_changes().next().is_none() {
+        return None;
+    }
+
+    moved.retain(|_, change| change.to.first() != change.from.first());
+    let lists = moved.values().map(|change| &change.to).chain(created);
+    let mut counts: BTreeMap<BrokerId, usize> = BTreeMap::new();
+    for leader in lists.filter_map(|replicas| replicas.first()) {
+        *counts.entry(*leader).or_default() += 1;
+    }
+    if counts.is_empty() {
+        return None;
+    }
+
+    let leaders = counts
+        .iter()
+        .map(|(broker, count)| format!("{broker} for {}", count_text(*count, "partition")));
+    Some(text!("newly preferred: {}", join_commas(leaders)))
+}
+
 /// Lists the kinds of move with the most partitions, and counts the rest.
 fn largest_moves(moved: BTreeMap<String, Vec<PartitionId>>, topics: &TopicNames) -> Vec<Text> {
     let mut moved: Vec<(String, Vec<PartitionId>)> = moved.into_iter().collect();
