@@ -509,6 +509,7 @@ impl SharedParts<'_> {
                 .as_ref()
                 .map(|model| Arc::new(model.with_own_queue())),
             chat_model,
+            house_rules_in_file: settings.policy.llm.rules.clone(),
         })
     }
 

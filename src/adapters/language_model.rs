@@ -27,6 +27,7 @@ use self::request::{Workaround, chat_request, review_request, with_workarounds};
 use super::clock;
 use crate::ports::Reviewer;
 pub use exam::exam_questions;
+use tanist_model::failover::review::HouseRule;
 use tanist_model::failover::review::{ModelFailure, NoReview, Review, ReviewAnswer, ReviewBrief};
 use tanist_model::operator::chat::{ChatMessage, ModelTurn};
 use tanist_review::skipped_review;
@@ -132,8 +133,15 @@ impl LanguageModel {
 
     /// Returns the message that follows a conversation, or its beginning. To get more of it, ask
     /// again with the same conversation. `tools` can be an empty list.
-    pub async fn converse(self: &Arc<Self>, messages: &[ChatMessage], tools: Value) -> ModelTurn {
-        let Some(mut progress) = self.follow_message(messages, tools).await else {
+    ///
+    /// Only a new message awaits `rules`, which gives `None` if the house rules are not known.
+    pub async fn converse(
+        self: &Arc<Self>,
+        messages: &[ChatMessage],
+        tools: Value,
+        rules: impl Future<Output = Option<Vec<HouseRule>>>,
+    ) -> ModelTurn {
+        let Some(mut progress) = self.follow_message(messages, tools, rules).await else {
             return ModelTurn::Failed(NoReview::Busy.into());
         };
 
@@ -157,6 +165,7 @@ impl LanguageModel {
         self: &Arc<Self>,
         messages: &[ChatMessage],
         tools: Value,
+        rules: impl Future<Output = Option<Vec<HouseRule>>>,
     ) -> Option<watch::Receiver<ModelTurn>> {
         let mut all = self.writing.lock().await;
         let now = clock::now();
@@ -170,20 +179,30 @@ impl LanguageModel {
             return None;
         }
 
-        let writing = self.begin_message(messages, tools);
+        let writing = self.begin_message(messages, tools, rules.await);
         let progress = writing.progress.clone();
         all.push(writing);
         Some(progress)
     }
 
-    fn begin_message(self: &Arc<Self>, messages: &[ChatMessage], tools: Value) -> Writing {
+    fn begin_message(
+        self: &Arc<Self>,
+        messages: &[ChatMessage],
+        tools: Value,
+        rules: Option<Vec<HouseRule>>,
+    ) -> Writing {
         let (sender, progress) = watch::channel(ModelTurn::Writing(String::new()));
         let model = Arc::clone(self);
         let after = messages.to_vec();
         let task = tokio::spawn(async move {
             let is_shown = model.shows_unfinished_text.load(Ordering::Relaxed);
             let written = model
-                .write_message(&after, &tools, is_shown.then_some(&sender))
+                .write_message(
+                    &after,
+                    &tools,
+                    rules.as_deref(),
+                    is_shown.then_some(&sender),
+                )
                 .await;
             sender.send_replace(written.map_or_else(ModelTurn::Failed, ModelTurn::Message));
         });
@@ -200,9 +219,16 @@ impl LanguageModel {
         &self,
         messages: &[ChatMessage],
         tools: &Value,
+        rules: Option<&[HouseRule]>,
         progress: Option<&watch::Sender<ModelTurn>>,
     ) -> Result<ChatMessage, ModelFailure> {
-        let request = chat_request(&self.connection.options, messages, tools, clock::wall_ms());
+        let request = chat_request(
+            &self.connection.options,
+            messages,
+            tools,
+            rules,
+            clock::wall_ms(),
+        );
         let answer = self
             .ask(&request, &self.chat_workarounds, CHAT_TIMEOUT, progress)
             .await?;

@@ -365,6 +365,7 @@ impl SimulatedNode {
             events,
             reviewer: model.clone(),
             chat_model: model.clone(),
+            house_rules_in_file: settings.policy.llm.rules.clone(),
         });
 
         let monitoring = MonitoringPages::new(

@@ -66,7 +66,10 @@ impl LanguageModel {
     /// Plays a whole round, because some servers refuse only the request with the tool's result.
     async fn uses_a_tool(&self, tools: &Value) -> Result<bool, ModelFailure> {
         let mut messages = vec![ChatMessage::Person(CHAT_QUESTION.to_owned())];
-        let ChatMessage::Calls(calls) = self.write_message(&messages, tools, None).await? else {
+        let ChatMessage::Calls(calls) = self
+            .write_message(&messages, tools, Some(&[]), None)
+            .await?
+        else {
             return Ok(false);
         };
         if !calls.iter().all(|call| has_tool(tools, &call.tool)) {
@@ -80,7 +83,8 @@ impl LanguageModel {
                 text: TOOL_RESULT.to_owned(),
             });
         }
-        self.write_message(&messages, tools, None).await?;
+        self.write_message(&messages, tools, Some(&[]), None)
+            .await?;
         Ok(true)
     }
 }

@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::ModelOptions;
+use tanist_model::failover::review::HouseRule;
 use tanist_model::failover::review::ReviewBrief;
 use tanist_model::operator::chat::{ChatMessage, ToolCall};
 use tanist_review::{reply_schema, system_message, user_message};
@@ -112,9 +113,14 @@ pub(super) fn chat_request(
     options: &ModelOptions,
     messages: &[ChatMessage],
     tools: &Value,
+    rules: Option<&[HouseRule]>,
     wall_ms: u64,
 ) -> Value {
-    let prompt = format!("{CHAT_PROMPT}\nIt is now {}.", weekday_and_time(wall_ms));
+    let prompt = format!(
+        "{CHAT_PROMPT}\n{}\n\nIt is now {}.",
+        rules_text(rules),
+        weekday_and_time(wall_ms)
+    );
     let mut all = vec![json!({ "role": "system", "content": prompt })];
     all.extend(messages.iter().map(chat_message));
     let mut request = json!({
@@ -134,6 +140,24 @@ pub(super) fn chat_request(
     extra.remove("response_format");
     merge(&mut request, &Value::Object(extra));
     request
+}
+
+/// Rules are written as JSON strings, so that they cannot end their quotation.
+fn rules_text(rules: Option<&[HouseRule]>) -> String {
+    let rules = match rules {
+        None => return "Tanist cannot read the team's house rules now.".to_owned(),
+        Some([]) => return "The team has no house rules.".to_owned(),
+        Some(rules) => rules,
+    };
+
+    let mut lines = vec![
+        "These are the team's house rules. You may quote them. Say if a change would break one."
+            .to_owned(),
+    ];
+    for (number, rule) in (1..).zip(rules) {
+        lines.push(format!("R{number} {}", json!(rule)));
+    }
+    lines.join("\n")
 }
 
 fn chat_message(message: &ChatMessage) -> Value {

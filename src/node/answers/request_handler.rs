@@ -36,9 +36,11 @@ use tanist_model::basics::moment::Period;
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::request::ChangeCommand;
 use tanist_model::failover::observation::ProbeError;
+use tanist_model::failover::review::HouseRule;
 use tanist_model::operator::chat::{Focus, ModelTurn, Sentence};
 use tanist_model::operator::query::{GroupQuery, PastPartition};
 use tanist_model::operator::request::{AnsweredBy, OperatorRequest, RequestBody};
+use tanist_model::settings::changeable::HOUSE_RULES;
 use tanist_monitor::risks::expiring_certificates;
 use tanist_monitor::{AnswerSettings, SharedMonitor};
 use tanist_text::chat::{Context, Names, understand};
@@ -80,6 +82,7 @@ pub(crate) struct RequestHandler {
     pub(crate) reviewer: Option<Arc<LanguageModel>>,
     /// `None` if `llm.chat` is off.
     pub(crate) chat_model: Option<Arc<LanguageModel>>,
+    pub(crate) house_rules_in_file: Vec<HouseRule>,
 }
 
 impl RequestHandler {
@@ -156,10 +159,16 @@ impl RequestHandler {
                 messages,
                 without_tools,
             } => OperatorResponse::Said(match &self.chat_model {
-                Some(model) if *without_tools => {
-                    model.converse(messages, serde_json::json!([])).await
+                Some(model) => {
+                    let tools = if *without_tools {
+                        serde_json::json!([])
+                    } else {
+                        chat_tools()
+                    };
+                    model
+                        .converse(messages, tools, self.house_rules(&request))
+                        .await
                 }
-                Some(model) => model.converse(messages, chat_tools()).await,
                 None => ModelTurn::Off,
             }),
             RequestBody::Incidents {
@@ -192,6 +201,15 @@ impl RequestHandler {
                 self.request_change(request).await
             }
             _ => self.ask_controller(request).await,
+        }
+    }
+
+    /// Returns the house rules that apply now, or `None` if they are not known.
+    async fn house_rules(&self, request: &OperatorRequest) -> Option<Vec<HouseRule>> {
+        let status = self.controller_status(request).await.ok()?;
+        match status.settings.get(HOUSE_RULES) {
+            Some(changed) => serde_json::from_str(&changed.value).ok(),
+            None => Some(self.house_rules_in_file.clone()),
         }
     }
 

@@ -200,11 +200,18 @@ async fn thoughts_in_the_text_are_hidden() {
 async fn chat_tells_the_time_and_sends_no_empty_tool_list() {
     let mock = server(vec![streamed(&[json!({"content": "Yes."})])]).await;
     let model = reviewer(&mock.base_url);
-    while let ModelTurn::Writing(_) = model.converse(&question("why?"), json!([])).await {}
+    while let ModelTurn::Writing(_) = model
+        .converse(&question("why?"), json!([]), async { None })
+        .await
+    {}
 
     let (_, sent) = mock.requests().remove(0);
     assert_eq!(sent.get("tools"), None);
     let prompt = sent["messages"][0]["content"].as_str().unwrap();
+    assert!(
+        prompt.contains("cannot read the team's house rules"),
+        "{prompt}"
+    );
     assert!(prompt.ends_with(" UTC."), "{prompt}");
 }
 
@@ -217,7 +224,12 @@ async fn fifth_chat_does_not_interrupt_the_other_four() {
             "5" => ModelTurn::Failed(NoReview::Busy.into()),
             _ => ModelTurn::Writing(String::new()),
         };
-        assert_eq!(model.converse(&question(text), json!([])).await, expected);
+        assert_eq!(
+            model
+                .converse(&question(text), json!([]), async { None })
+                .await,
+            expected
+        );
     }
     assert!(mock.hits() <= 4);
 }

@@ -13,7 +13,10 @@ pub(super) async fn next_turn(
 ) -> (ModelTurn, usize) {
     let mut updates = 0;
     loop {
-        match model.converse(messages, chat_tools()).await {
+        match model
+            .converse(messages, chat_tools(), async { Some(Vec::new()) })
+            .await
+        {
             ModelTurn::Writing(text) => updates += usize::from(!text.is_empty()),
             turn => return (turn, updates),
         }
