@@ -659,6 +659,46 @@ async fn demo_asks_the_model_of_its_visitor() {
         String::from_utf8_lossy(&chat.stdout).contains("Hello from the model."),
         "{chat:?}"
     );
+
+    let requests = model.requests();
+    let (_, sent) = requests
+        .iter()
+        .find(|(_, body)| body.get("tools").is_some())
+        .expect("a request of the chat");
+    let prompt = sent["messages"][0]["content"].as_str().expect("a prompt");
+    assert!(prompt.contains("R1 \"Broker b4 has a flaky"), "{prompt}");
+}
+
+#[test]
+fn sentence_with_two_requests_leads_to_both_plans() {
+    let mut demo = RunningDemo::start(&[]);
+    demo.wait_for("Type `kill b1`");
+    let server = demo
+        .seen
+        .split_whitespace()
+        .find(|word| word.starts_with("unix:"))
+        .expect("an address");
+
+    let script = r#"printf '%s\n' "$1" 1 2 2 | "$0" chat"#;
+    let chat = Command::new("sh")
+        .args(["-c", script, env!("CARGO_BIN_EXE_tanist")])
+        .arg("Give orders four replicas and twelve more partitions")
+        .env("TANIST_SERVER", server)
+        .output()
+        .expect("sh starts");
+
+    let printed = String::from_utf8_lossy(&chat.stdout);
+    assert_in_order(
+        &printed,
+        &[
+            "1. tanist change replicas orders 4 (3 to 4 replicas)",
+            "2. tanist change partitions orders --by 12 (6 to 18 partitions)",
+            "Set the replicas of topic orders to 4.",
+            "Not chosen yet:\n  2. tanist change partitions",
+            "Add 12 partitions to topic orders.",
+        ],
+    );
+    assert_eq!(printed.matches("> tanist change").count(), 2, "{printed}");
 }
 
 #[test]

@@ -133,10 +133,11 @@ mod tests {
                 }
                 RequestBody::Interpret { focus, .. } => {
                     OperatorResponse::Interpreted(Box::new(Interpretation {
-                        meaning: Meaning::Command("tanist maintenance list".to_owned()),
-                        is_guess: false,
                         others: vec!["tanist change drain b4".to_owned()],
-                        focus: focus.clone(),
+                        ..Interpretation::of(
+                            Meaning::Command("tanist maintenance list".to_owned()),
+                            focus.clone(),
+                        )
                     }))
                 }
                 _ => {

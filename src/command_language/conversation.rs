@@ -18,10 +18,13 @@ use tanist_model::basics::ids::BrokerId;
 use tanist_model::basics::input::Reason;
 use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::failover::review::NoReview;
+use tanist_model::kafka::topology::Topology;
 use tanist_model::operator::chat::{ChatMessage, Focus, Interpretation, Meaning, ModelTurn};
 use tanist_model::operator::request::RequestBody;
 use tanist_text::actions;
-use tanist_text::render::{duration, escape, model_turn, other_commands};
+use tanist_text::render::{
+    choice_label, duration, escape, model_turn, other_commands, request_effect,
+};
 
 /// Shows the tools' outputs behind the last answer of the language model.
 pub(crate) const SHOW_SOURCES: &str = "sources";
@@ -48,12 +51,23 @@ pub(crate) enum ChangeStart {
     AfterApproval,
 }
 
+/// A command that the operator may choose.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Choice {
+    number: usize,
+    pub(crate) command: String,
+    /// The command with its effect.
+    pub(crate) label: String,
+}
+
 /// What the chat remembers.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Conversation {
     pub(crate) focus: Focus,
     /// The commands that the operator may choose now by their numbers.
-    choices: Vec<String>,
+    choices: Vec<Choice>,
+    /// Whether the other choices remain after the operator has taken one.
+    has_several_requests: bool,
     /// The sentence that has led to them. It is the reason for a change.
     reason: Option<Reason>,
     /// What people and the language model have said.
@@ -66,7 +80,7 @@ pub(crate) struct Conversation {
 
 impl Conversation {
     /// Returns the commands that answer the open question.
-    pub(crate) fn choices(&self) -> &[String] {
+    pub(crate) fn choices(&self) -> &[Choice] {
         &self.choices
     }
 
@@ -85,15 +99,9 @@ impl Conversation {
         }
 
         self.sources.clear();
-        let number = typed
-            .trim_end_matches('.')
-            .parse::<usize>()
-            .ok()
-            .and_then(|number| number.checked_sub(1));
-
-        // The buttons of the page send the command itself.
-        let chosen = number.or_else(|| self.choices.iter().position(|choice| choice == typed));
-        let answer = match chosen.and_then(|place| self.choices.get(place)).cloned() {
+        let chosen = self.take_choice(typed);
+        let has_requests_left = chosen.is_some() && !self.choices.is_empty();
+        let answer = match chosen {
             Some(command) => {
                 let meaning = Meaning::Command(command);
                 OperatorResponse::Interpreted(Box::new(Interpretation::of(
@@ -110,14 +118,13 @@ impl Conversation {
                     sentence: typed.parse()?,
                     focus: self.focus.clone(),
                 };
-                session.ask(&request).await?
+                let answer = session.ask(&request).await?;
+                if let OperatorResponse::Interpreted(found) = &answer {
+                    self.remember(found);
+                }
+                answer
             }
         };
-
-        if let OperatorResponse::Interpreted(found) = &answer {
-            self.focus = found.focus.clone();
-            self.choices = found.choices().to_vec();
-        }
 
         match show(
             session,
@@ -130,10 +137,17 @@ impl Conversation {
         .await?
         {
             OperatorResponse::Advice(view) => {
-                self.choices = view
+                let commands = view
                     .advice
                     .iter()
-                    .map(|advice| advice_command(&advice.remedy))
+                    .map(|advice| advice_command(&advice.remedy));
+                self.choices = (1..)
+                    .zip(commands)
+                    .map(|(number, command)| Choice {
+                        number,
+                        label: command.clone(),
+                        command,
+                    })
                     .collect();
             }
             OperatorResponse::Change(view) => {
@@ -142,7 +156,43 @@ impl Conversation {
             _ => {}
         }
 
+        if has_requests_left && style.format == OutputFormat::Table {
+            writeln!(out, "\nNot chosen yet:")?;
+            for choice in &self.choices {
+                writeln!(out, "  {}. {}", choice.number, escape(&choice.label))?;
+            }
+        }
+
         Ok(())
+    }
+
+    fn remember(&mut self, found: &Interpretation) {
+        self.focus = found.focus.clone();
+        self.has_several_requests = found.has_several_requests;
+        self.choices = (1..)
+            .zip(found.choices())
+            .map(|(number, command)| Choice {
+                number,
+                command: command.clone(),
+                label: choice_label(found, command),
+            })
+            .collect();
+    }
+
+    /// Returns the command that the operator has chosen. It cannot be chosen a second time.
+    fn take_choice(&mut self, typed: &str) -> Option<String> {
+        let number = typed.trim_end_matches('.').parse().ok();
+        // The buttons of the page send the command itself.
+        let place = self
+            .choices
+            .iter()
+            .position(|choice| Some(choice.number) == number || choice.command == typed)?;
+
+        let choice = self.choices.remove(place);
+        if !self.has_several_requests {
+            self.choices.clear();
+        }
+        Some(choice.command)
     }
 
     /// Returns the tools that the last answer rests on, with their outputs.
@@ -312,6 +362,27 @@ async fn next_turn(
     }
 }
 
+/// Adds what each offered change would do to the cluster.
+pub(crate) fn add_effects(found: &mut Interpretation, topology: &Topology) {
+    found.effects = found
+        .choices()
+        .iter()
+        .filter_map(|command| Some((command.clone(), effect(command, topology)?)))
+        .collect();
+}
+
+fn effect(command: &str, topology: &Topology) -> Option<String> {
+    match read_request(command).ok()? {
+        RequestBody::Change(ChangeCommand::Propose { request, .. }) => {
+            Some(request_effect(&request, topology))
+        }
+        RequestBody::Change(ChangeCommand::Preview { request, .. }) => {
+            Some(format!("preview: {}", request_effect(&request, topology)))
+        }
+        _ => None,
+    }
+}
+
 /// Returns the command that follows a piece of advice.
 fn advice_command(remedy: &Remedy) -> String {
     match remedy {
@@ -401,11 +472,7 @@ pub(crate) async fn show(
     if let (OperatorResponse::Interpreted(found), OutputFormat::Table) = (&answer, style.format)
         && !matches!(last, OperatorResponse::Advice(_))
     {
-        out.write_all(
-            other_commands(&found.others, style.style)
-                .plain()
-                .as_bytes(),
-        )?;
+        out.write_all(other_commands(found, style.style).plain().as_bytes())?;
     }
 
     Ok(last)

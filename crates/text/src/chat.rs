@@ -5,9 +5,11 @@
 //! most similar one at once. A change is requested only if its sentence is known word for word.
 //! Otherwise, the operator chooses from the most similar commands.
 
+mod counts;
 mod memory;
 mod names;
 mod setting;
+mod several;
 mod things;
 
 #[cfg(test)]
@@ -108,6 +110,16 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
         return Interpretation::of(meaning, focus(items, context.focus));
     }
 
+    let only_previews =
+        mood != Mood::Order || words.iter().any(|word| DOUBTS.contains(&word.as_str()));
+    if mood != Mood::Question {
+        let plain = read(Reading::Plain);
+        if let Some(wishes) = several::wishes(sentence.text(), memory, context) {
+            return offer_each(wishes, only_previews, focus(&plain, context.focus));
+        }
+        readings.extend(with_last_topic(plain, memory, context.focus));
+    }
+
     readings.push(read(Reading::Corrected));
     if mood != Mood::Question
         && let Some((preview, items)) = readings
@@ -135,31 +147,10 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
         return Interpretation::of(Meaning::NotUnderstood, context.focus.clone());
     };
 
-    // People often tell their situation before or after their wish. It may name what the wish is
-    // about.
-    for clause in clauses(sentence.text()) {
-        let mut clause = items(&things::tokens(clause), Reading::Plain, memory, context);
-        let kind = |item: &Item| {
-            if let Item::Thing(thing) = item {
-                Some(thing.kind)
-            } else {
-                None
-            }
-        };
-        let is_missing =
-            |item: &&Item| kind(item).is_some() && clause.iter().all(|own| kind(own) != kind(item));
-        let others: Vec<Item> = whole.iter().filter(is_missing).cloned().collect();
-        clause.extend(others);
-        let weaker = |guess: Guess| Guess {
-            similarity: guess.similarity * 3 / 4,
-            ..guess
-        };
-
-        guesses.extend(memory.similar(&clause).into_iter().map(weaker));
-    }
-
+    guesses.extend(guesses_of_clauses(sentence.text(), whole, memory, context));
+    let mut guesses = with_right_numbers(guesses, whole, memory);
     guesses.retain(|guess| mood != Mood::Question || !guess.is_change);
-    if mood != Mood::Order || words.iter().any(|word| DOUBTS.contains(&word.as_str())) {
+    if only_previews {
         guesses
             .iter_mut()
             .for_each(|guess| guess.meaning.preview_only());
@@ -180,6 +171,96 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     }
 
     guessed(&guesses, mood, focus(whole, context.focus))
+}
+
+/// People often tell their situation before or after their wish. It may name what the wish is about.
+fn guesses_of_clauses(
+    sentence: &str,
+    whole: &[Item],
+    memory: &Memory,
+    context: Context<'_>,
+) -> Vec<Guess> {
+    let mut guesses = Vec::new();
+    for clause in clauses(sentence) {
+        let mut clause = items(&things::tokens(clause), Reading::Plain, memory, context);
+        let kind = |item: &Item| {
+            if let Item::Thing(thing) = item {
+                Some(thing.kind)
+            } else {
+                None
+            }
+        };
+        let is_missing =
+            |item: &&Item| kind(item).is_some() && clause.iter().all(|own| kind(own) != kind(item));
+        let others: Vec<Item> = whole.iter().filter(is_missing).cloned().collect();
+        clause.extend(others);
+        let weaker = |guess: Guess| Guess {
+            similarity: guess.similarity * 3 / 4,
+            ..guess
+        };
+
+        guesses.extend(memory.similar(&clause).into_iter().map(weaker));
+    }
+
+    guesses
+}
+
+/// Corrects or drops the guesses that use a number in another way than the sentence does.
+fn with_right_numbers(guesses: Vec<Guess>, whole: &[Item], memory: &Memory) -> Vec<Guess> {
+    let counts = counts::counts(whole, memory);
+    guesses
+        .into_iter()
+        .filter_map(|mut guess| {
+            if let GuessedMeaning::Command(command) = &mut guess.meaning {
+                *command = counts::corrected(command, &counts)?;
+            }
+            Some(guess)
+        })
+        .collect()
+}
+
+/// Adds the topic of the previous sentence to one that names only numbers, such as "go to 12".
+fn with_last_topic(mut items: Vec<Item>, memory: &Memory, focus: &Focus) -> Option<Vec<Item>> {
+    let names_nothing = items.iter().all(|item| match item {
+        Item::Word(word) => memory.knows(word),
+        Item::Thing(thing) => thing.kind == Kind::Number,
+    });
+    // A number alone was meant for a list of choices.
+    if !names_nothing || items.len() < 2 || counts::counts(&items, memory).is_empty() {
+        return None;
+    }
+
+    items.push(Item::Thing(Thing::topic(focus.topic.clone()?)));
+    Some(items)
+}
+
+/// Offers one command for each request of a sentence.
+fn offer_each(wishes: Vec<several::Wish>, only_previews: bool, focus: Focus) -> Interpretation {
+    let requests = wishes.len();
+    let choices: Vec<String> = wishes
+        .into_iter()
+        .filter_map(|wish| wish.command)
+        .map(|words| {
+            command(&if only_previews {
+                as_preview(words)
+            } else {
+                words
+            })
+        })
+        .collect();
+
+    let advice = match choices.len() {
+        0 => "Write one at a time, with its topic and the new value.",
+        clear if clear < requests => {
+            "I understand only the following. Write the rest separately, with its topic and the new value."
+        }
+        _ => "Choose one after the other:",
+    };
+    let text = format!("These are {requests} requests. {advice}");
+    Interpretation {
+        has_several_requests: true,
+        ..Interpretation::of(Meaning::Unclear(Clarification { text, choices }), focus)
+    }
 }
 
 /// Returns the parts between punctuation, if there are several.
@@ -283,19 +364,22 @@ fn guessed(guesses: &[Guess], mood: Mood, focus: Focus) -> Interpretation {
             GuessedMeaning::Explanation(_) => None,
         });
         return Interpretation {
-            meaning: Meaning::Command(command(best)),
             is_guess: first.similarity < SURE_SIMILARITY,
             others: others.collect(),
-            focus,
+            ..Interpretation::of(Meaning::Command(command(best)), focus)
         };
     }
 
+    // A request for more partitions is also similar to one for fewer, which gets an explanation.
+    let adds_partitions = matches!(&first.meaning, GuessedMeaning::Command(best) if best.starts_with("change partitions"));
     let mut text = String::new();
     let mut choices = Vec::new();
     for guess in guesses.iter().take(CHOICES_MAX) {
         match &guess.meaning {
             GuessedMeaning::Command(choice) => choices.push(command(choice)),
-            GuessedMeaning::Explanation(why) if text.is_empty() => text = format!("{why}\n"),
+            GuessedMeaning::Explanation(why) if text.is_empty() && !adds_partitions => {
+                text = format!("{why}\n")
+            }
             GuessedMeaning::Explanation(_) => {}
         }
     }

@@ -11,6 +11,7 @@ use super::history_reader::{HistoryReader, history_unavailable};
 use crate::adapters::language_model::LanguageModel;
 use crate::adapters::store::events::EventFiles;
 use crate::command_language::assistant::chat_tools;
+use crate::command_language::conversation::add_effects;
 use crate::config::sections::AlertsSection;
 use crate::driver::PendingRequest;
 use crate::node::checkup;
@@ -329,20 +330,20 @@ impl RequestHandler {
         let now = self.clock.utc();
 
         let found = tokio::task::spawn_blocking(move || {
+            let topology = topology.unwrap_or_default();
             let names = Names {
                 groups,
-                ..topology
-                    .map(|topology| Names::of(&topology))
-                    .unwrap_or_default()
+                ..Names::of(&topology)
             };
-            understand(
-                &sentence,
-                Context {
-                    names: &names,
-                    focus: &focus,
-                    now,
-                },
-            )
+            let context = Context {
+                names: &names,
+                focus: &focus,
+                now,
+            };
+
+            let mut found = understand(&sentence, context);
+            add_effects(&mut found, &topology);
+            found
         });
 
         found.await.map_or(NO_METADATA, |found| {

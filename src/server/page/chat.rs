@@ -243,9 +243,12 @@ fn composer(talk: &Talk, seal: Option<&Key>) -> Markup {
             input type="hidden" name="seal" value=(hex::encode(hmac::sign(seal, json.as_bytes())));
         }
     };
-    let choices: Vec<&str> = match talk.conversation.choices() {
-        [] if talk.turns.is_empty() => EXAMPLES.to_vec(),
-        choices => choices.iter().map(String::as_str).collect(),
+    let choices: Vec<(&str, &str)> = match talk.conversation.choices() {
+        [] if talk.turns.is_empty() => EXAMPLES.map(|example| (example, example)).to_vec(),
+        choices => choices
+            .iter()
+            .map(|choice| (choice.command.as_str(), choice.label.as_str()))
+            .collect(),
     };
 
     html! {
@@ -262,7 +265,9 @@ fn composer(talk: &Talk, seal: Option<&Key>) -> Markup {
         @if !choices.is_empty() {
             form.actions id="choices" method="post" action="/chat" {
                 (hidden)
-                @for choice in choices { button.button name="say" value=(choice) { (choice) } " " }
+                @for (said, label) in choices {
+                    button.button name="say" value=(said) { (label) } " "
+                }
             }
         }
     }

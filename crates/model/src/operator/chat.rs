@@ -1,5 +1,6 @@
 //! Sentences of operators, for `tanist ask` and `tanist chat`, and what they mean.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use schemars::JsonSchema;
@@ -37,6 +38,12 @@ pub struct Interpretation {
     /// Other commands that may fit, if the meaning is a guess.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<String>,
+    /// Whether each choice is a request of its own, so that the operator may choose all of them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_several_requests: bool,
+    /// For each choice that is a change, what it does: "6 to 18 partitions".
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub effects: BTreeMap<String, String>,
     pub focus: Focus,
 }
 
@@ -47,6 +54,8 @@ impl Interpretation {
             meaning,
             is_guess: false,
             others: Vec::new(),
+            has_several_requests: false,
+            effects: BTreeMap::new(),
             focus,
         }
     }

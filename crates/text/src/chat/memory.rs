@@ -193,6 +193,11 @@ impl Memory {
         self.fillers.contains(word)
     }
 
+    /// Returns the word that stands for a synonym, or the word itself.
+    pub(super) fn usual_word<'a>(&'a self, word: &'a str) -> &'a str {
+        self.synonyms.get(word).map_or(word, String::as_str)
+    }
+
     /// Returns the words that matter. Each thing is replaced by its kind.
     fn words(&self, items: &[Item]) -> Vec<String> {
         let word = |item: &Item| match item {
@@ -205,10 +210,7 @@ impl Memory {
     /// Returns what makes a sentence similar to others.
     fn features(&self, items: &[Item]) -> BTreeSet<String> {
         let words = self.words(items);
-        let words: Vec<&str> = words
-            .iter()
-            .map(|word| self.synonyms.get(word).unwrap_or(word).as_str())
-            .collect();
+        let words: Vec<&str> = words.iter().map(|word| self.usual_word(word)).collect();
         let mut features: BTreeSet<String> = words.iter().map(|word| format!("w{word}")).collect();
         features.extend(words.windows(2).map(|pair| format!("p{}", pair.join(" "))));
         for word in words
@@ -326,7 +328,7 @@ impl Memory {
 
     /// Returns whether a sentence may ask for the opposite of a command. Opposites share most of
     /// their words.
-    fn is_opposite(&self, command: &str, items: &[Item]) -> bool {
+    pub(super) fn is_opposite(&self, command: &str, items: &[Item]) -> bool {
         let opposites = self
             .opposites
             .iter()

@@ -172,6 +172,81 @@ fn names_numbers_and_times_reach_the_command() {
 }
 
 #[test]
+fn to_means_the_total_and_by_the_difference() {
+    for (sentence, right, wrong) in [
+        ("go to 12", "--to 12", "--by"),
+        ("raise orders to 12", "--to 12", "--by"),
+        ("orders needs more partitions, go to 12", "--to 12", "--by"),
+        ("orders has 6 partitions, go to 12", "--to 12", "6"),
+        (
+            "orders has 3 replicas and needs 12 partitions",
+            "--to 12",
+            "replicas orders 12",
+        ),
+        ("increase orders by 6", "--by 6", "--to "),
+        ("grow orders by 6 partitions", "--by 6", "--to "),
+    ] {
+        let found = interpretation(&["is orders healthy?", sentence]);
+        let first = format!("tanist change partitions orders {right}");
+        assert_eq!(
+            found.choices().first(),
+            Some(&first),
+            "{sentence}: {found:?}"
+        );
+        assert!(
+            !found.choices().concat().contains(wrong),
+            "{sentence}: {found:?}"
+        );
+        assert!(!found.has_several_requests, "{sentence}: {found:?}");
+    }
+}
+
+#[test]
+fn each_request_of_a_sentence_gets_a_choice() {
+    let mut wrong = Vec::new();
+    for line in include_str!("tests/several_requests.txt").lines() {
+        let (sentence, expected) = line.split_once(" => ").unwrap();
+        let found = interpretation(&["is orders healthy?", sentence]);
+        let choices = found.choices().join(" | ").replace("tanist change ", "");
+        if !found.has_several_requests || choices != expected {
+            wrong.push(format!("{sentence} => {choices}"));
+        }
+    }
+
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn request_without_topic_or_total_gets_a_question() {
+    for (sentence, question) in [
+        ("RF 4 and add 6 partitions", "with its topic"),
+        ("add 1 replica to orders", "in total?"),
+        ("add 6 partitions and 1 replica to orders", "Write the rest"),
+    ] {
+        let found = meaning(&[sentence]);
+        assert!(
+            matches!(&found, Meaning::Unclear(open) if open.text.contains(question)),
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
+fn request_with_its_reason_is_one_request() {
+    let files = [
+        include_str!("tests/new_sentences.txt"),
+        include_str!("tests/unseen_sentences.txt"),
+    ];
+    let split: Vec<&str> = files
+        .iter()
+        .flat_map(|file| file.lines())
+        .filter_map(|line| line.split(" => ").next())
+        .filter(|sentence| interpretation(&[sentence]).has_several_requests)
+        .collect();
+    assert!(split.is_empty(), "{split:#?}");
+}
+
+#[test]
 fn sentences_about_tanist_are_understood() {
     for (sentence, expected) in [
         ("is Tanist paused?", "tanist status"),

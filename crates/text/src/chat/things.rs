@@ -20,11 +20,34 @@ pub(super) enum Item {
     Thing(Thing),
 }
 
+impl Item {
+    pub(super) fn is_any(&self, words: &[&str]) -> bool {
+        matches!(self, Self::Word(word) if words.contains(&word.as_str()))
+    }
+
+    /// Returns the text if this is a thing of that kind.
+    pub(super) fn text_of(&self, kind: Kind) -> Option<&str> {
+        match self {
+            Self::Thing(thing) if thing.kind == kind => Some(&thing.text),
+            _ => None,
+        }
+    }
+}
+
 /// What a sentence names, as a command contains it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Thing {
     pub(super) kind: Kind,
     pub(super) text: String,
+}
+
+impl Thing {
+    pub(super) fn topic(name: String) -> Self {
+        Self {
+            kind: Kind::Topic,
+            text: name,
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]

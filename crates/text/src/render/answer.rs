@@ -491,8 +491,7 @@ fn meaning(found: &Interpretation, style: Style) -> Text {
         }
         Meaning::Command(command) => line(&format!("> {command}")),
         Meaning::Unclear(clarification) => {
-            clarification.text.lines().map(line).collect::<Text>()
-                + &numbered(&clarification.choices, style)
+            clarification.text.lines().map(line).collect::<Text>() + &numbered(found, style)
         }
         Meaning::NotUnderstood => {
             let examples: Text = EXAMPLES
@@ -506,22 +505,30 @@ fn meaning(found: &Interpretation, style: Style) -> Text {
 }
 
 /// Returns what stands below the answer to a sentence whose meaning was guessed.
-pub fn other_commands(others: &[String], style: Style) -> Text {
-    if others.is_empty() {
+pub fn other_commands(found: &Interpretation, style: Style) -> Text {
+    if found.others.is_empty() {
         Text::default()
     } else {
-        text!(
-            "\nIf you meant something else:\n{}",
-            numbered(others, style)
-        )
+        text!("\nIf you meant something else:\n{}", numbered(found, style))
     }
 }
 
-fn numbered(commands: &[String], style: Style) -> Text {
+fn numbered(found: &Interpretation, style: Style) -> Text {
     (1..)
-        .zip(commands)
-        .map(|(number, command)| wrap(&escape(&format!("  {number}. {command}")), style))
+        .zip(found.choices())
+        .map(|(number, command)| {
+            let label = choice_label(found, command);
+            wrap(&escape(&format!("  {number}. {label}")), style)
+        })
         .collect()
+}
+
+/// Returns a command that the chat offers, with its effect.
+pub fn choice_label(found: &Interpretation, command: &str) -> String {
+    match found.effects.get(command) {
+        Some(effect) => format!("{command} ({effect})"),
+        None => command.to_owned(),
+    }
 }
 
 /// Returns the model's text without characters that control a terminal, or why there is none. The

@@ -10,6 +10,7 @@ use crate::render::formatting::{
 use tanist_model::basics::input::TopicName;
 use tanist_model::change::demotion::DemotionEnd;
 use tanist_model::change::request::{BalanceGoal, ChangeRequest, PartitionCount, TopicProfile};
+use tanist_model::kafka::topology::Topology;
 use tanist_model::settings::people::PersonSetting;
 
 /// Returns the request as a full sentence.
@@ -22,6 +23,63 @@ pub fn request_text(request: &ChangeRequest) -> String {
         _ => String::new(),
     };
     full_sentence(&(sentence(request) + &reason))
+}
+
+/// Returns what a request does in a few words, such as "6 to 18 partitions".
+pub fn request_effect(request: &ChangeRequest, topology: &Topology) -> String {
+    let effect = match request {
+        ChangeRequest::Partitions { topic, count } => partitions_effect(topic, *count, topology),
+        ChangeRequest::Replicas { topic, count, .. } => replicas_effect(topic, *count, topology),
+        ChangeRequest::Drain { broker } => Some(format!("move all replicas away from {broker}")),
+        _ => None,
+    };
+    effect.unwrap_or_else(|| sentence(request))
+}
+
+fn partitions_effect(
+    topic: &TopicName,
+    count: PartitionCount,
+    topology: &Topology,
+) -> Option<String> {
+    let now = replica_counts(topic, topology)?.len();
+    let total = match count {
+        PartitionCount::To(total) => usize::try_from(total).ok()?,
+        PartitionCount::By(added) => now.saturating_add(usize::try_from(added).ok()?),
+    };
+
+    Some(if total > now {
+        format!("{now} to {total} partitions")
+    } else {
+        format!("it has {} already", count_text(now, "partition"))
+    })
+}
+
+/// Returns `None` if the partitions differ in their number of replicas.
+fn replicas_effect(topic: &TopicName, count: u16, topology: &Topology) -> Option<String> {
+    let mut counts = replica_counts(topic, topology)?;
+    counts.dedup();
+    let wanted = count_text(usize::from(count), "replica");
+
+    match counts.as_slice() {
+        [now] if *now == usize::from(count) => Some(format!("it has {wanted} already")),
+        [now] => Some(format!("{now} to {wanted}")),
+        _ => None,
+    }
+}
+
+/// Returns the number of replicas of each partition, or `None` for an unknown topic.
+fn replica_counts(name: &TopicName, topology: &Topology) -> Option<Vec<usize>> {
+    let name = name.to_string();
+    let (id, _) = topology
+        .topics
+        .iter()
+        .find(|(_, topic)| topic.name == name)?;
+    let partitions = topology.partitions_of(*id);
+    Some(
+        partitions
+            .map(|(_, partition)| partition.replicas.len())
+            .collect(),
+    )
 }
 
 /// Returns the request in fixed words, which people approve.

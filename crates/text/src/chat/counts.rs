@@ -1,0 +1,131 @@
+//! The numbers of replicas and partitions in a sentence. Similar sentences cannot tell "to 12" from
+//! "by 12", or which number belongs to which word.
+
+use super::memory::Memory;
+use super::things::{Item, Kind};
+
+/// Words before and after a number that is added or taken away.
+const BEFORE_DIFFERENCE: [&str; 7] = ["by", "add", "adding", "another", "+", "remove", "drop"];
+const AFTER_DIFFERENCE: [&str; 6] = ["more", "additional", "extra", "new", "fewer", "less"];
+
+/// People name these numbers as the reason for a change.
+const OTHER_UNITS: [&str; 5] = ["consumers", "producers", "brokers", "racks", "instances"];
+
+/// What a number counts. The names are those of the commands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::EnumString, strum::Display)]
+#[strum(serialize_all = "snake_case")]
+pub(super) enum Unit {
+    Replicas,
+    Partitions,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Sense {
+    Total,
+    Difference,
+}
+
+/// A number. `None` means that the sentence leaves this open.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Count<'a> {
+    number: &'a str,
+    pub(super) unit: Option<Unit>,
+    sense: Option<Sense>,
+}
+
+impl Count<'_> {
+    /// Returns `None` for a difference of replicas, because their command takes only a total.
+    pub(super) fn command(self, unit: Unit, topic: &str) -> Option<String> {
+        let option = match (unit, self.sense) {
+            (Unit::Replicas, Some(Sense::Difference)) => return None,
+            (Unit::Replicas, _) => "",
+            (Unit::Partitions, Some(Sense::Difference)) => "--by ",
+            (Unit::Partitions, _) => "--to ",
+        };
+        Some(format!("change {unit} {topic} {option}{}", self.number))
+    }
+}
+
+pub(super) fn unit(item: &Item, memory: &Memory) -> Option<Unit> {
+    match item {
+        Item::Word(word) => memory.usual_word(word).parse().ok(),
+        Item::Thing(_) => None,
+    }
+}
+
+/// Returns the numbers of a sentence, apart from old values after "from".
+pub(super) fn counts<'a>(items: &'a [Item], memory: &Memory) -> Vec<Count<'a>> {
+    let mut counts = Vec::new();
+    for (at, item) in items.iter().enumerate() {
+        let Some(number) = item.text_of(Kind::Number) else {
+            continue;
+        };
+
+        let mut earlier = items.iter().take(at).rev();
+        let before = earlier.find(|item| !item.is_any(&["a", "an", "of", "about"]));
+        let after = items.get(at + 1);
+        if before.is_some_and(|word| word.is_any(&["from"])) {
+            continue;
+        }
+
+        let is_difference = before.is_some_and(|word| word.is_any(&BEFORE_DIFFERENCE))
+            || after.is_some_and(|word| word.is_any(&AFTER_DIFFERENCE));
+        let sense = if after.is_some_and(|word| word.is_any(&OTHER_UNITS)) {
+            None
+        } else if before.is_some_and(|word| word.is_any(&["to", "total"])) {
+            Some(Sense::Total)
+        } else {
+            is_difference.then_some(Sense::Difference)
+        };
+        let unit = after.and_then(|word| unit(word, memory));
+        counts.push(Count {
+            number,
+            unit,
+            sense,
+        });
+    }
+
+    // A unit can also stand before its number, as in "RF 4 partitions 12".
+    let mut units: Vec<Unit> = items.iter().filter_map(|item| unit(item, memory)).collect();
+    units.dedup();
+    if units.len() == counts.len() || units.len() == 1 {
+        for (count, unit) in counts.iter_mut().zip(units.into_iter().cycle()) {
+            count.unit = Some(unit);
+        }
+    }
+
+    counts
+}
+
+/// Returns a guessed command with its number used as in the sentence. `None` if it cannot be.
+pub(super) fn corrected(command: &str, counts: &[Count<'_>]) -> Option<String> {
+    let words: Vec<&str> = command.split(' ').collect();
+    let (unit, topic, number, options) = match words.as_slice() {
+        ["change", "replicas", topic, number, rest @ ..] => (Unit::Replicas, topic, number, rest),
+        ["change", "partitions", topic, _, number, rest @ ..] => {
+            (Unit::Partitions, topic, number, rest)
+        }
+        ["change", "create", name, "--partitions", guessed, rest @ ..] => {
+            let written = counts
+                .iter()
+                .find(|count| count.unit == Some(Unit::Partitions));
+            let number = written.map_or(*guessed, |count| count.number);
+            let start = ["change", "create", *name, "--partitions", number];
+            return Some([start.as_slice(), rest].concat().join(" "));
+        }
+        _ => return Some(command.to_owned()),
+    };
+
+    let mut fitting = counts
+        .iter()
+        .filter(|count| count.unit.is_none_or(|own| own == unit));
+    let explicit = fitting.clone().filter(|count| count.sense.is_some());
+    let Some(count) = explicit.max_by_key(|count| count.number == *number) else {
+        let is_written = counts.iter().any(|count| count.number == *number);
+        let fits = !is_written || fitting.any(|count| count.number == *number);
+        return fits.then(|| command.to_owned());
+    };
+
+    let command = count.command(unit, topic)?;
+    Some([&[command.as_str()], options].concat().join(" "))
+}
