@@ -80,7 +80,8 @@ impl PeerOptions {
     ///
     /// Followers wait 1 to 2 s before an election. That is longer than a plan is valid
     /// (`PLAN_VALID_FOR`), so a deposed leader has stopped sending to Kafka before the next leader
-    /// starts. A failed leader is still replaced within 3 s.
+    /// starts. A failed leader is still replaced within 3 s, unless the vote is split twice in a
+    /// row.
     pub fn for_trio(id: NodeId, seed: u64) -> Self {
         Self {
             election_ticks: 20,
