@@ -528,6 +528,7 @@ mod tests {
             summary,
             plan,
             replaces: None,
+            overlaps: Vec::new(),
             topics,
             effect: None,
             review: None,

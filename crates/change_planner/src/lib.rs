@@ -30,7 +30,9 @@ pub use self::advice::advise;
 use self::cluster::Cluster;
 pub use self::effect::{change_effect, may_undo_itself, measure};
 pub use self::progress::{NextStep, next_step};
-pub use self::queue::{expected_replicas, out_of_date, readings_after};
+pub use self::queue::{
+    basis_holds, copy_refusal, expected_replicas, misses_partitions, readings_after,
+};
 pub use self::reassignment_file::{ReassignmentFileError, read_reassignment, write_reassignment};
 pub use self::recovery::recovery_stop;
 pub(crate) use self::settings::{invalid_value, unknown_setting};

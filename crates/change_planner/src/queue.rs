@@ -1,14 +1,16 @@
 //! The cluster as it will be when the running changes have ended. New changes are planned for that
 //! cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::cluster::Cluster;
 use super::copy::Costs;
+use super::undo::drained_brokers;
 use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
 use tanist_model::change::plan::{ChangePlan, ChangeStep};
 use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::topology::{Topology, has_same_brokers};
 use tanist_observe::readings::Readings;
 
@@ -104,8 +106,84 @@ pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Read
     readings
 }
 
-/// Returns why a change that has waited for another one cannot start any more.
-pub fn out_of_date(
+/// Returns whether the partitions are still as they were when a change was planned, as far as its
+/// plan depends on that. The change must not have begun.
+pub fn basis_holds(
+    plan: &ChangePlan,
+    topology: &Topology,
+    past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
+    queued: &[Arc<ChangePlan>],
+) -> bool {
+    if let [
+        ChangeStep::AddPartitions {
+            topic,
+            existing,
+            replicas,
+        },
+    ] = plan.steps.as_slice()
+    {
+        let partitions = topology.partitions_of(*topic).count();
+        // Kafka may have carried out a request whose answer was lost. A new plan for "six more"
+        // would add them twice.
+        if plan.partition_total() == Some((*topic, partitions)) {
+            return true;
+        }
+
+        let factor = topology
+            .partitions_of(*topic)
+            .map(|(_, partition)| partition.replicas.len())
+            .max();
+        let mut drained = drained_brokers(past, topology);
+        for queued in queued {
+            if let ChangeRequest::Drain { broker } = queued.request {
+                drained.insert(broker);
+            }
+        }
+
+        return u32::try_from(partitions) == Ok(*existing)
+            && replicas.first().map(Vec::len) == factor
+            && replicas
+                .iter()
+                .flatten()
+                .all(|broker| !drained.contains(broker));
+    }
+
+    // A change that somebody has paused has moved some partitions already.
+    let has_expected_replicas = plan.replica_changes().all(|change| {
+        topology
+            .partitions
+            .get(&change.partition)
+            .is_none_or(|partition| {
+                has_same_brokers(&partition.replicas, &change.from)
+                    || has_same_brokers(&partition.replicas, &change.to)
+            })
+    });
+    has_expected_replicas && !misses_partitions(plan, topology)
+}
+
+/// Returns whether a new replication factor would not reach the whole topic, for example because
+/// the topic has got more partitions since the plan was made.
+pub fn misses_partitions(plan: &ChangePlan, topology: &Topology) -> bool {
+    let ChangeRequest::Replicas { count, .. } = plan.request else {
+        return false;
+    };
+    let planned: BTreeSet<PartitionId> = plan
+        .replica_changes()
+        .map(|change| change.partition)
+        .collect();
+    let Some(first) = planned.first() else {
+        return false;
+    };
+
+    topology.partitions_of(first.topic).any(|(id, partition)| {
+        !planned.contains(&id)
+            && !partition.reassigning
+            && partition.replicas.len() != usize::from(count)
+    })
+}
+
+/// Returns why the cluster can no longer take the copies of a change that has waited.
+pub fn copy_refusal(
     plan: &ChangePlan,
     readings: &Readings,
     past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
@@ -119,18 +197,5 @@ pub fn out_of_date(
         ChangeStep::Reassign { partitions } => Some(partitions),
         _ => None,
     });
-    for change in batches.clone().flatten() {
-        let Some(partition) = cluster.topology.partitions.get(&change.partition) else {
-            continue;
-        };
-
-        // A change that somebody has paused has moved some partitions already.
-        let is_expected = has_same_brokers(&partition.replicas, &change.from)
-            || has_same_brokers(&partition.replicas, &change.to);
-        if !is_expected {
-            return Some(ChangeRefusal::ClusterChanged);
-        }
-    }
-
     Costs::new(&cluster).of(batches.map(Vec::as_slice), 1).err()
 }

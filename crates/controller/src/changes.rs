@@ -9,9 +9,10 @@ pub(super) mod steps;
 pub(super) mod views;
 
 use super::failover::decision::DecisionContext;
+use super::planning::RequestSender;
 use lost_replicas::LostReplicas;
-use tanist_model::basics::ids::BrokerId;
-use tanist_model::operator::request::OperatorRequest;
+use tanist_model::basics::ids::{Actor, BrokerId};
+use tanist_model::change::request::ChangeRequest;
 
 /// Gives the changes their turn in a round of decisions. `found` are the brokers with a finding.
 /// Returns a change that Tanist itself requests, which takes the same path as a person's.
@@ -19,9 +20,21 @@ pub(super) fn advance_changes(
     round: &mut DecisionContext<'_, '_>,
     lost_replicas: &mut LostReplicas,
     found: &[BrokerId],
-) -> Option<OperatorRequest> {
-    steps::run_changes(round);
+) -> Option<(RequestSender, ChangeRequest)> {
+    let outdated = steps::run_changes(round);
     promotions::promote_due_brokers(round);
     restart::watch_restart(round);
-    lost_replicas.request(round, found)
+
+    // Tanist's own changes have their own rules for another attempt.
+    if let Some(id) = outdated
+        && let Some(change) = round.step.state.changes.get(&id)
+        && change.by != Actor::Tanist
+    {
+        return Some((
+            RequestSender::OutdatedChange(id),
+            change.plan.request.clone(),
+        ));
+    }
+
+    Some((RequestSender::Tanist, lost_replicas.request(round, found)?))
 }

@@ -350,7 +350,7 @@ impl Effect {
                 ticket,
                 answer: Box::new(answer),
             }),
-            RequestSender::Tanist => None,
+            RequestSender::Tanist | RequestSender::OutdatedChange(_) => None,
         }
     }
 }

@@ -22,7 +22,7 @@ use super::failover::review::request_due_reviews;
 use super::failover::trial::{record_transitions, take_back_awaits_metadata};
 use super::leadership_transfer::LeadershipTransfer;
 use super::node_records::missing_records;
-use super::planning::{NewPlan, RequestSender};
+use super::planning::{NewPlan, RequestSender, own_request};
 use super::records::{IncidentRef, RecordWriter};
 use super::requests::changes::answer_repeated;
 use super::requests::operators::{Answered, RequestContext, needs_committed_records};
@@ -247,6 +247,7 @@ impl Leader {
                 }
             }
             Body::Outcome(outcome) => {
+                self.record_failed_change(context.state, record);
                 if let Some(ended) = self
                     .execution
                     .take_if(|execution| execution.digest == outcome.plan)
@@ -268,6 +269,18 @@ impl Leader {
 
         self.records.answer_committed(context, head.index, record);
         Changed::Decision
+    }
+
+    /// Records that a change has failed, if this outcome was its last attempt. The state counts the
+    /// attempts, but readers of the audit log have only the records.
+    fn record_failed_change(&mut self, state: &State, outcome: &Record) {
+        if let Some(id) = outcome.incident.map(ChangeId)
+            && let Some(change) = state.changes.get(&id)
+            && matches!(change.status, ChangeStatus::Failed { .. })
+            && change.ended_at == Some(outcome.at)
+        {
+            self.records.write_status(id, change.status.clone());
+        }
     }
 
     /// Starts the plan of a committed intent.
@@ -674,10 +687,12 @@ impl Leader {
             self.decision_due_at = round.step.now.at;
         }
         fail_back(&mut round, &found);
-        if let Some(request) = advance_changes(&mut round, &mut self.lost_replicas, &found) {
+        if let Some((sender, request)) =
+            advance_changes(&mut round, &mut self.lost_replicas, &found)
+        {
             self.requests.push(WaitingRequest {
-                sender: RequestSender::Tanist,
-                request,
+                sender,
+                request: own_request(request, context.state.head.index),
                 plan: None,
             });
         }

@@ -6,19 +6,23 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tanist_change_planner::{PlannedWork, advise, plan_change, readings_after};
 use tanist_dry_run::what_if::{self, ClusterSnapshot};
 use tanist_failover::policy::Policy;
 use tanist_model::answer::advice::AdviceView;
 use tanist_model::answer::response::OperatorResponse;
-use tanist_model::basics::ids::ChangeId;
+use tanist_model::basics::ids::{Actor, ChangeId, Person, RecordIndex, RequestId};
 use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::refusal::ChangeRefusal;
-use tanist_model::change::request::ChangeRequest;
+use tanist_model::change::request::{ChangeCommand, ChangeRequest};
 use tanist_model::operator::dry_run::WhatIf;
-use tanist_model::operator::request::OperatorRequest;
+use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_observe::readings::Readings;
+
+/// By then, a request has become a change or was refused.
+pub(super) const PLANNING_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Who has made a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,6 +32,19 @@ pub enum RequestSender {
     /// Tanist requests lost replicas itself. It needs no answer, because it sees the result in its
     /// state.
     Tanist,
+    /// Tanist repeats the request of this change, whose plan was out of date when it could start.
+    OutdatedChange(ChangeId),
+}
+
+/// Returns a request that Tanist itself sends. `head` is the newest record.
+pub(super) fn own_request(request: ChangeRequest, head: RecordIndex) -> OperatorRequest {
+    OperatorRequest {
+        id: RequestId(head.0),
+        // The name grants nothing. The `RequestSender` says who asks.
+        by: Person(Actor::Tanist.name().to_owned()),
+        login: None,
+        body: RequestBody::Change(ChangeCommand::propose(request)),
+    }
 }
 
 /// An operator's request that needs a plan or advice, with everything that this depends on.

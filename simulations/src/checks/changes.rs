@@ -8,9 +8,11 @@ use crate::kafka::truth::RemovedReplica;
 use tanist_controller::event::CommittedRecord;
 use tanist_controller::state::State;
 use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
-use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, NodeId, PartitionId, Person};
+use tanist_model::basics::ids::{
+    BrokerId, ChangeId, IncidentId, NodeId, PartitionId, Person, TopicId,
+};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::change::plan::{ChangeStep, ReplicaChange, SettingOwner};
+use tanist_model::change::plan::{ChangeStep, ChangeWarning, ReplicaChange, SettingOwner};
 use tanist_model::change::recovery::PartitionRecovery;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::plan::{Action, Origin, Plan};
@@ -26,6 +28,8 @@ pub(super) struct RequestedChange {
     request: ChangeRequest,
     pub(super) approvals_needed: u8,
     pub(super) approvals: BTreeSet<Person>,
+    partition_total: Option<(TopicId, usize)>,
+    warnings: Vec<ChangeWarning>,
     /// The partitions that get fewer replicas. Their replicas from before a failover must not
     /// return.
     pub(super) reduced: BTreeSet<PartitionId>,
@@ -56,12 +60,27 @@ impl Checks {
                 ChangeRecord::Requested {
                     plan,
                     approvals_needed,
+                    replaces,
                     ..
                 },
                 _,
             ) => {
                 let request = plan.request.clone();
-                let approvals_needed = *approvals_needed;
+                // A new plan always needs an approval. That of the old one counts only if both add
+                // partitions up to the same total, without a new warning.
+                let partition_total = plan.partition_total();
+                let approvals = replaces
+                    .and_then(|old| self.changes.get(&old))
+                    .filter(|old| {
+                        partition_total.is_some() && old.partition_total == partition_total
+                    })
+                    .filter(|old| {
+                        *approvals_needed == 0
+                            && plan.warnings.iter().all(|new| old.warnings.contains(new))
+                    })
+                    .map(|old| old.approvals.clone())
+                    .unwrap_or_default();
+                let approvals_needed = (*approvals_needed).max(u8::from(replaces.is_some()));
                 let reduced = plan
                     .replica_changes()
                     .filter(|moved| moved.to.len() < moved.from.len());
@@ -74,7 +93,9 @@ impl Checks {
                 let change = RequestedChange {
                     request,
                     approvals_needed,
-                    approvals: BTreeSet::new(),
+                    approvals,
+                    partition_total,
+                    warnings: plan.warnings.clone(),
                     reduced,
                     moved,
                     recoveries: plan.recoveries().cloned().collect(),

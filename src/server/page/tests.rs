@@ -379,6 +379,7 @@ async fn one_click_approves_only_the_plan_that_was_shown() {
         summary,
         plan: recorded,
         replaces: None,
+        overlaps: Vec::new(),
         topics: BTreeMap::new(),
         effect: None,
         review: None,

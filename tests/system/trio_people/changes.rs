@@ -465,3 +465,83 @@ fn each_change_works_by_command_sentence_and_assistant() {
         change(&nodes, leader, &[&offsets[..], &["3"]].concat()).await;
     });
 }
+
+/// Runs a command after which a change waits for an approval, and returns the ID of that change.
+async fn waiting_change(nodes: &TestTrio, id: u8, command: &[&str]) -> String {
+    let output = nodes
+        .run_expecting(id, &[command, &["-o", "json"]].concat(), 4)
+        .await;
+    format!("chg-{}", output.json().unwrap()["change"]["summary"]["id"])
+}
+
+#[test]
+#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
+fn replicas_and_partitions_change_in_both_orders() {
+    with_testbed(async |testbed| {
+        let topic = testbed.topic().await.name;
+        let nodes = TestTrio::open(testbed, options("auto")).await;
+        let (leader, _) = nodes.await_ready().await;
+        let await_shape = async |replicas: usize, partitions: usize| {
+            let wanted = (vec![replicas; partitions], partitions);
+            until(
+                "the new replicas and partitions",
+                CHANGED_WITHIN,
+                async || (replicas_and_partitions(testbed, &topic).await == wanted).then_some(()),
+            )
+            .await;
+        };
+        change(&nodes, leader, &["change", "replicas", &topic, "2"]).await;
+
+        // The replicas are approved first. Each change needs only its own approval.
+        let replicas = waiting_change(&nodes, leader, &["change", "replicas", &topic, "3"]).await;
+        let partitions = waiting_change(
+            &nodes,
+            leader,
+            &["change", "partitions", &topic, "--to", "6"],
+        )
+        .await;
+        let shown = nodes
+            .run_command(leader, &["change", "show", &partitions])
+            .await
+            .stdout;
+        assert!(
+            shown.contains(&format!("same topic: {replicas}")),
+            "{shown}"
+        );
+        nodes
+            .run_expecting(leader, &["approve", &replicas], 0)
+            .await;
+        nodes
+            .run_expecting(leader, &["approve", &partitions], 0)
+            .await;
+        await_shape(3, 6).await;
+
+        let why = nodes
+            .run_command(leader, &["why", &partitions])
+            .await
+            .stdout;
+        assert!(why.contains("stopped at"), "{why}");
+        let old = nodes
+            .run_command(leader, &["change", "show", &partitions, "-o", "json"])
+            .await;
+        let new = format!(
+            "chg-{}",
+            old.json().unwrap()["change"]["summary"]["replaced_by"]
+        );
+        await_end(&nodes, leader, &new).await;
+        change(&nodes, leader, &["change", "replicas", &topic, "2"]).await;
+
+        // The partitions come first. The plan for the replicas grows, and needs a new approval.
+        let replicas = waiting_change(&nodes, leader, &["change", "replicas", &topic, "3"]).await;
+        change(
+            &nodes,
+            leader,
+            &["change", "partitions", &topic, "--to", "9"],
+        )
+        .await;
+        let new = waiting_change(&nodes, leader, &["approve", &replicas]).await;
+        nodes.run_expecting(leader, &["approve", &new], 0).await;
+        await_end(&nodes, leader, &new).await;
+        await_shape(3, 9).await;
+    });
+}

@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::problem::{AlertProblem, END_AFTER, Situation};
+use crate::planning::PLANNING_TIME_MAX;
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::basics::ids::{Actor, PartitionId};
 use tanist_model::change::effect::Worsening;
+use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::throttled_copies::throttled_copies;
@@ -85,32 +87,61 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
             ChangeStatus::Failed { .. } | ChangeStatus::OutOfDate { .. } | ChangeStatus::Expired
         );
         // An approved change expires if a house rule holds it later, and no person decides again.
-        let was_approved = change.approvals_needed == 0 || change.approved_at.is_some();
-        let is_recent = snapshot.taken_at.since(change.ended_at?) < HARMFUL_CHANGE_ALERT_TIME;
-        let is_repeated = state
-            .changes
-            .iter()
-            .any(|(other, again)| other > id && again.plan.request == change.plan.request);
-
-        // A new request brings no lost records back.
-        let has_done_harm = change.status.has_elected_other_replica();
-        if !has_stopped || !was_approved || !is_recent || (is_repeated && !has_done_harm) {
+        let is_fulfilled = matches!(
+            change.status,
+            ChangeStatus::OutOfDate {
+                why: ChangeRefusal::NothingToChange
+            }
+        );
+        if !has_stopped || is_fulfilled || !was_approved(change) {
             return None;
         }
 
-        let text = stopped_change(*id, &change.status, &change.plan.request);
+        let is_recent = snapshot.taken_at.since(change.ended_at?) < HARMFUL_CHANGE_ALERT_TIME;
+        // The approvers believe that the change runs, so Tanist's own new plan counts only once a
+        // person has decided about it.
+        let is_repeated = state.changes.iter().any(|(other, again)| {
+            let is_decided = again.replaces.is_none()
+                || was_approved(again)
+                || matches!(again.status, ChangeStatus::Rejected { .. });
+            other > id && again.plan.request == change.plan.request && is_decided
+        });
+
+        // A new request brings no lost records back.
+        let has_done_harm = change.status.has_elected_other_replica();
+        if !is_recent || (is_repeated && !has_done_harm) {
+            return None;
+        }
+
+        let new_plan = state
+            .changes
+            .range(id..)
+            .find(|(_, again)| again.plan.request == change.plan.request && !again.has_ended())
+            .map(|(new, _)| *new);
+        let text = stopped_change(*id, &change.status, &change.plan.request, new_plan);
         let level = if has_done_harm {
             AlertLevel::Page
         } else {
             AlertLevel::Ticket
         };
-        Some(AlertProblem::new(
-            id.to_string(),
-            text,
-            level,
-            Duration::ZERO,
-        ))
+        // Tanist may be making a new plan, and a request by a person would then be a second one.
+        let is_outdated = matches!(
+            change.status,
+            ChangeStatus::OutOfDate {
+                why: ChangeRefusal::ClusterChanged
+            }
+        );
+        let after = if is_outdated && !change.has_begun() {
+            PLANNING_TIME_MAX
+        } else {
+            Duration::ZERO
+        };
+        Some(AlertProblem::new(id.to_string(), text, level, after))
     })
+}
+
+fn was_approved(change: &Change) -> bool {
+    change.approvals_needed == 0 || change.approved_at.is_some()
 }
 
 /// Returns the changes that wait for followers that cannot copy. No person may be watching, for

@@ -10,19 +10,19 @@ use std::time::Duration;
 use super::effects::{is_idle, start_own_change};
 use crate::context::{StepContext, cannot_act};
 use crate::failover::decision::DecisionContext;
+use crate::planning::PLANNING_TIME_MAX;
 use crate::records::RecordWriter;
 use crate::state::State;
 use tanist_change_planner::tanist_settings::plan_tanist_change;
 use tanist_failover::detect::Contact;
 use tanist_model::audit::change::ChangeStatus;
 use tanist_model::basics::ids::{
-    Actor, BrokerId, ChangeId, IncidentId, PartitionId, Person, RequestId, TopicId,
+    Actor, BrokerId, ChangeId, IncidentId, PartitionId, RequestId, TopicId,
 };
 use tanist_model::basics::time::Timestamp;
-use tanist_model::change::request::{ChangeCommand, ChangeRequest};
+use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::fast_failover::FastFailover;
 use tanist_model::kafka::topology::{PartitionSet, Topology};
-use tanist_model::operator::request::{OperatorRequest, RequestBody};
 use tanist_model::settings::changeable::FAST_FAILOVER;
 use tanist_observe::partition_health::partitions_with_lost_replicas;
 
@@ -40,9 +40,6 @@ const RETURNS_MAX: usize = 3;
 /// How often the partitions of the open incidents are checked, and how often all of them.
 const RETURN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(30);
-
-/// By then, a request has become a change or was refused.
-const PLANNING_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Sets `act.fast_failover` to `never` if Kafka has answered such a request in time and has still
 /// removed replicas. Returns whether it did. A person can take that back like every other change of
@@ -112,17 +109,9 @@ impl LostReplicas {
         &mut self,
         round: &DecisionContext<'_, '_>,
         found: &[BrokerId],
-    ) -> Option<OperatorRequest> {
-        let request = self
-            .return_to_broker(round, found)
-            .or_else(|| self.add_to_topic(round, found))?;
-        Some(OperatorRequest {
-            id: RequestId(round.step.state.head.index.0),
-            // The name grants nothing. `RequestSender::Tanist` says who asks.
-            by: Person(Actor::Tanist.name().to_owned()),
-            login: None,
-            body: RequestBody::Change(ChangeCommand::propose(request)),
-        })
+    ) -> Option<ChangeRequest> {
+        self.return_to_broker(round, found)
+            .or_else(|| self.add_to_topic(round, found))
     }
 
     /// Returns the request for all lost replicas of one broker, as soon as that broker is healthy.

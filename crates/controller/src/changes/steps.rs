@@ -19,15 +19,16 @@ use crate::failover::review::{PlanContext, awaited_outcome, request_review_once}
 use crate::records::IncidentRef;
 use crate::state::State;
 use tanist_change_planner::{
-    NextStep, ThrottleWatch, next_step, out_of_date, recovery_stop, set_throttle,
+    NextStep, ThrottleWatch, basis_holds, copy_refusal, misses_partitions, next_step,
+    recovery_stop, set_throttle,
 };
 use tanist_failover::detect::Contact;
 use tanist_failover::plan::{plan_digest, plan_leader_moves};
 use tanist_failover::policy::Mode;
-use tanist_model::answer::change::WAIT_AFTER_FAILURE;
+use tanist_model::answer::change::{ChangeWait, WAIT_AFTER_FAILURE};
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::audit::record::Body;
-use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId};
+use tanist_model::basics::ids::{BrokerId, ChangeId, PartitionId, TopicId};
 use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep, ReplicaChange};
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::change::request::ChangeRequest;
@@ -51,7 +52,8 @@ const WAIT_FOR_BROKER: Duration = Duration::from_mins(10);
 const RULE_CHECK_LASTS: Duration = Duration::from_mins(10);
 
 /// Continues the changes that run, and ends those that too few people approved in time.
-pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
+/// Returns a change that it has ended because it needs a new plan.
+pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) -> Option<ChangeId> {
     let state = round.step.state;
     let snapshot = round.snapshot;
     for (id, change) in &state.changes {
@@ -67,20 +69,20 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
 
     measure_after(round);
     if stop_outdated_recovery(round) {
-        return;
+        return None;
     }
 
     let may_act = !snapshot.constraints.paused && round.step.options.policy.mode != Mode::Observe;
     if !may_act || !state.intents.is_empty() || round.predates_last_plan() {
-        return;
+        return None;
     }
     if remove_left_rates(round) == NextRequest::Sent {
-        return;
+        return None;
     }
 
     // The next step and the end of a change can depend on any partition.
     if snapshot.topology_scope != ReadScope::Cluster {
-        return;
+        return None;
     }
 
     let others = state
@@ -89,10 +91,82 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
         .filter(|(_, change)| change.is_active() && change.plan.partition_count() == 0)
         .map(|(id, change)| (*id, change));
     for (id, change) in others.chain(state.queue().into_iter().take(1)) {
-        if !is_backing_off(round, id) && continue_change(round, id, change) == NextRequest::Sent {
-            return;
+        if is_backing_off(round, id) || wait_for_topic(round.step, change).is_some() {
+            continue;
+        }
+
+        if needs_new_plan(change, state, snapshot) {
+            let why = ChangeRefusal::ClusterChanged;
+            round
+                .records
+                .write_status(id, ChangeStatus::OutOfDate { why });
+            return Some(id);
+        }
+        if continue_change(round, id, change) == NextRequest::Sent {
+            break;
         }
     }
+
+    None
+}
+
+/// Returns what a change waits for before it begins, if its topic is being changed in another way.
+///
+/// Kafka accepts new partitions only with as many replicas as the existing ones. If both are
+/// approved, the replication factor therefore changes first. The other order would need a new plan
+/// with more copies, and so a new approval.
+pub(super) fn wait_for_topic(context: &StepContext<'_>, change: &Change) -> Option<ChangeWait> {
+    if change.has_begun() {
+        return None;
+    }
+
+    let earlier = context.state.changes.iter().find(|(_, other)| {
+        let is_underway = other.has_begun() && !other.has_ended();
+        match (change.plan.partition_total(), other.plan.partition_total()) {
+            (Some((topic, _)), None) => {
+                (is_underway || other.is_active()) && changes_factor(&other.plan, topic)
+            }
+            (None, Some((topic, _))) => {
+                is_underway && other.is_active() && changes_factor(&change.plan, topic)
+            }
+            (Some(_), Some(_)) | (None, None) => false,
+        }
+    });
+    if let Some((id, _)) = earlier {
+        return Some(ChangeWait::OtherChange(*id));
+    }
+
+    // During a reassignment, Kafka counts the old and the new replicas.
+    let (topic, _) = change.plan.partition_total()?;
+    let moving = context.observations.tracker.readings().moving_partitions();
+    context
+        .topology()?
+        .partitions_of(topic)
+        .any(|(id, partition)| partition.reassigning || moving.contains(&id))
+        .then_some(ChangeWait::Reassignment)
+}
+
+fn changes_factor(plan: &ChangePlan, topic: TopicId) -> bool {
+    plan.replica_changes()
+        .any(|moved| moved.partition.topic == topic && moved.from.len() != moved.to.len())
+}
+
+/// Returns whether a change is about to begin with a plan that no longer fits the partitions.
+fn needs_new_plan(change: &Change, state: &State, snapshot: &Snapshot) -> bool {
+    if change.has_begun()
+        || basis_holds(
+            &change.plan,
+            &snapshot.topology,
+            &state.past_changes(),
+            &state.queued_plans(),
+        )
+    {
+        return false;
+    }
+
+    // The copies may be its own, if Kafka's answer to the first step was lost.
+    let next = next_step(&change.plan, 0, &snapshot.topology, &snapshot.reassigning);
+    !matches!(next, NextStep::Copying { .. })
 }
 
 /// Ends a recovery whose approval no longer holds, or whose election another replica has won.
@@ -252,6 +326,10 @@ fn final_status(change: &Change, state: &State, snapshot: &Snapshot) -> Option<C
     if let ChangeRequest::Promote { brokers } = &change.plan.request
         && state.has_partitions_to_promote(brokers, &snapshot.topology)
     {
+        return Some(unfinished);
+    }
+
+    if misses_partitions(&change.plan, &snapshot.topology) {
         return Some(unfinished);
     }
 
@@ -675,7 +753,7 @@ fn send(
     let policy = &round.step.options.policy;
     if !change.has_begun() && change.plan.partition_count() > 0 {
         let readings = round.step.observations.tracker.readings();
-        if let Some(why) = out_of_date(&change.plan, readings, &round.step.state.past_changes()) {
+        if let Some(why) = copy_refusal(&change.plan, readings, &round.step.state.past_changes()) {
             round
                 .records
                 .write_status(id, ChangeStatus::OutOfDate { why });
@@ -753,7 +831,8 @@ fn send(
 /// Returns whether the language model lets a change start, or `None` while its answer is awaited.
 ///
 /// A change that people have approved is reviewed again only under house rules, and if it starts
-/// much later than its review. A rule that these people have waived does not hold it again.
+/// much later than its review or with a new plan. A rule that these people have waived does not
+/// hold it again.
 fn review_before_start(
     round: &mut DecisionContext<'_, '_>,
     id: ChangeId,
@@ -774,7 +853,10 @@ fn review_before_start(
     };
     let proceed = ReviewOutcome::Proceed(ProceedReason::RequestedByPerson);
     let checked_at = change.reviewed_at.unwrap_or(approved_at);
-    if !rules_apply || round.snapshot.taken_at.since(checked_at) < RULE_CHECK_LASTS {
+    let is_recent = round.snapshot.taken_at.since(checked_at) < RULE_CHECK_LASTS;
+    // The old plan had other brokers, and rules can be about those.
+    let has_kept_approval = change.replaces.is_some() && change.approvals_needed == 0;
+    if !rules_apply || (is_recent && !has_kept_approval) {
         return Some(proceed);
     }
 

@@ -1,6 +1,6 @@
 //! What people see of a change: its state, what it waits for, and how far it is.
 
-use super::steps::just_failed;
+use super::steps::{just_failed, wait_for_topic};
 use crate::context::{LlmReview, StepContext, cannot_act};
 use tanist_model::answer::change::{ChangeSummary, ChangeWait};
 use tanist_model::audit::change::{Change, ChangeStatus};
@@ -31,13 +31,7 @@ pub(crate) fn summary(
         waits: waits_for(context, id, change),
         throttle_bytes_per_s: change.throttle_bytes_per_s,
         by_assistant: change.by_assistant,
-        replaced_by: id.and_then(|id| {
-            state
-                .changes
-                .range(id..)
-                .find(|(_, newer)| newer.replaces == Some(id))
-                .map(|(newer, _)| *newer)
-        }),
+        replaced_by: id.and_then(|id| state.replacement_of(id)),
     }
 }
 
@@ -103,6 +97,9 @@ fn waits_for(
                 && change.plan.partition_count() > 0
             {
                 return Some(ChangeWait::OtherChange(first));
+            }
+            if let Some(wait) = wait_for_topic(context, change) {
+                return Some(wait);
             }
             if let Some(why) = &change.held {
                 return Some(ChangeWait::Held(why.clone()));

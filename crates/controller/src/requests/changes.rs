@@ -224,6 +224,7 @@ fn show(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> Oper
         .filter_map(|id| Some((id, context.topology()?.topics.get(&id)?.clone())))
         .collect();
     let summary = summary(context, id, &change);
+    let overlaps = overlapping_changes(context, id, &change);
 
     let Change {
         effect,
@@ -234,11 +235,37 @@ fn show(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> Oper
     OperatorResponse::Change(Box::new(ChangeView {
         summary,
         replaces,
+        overlaps,
         topics,
         effect,
         plan,
         review,
     }))
+}
+
+/// See [`ChangeView::overlaps`].
+fn overlapping_changes(
+    context: &StepContext<'_>,
+    id: Option<ChangeId>,
+    change: &Change,
+) -> Vec<ChangeId> {
+    if change.has_begun() || change.has_ended() {
+        return Vec::new();
+    }
+
+    let topics: BTreeSet<TopicId> = change.plan.steps.iter().flat_map(topics_of).collect();
+    let mut overlaps = Vec::new();
+    for (other_id, other) in &context.state.changes {
+        if other.has_ended() || [id, change.replaces].contains(&Some(*other_id)) {
+            continue;
+        }
+
+        let mut other_topics = other.plan.steps.iter().flat_map(topics_of);
+        if other_topics.any(|topic| topics.contains(&topic)) {
+            overlaps.push(*other_id);
+        }
+    }
+    overlaps
 }
 
 fn topics_of(step: &ChangeStep) -> Vec<TopicId> {
@@ -313,8 +340,10 @@ fn expects(
 
 /// Returns whether the same request would now need more approvals, because the cluster has changed.
 fn needs_more_approvals(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
+    // A change that has kept the approvals of its old plan needed none of its own.
+    let enough = usize::from(change.approvals_needed).max(change.approvals.len());
     new.as_ref()
-        .is_ok_and(|new| new.approvals_needed > change.approvals_needed)
+        .is_ok_and(|new| usize::from(new.approvals_needed) > enough)
 }
 
 /// Returns whether a recovery would now show other copies or another loss than the approver has
@@ -324,10 +353,40 @@ fn has_other_copies(change: &Change, new: &Result<Change, ChangeRefusal>) -> boo
         .is_ok_and(|new| new.plan.recoveries().ne(change.plan.recoveries()))
 }
 
-/// Returns whether a promotion would now move partitions that its plan leaves out, for example after
-/// a failback. They would never return, because Tanist forgets their orders when the demotion ends.
-fn is_incomplete_promotion(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
-    if !matches!(change.plan.request, ChangeRequest::Promote { .. }) {
+/// Returns whether the approvals of a change also hold for its new plan.
+///
+/// People who approve more partitions decide about their number and the warnings. The partitions
+/// are empty, so it costs nothing to put them on other brokers. Every other new plan can copy or
+/// delete data that these people have not seen.
+fn keeps_approvals(old: &Change, new: &Change) -> bool {
+    old.plan.partition_total().is_some()
+        && new.plan.partition_total() == old.plan.partition_total()
+        && new.plan.warnings.iter().all(|warning| old.plan.warnings.contains(warning))
+        // The same plan would be out of date again, and be replaced without end.
+        && new.plan.steps != old.plan.steps
+        && old.approvals.len() >= usize::from(new.approvals_needed)
+}
+
+/// Returns `new` as the replacement of a change. It stays the request of the same person, so
+/// that the same people may approve it.
+fn replacement(id: ChangeId, old: &Change, new: Change) -> Change {
+    Change {
+        by: old.by.clone(),
+        replaces: Some(id),
+        by_assistant: old.by_assistant,
+        reason: old.reason.clone(),
+        ..new
+    }
+}
+
+/// Returns whether a request that is about all of its partitions would now move some that its plan
+/// leaves out. A topic may have got more partitions. After a failback, a promotion has more to
+/// return, and Tanist forgets these orders when the demotion ends.
+fn is_incomplete(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
+    if !matches!(
+        change.plan.request,
+        ChangeRequest::Promote { .. } | ChangeRequest::Replicas { .. }
+    ) {
         return false;
     }
 
@@ -352,6 +411,10 @@ fn lacks_space(new: &Result<Change, ChangeRefusal>) -> Option<ChangeRefusal> {
 
 impl RequestContext<'_, '_> {
     pub(super) fn carry_out_change(&mut self, command: &ChangeCommand) -> Answered {
+        if let RequestSender::OutdatedChange(id) = self.sender {
+            return self.plan_change_again(id);
+        }
+
         let by = self.request.by.clone();
         match command {
             ChangeCommand::Propose { request, reason } => {
@@ -440,7 +503,7 @@ impl RequestContext<'_, '_> {
                 return Answered::Now(refused(why));
             }
             if needs_more_approvals(change, &new) {
-                return self.replace_change(id, new);
+                return self.replace_change(id, change, new);
             }
         }
 
@@ -603,11 +666,15 @@ impl RequestContext<'_, '_> {
     }
 
     /// Ends a change whose plan is out of date, and records the new plan for its request.
-    fn replace_change(&mut self, id: ChangeId, new: Result<Change, ChangeRefusal>) -> Answered {
-        let old = self.step.state.changes.get(&id);
-        let status = match old.map(|old| &old.status) {
-            Some(ChangeStatus::AwaitingApproval { expires_at, .. })
-                if self.step.log_time >= *expires_at =>
+    fn replace_change(
+        &mut self,
+        id: ChangeId,
+        old: &Change,
+        new: Result<Change, ChangeRefusal>,
+    ) -> Answered {
+        let status = match old.status {
+            ChangeStatus::AwaitingApproval { expires_at, .. }
+                if self.step.log_time >= expires_at =>
             {
                 ChangeStatus::Expired
             }
@@ -617,20 +684,39 @@ impl RequestContext<'_, '_> {
         };
 
         self.records.write_status(id, status);
+        self.record_new_change(new.map(|new| replacement(id, old, new)))
+    }
 
-        // The approver has not requested the change, and may approve the new plan too.
-        let by = old.map(|old| old.by.clone());
-        let by_assistant = old.is_some_and(|old| old.by_assistant);
-        let reason = old.and_then(|old| old.reason.clone());
-        let new = new.map(|new| Change {
-            by: by.unwrap_or_else(|| new.by.clone()),
-            replaces: Some(id),
-            by_assistant,
-            reason,
-            ..new
-        });
+    /// Records the new plan for a change that was out of date when it could start.
+    ///
+    /// That change has ended already. So if no plan comes back, for example because another node
+    /// leads by then, nothing runs, and the alert about a stopped change tells people.
+    fn plan_change_again(&mut self, id: ChangeId) -> Answered {
+        let state = self.step.state;
+        // Raft may have dropped the record of its end. The next round then writes it again.
+        let Some(old) = state.changes.get(&id).filter(|old| {
+            matches!(old.status, ChangeStatus::OutOfDate { .. })
+                && state.replacement_of(id).is_none()
+        }) else {
+            return Answered::Now(not_found(id));
+        };
+        let Some(new) = self.plan(&old.plan.request, self.approvals_min(old.by_assistant)) else {
+            return Answered::AfterPlanning;
+        };
 
-        self.record_new_change(new)
+        match new {
+            Ok(mut new) => {
+                if keeps_approvals(old, &new) {
+                    new.approvals_needed = 0;
+                }
+                self.record_new_change(Ok(replacement(id, old, new)))
+            }
+            Err(why) => {
+                self.records
+                    .write_status(id, ChangeStatus::OutOfDate { why });
+                Answered::AfterCommit
+            }
+        }
     }
 
     /// Returns whether the sender has requested the change, and must not approve it too.
@@ -712,9 +798,9 @@ impl RequestContext<'_, '_> {
             || !is_up_to_date(&change.plan, self.step)
             || needs_more_approvals(change, &new)
             || has_other_copies(change, &new)
-            || is_incomplete_promotion(change, &new)
+            || is_incomplete(change, &new)
         {
-            return self.replace_change(id, new);
+            return self.replace_change(id, change, new);
         }
 
         // For example, a disk has filled up, or fewer replicas are in sync.

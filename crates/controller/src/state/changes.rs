@@ -56,6 +56,14 @@ impl State {
         queue
     }
 
+    /// Returns the newer change for the same request, if the plan of this one was out of date.
+    pub(crate) fn replacement_of(&self, id: ChangeId) -> Option<ChangeId> {
+        self.changes
+            .range(id..)
+            .find(|(_, newer)| newer.replaces == Some(id))
+            .map(|(newer, _)| *newer)
+    }
+
     /// Returns the plans that will have been carried out when a new change moves partitions.
     pub(crate) fn queued_plans(&self) -> Vec<Arc<ChangePlan>> {
         self.queue()
@@ -183,6 +191,11 @@ impl State {
                 change.by_assistant = *by_assistant;
                 change.reason = reason.clone();
                 change.ended_at = change.has_ended().then_some(record.at);
+                if *approvals_needed == 0
+                    && let Some(old) = replaces.and_then(|old| self.changes.get(&old))
+                {
+                    keep_approvals(&mut change, old);
+                }
                 if *by_assistant {
                     self.suggested_at
                         .retain(|at| record.at.since(*at) < SUGGESTIONS_COUNT_FOR);
@@ -428,9 +441,7 @@ impl State {
                 drained_partitions += partitions;
             } else {
                 // The broker stays drained, but its replicas can no longer be moved back.
-                let plan = Arc::make_mut(&mut change.plan);
-                plan.steps = Vec::new();
-                plan.finally = None;
+                forget_steps(change);
             }
         }
 
@@ -442,6 +453,14 @@ impl State {
                 if kept < max && ended_partitions + partitions <= PLANNED_PARTITIONS_MAX {
                     kept += 1;
                     ended_partitions += partitions;
+                } else if kept < max
+                    && let Some(change) = self.changes.get_mut(&id)
+                    && matches!(change.status, ChangeStatus::OutOfDate { .. })
+                    && !change.has_begun()
+                {
+                    // Its new plan and its alert need only the request.
+                    kept += 1;
+                    forget_steps(change);
                 } else {
                     forgotten.push(id);
                 }
@@ -452,6 +471,19 @@ impl State {
             self.changes.remove(&id);
         }
     }
+}
+
+fn forget_steps(change: &mut Change) {
+    let plan = Arc::make_mut(&mut change.plan);
+    plan.steps = Vec::new();
+    plan.finally = None;
+}
+
+/// Gives a change the approvals of the one that it replaces.
+fn keep_approvals(change: &mut Change, old: &Change) {
+    change.approvals.clone_from(&old.approvals);
+    change.approved_at = old.approved_at;
+    change.waived_rules.clone_from(&old.waived_rules);
 }
 
 /// Notes which limit applies after an attempt to change the throttle of a change.

@@ -11,16 +11,19 @@ use crate::event::Event;
 use tanist_failover::fixture::{PLAIN, partition};
 use tanist_failover::policy::Mode;
 use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
-use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
+use tanist_model::audit::change::{Change, ChangeRecord, ChangeStatus};
 use tanist_model::audit::chunk::to_entries;
 use tanist_model::audit::record::Body;
 use tanist_model::basics::canonical_json::to_canonical_bytes;
-use tanist_model::basics::ids::{BrokerId, ChangeId, Digest, NodeId, Person, RequestId};
+use tanist_model::basics::ids::{
+    BrokerId, ChangeId, Digest, NodeId, PartitionId, Person, RequestId, TopicId,
+};
+use tanist_model::basics::input::TopicName;
 use tanist_model::basics::risk::Risk;
 use tanist_model::change::effect::{ChangeEffect, Worsening};
 use tanist_model::change::plan::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange};
 use tanist_model::change::refusal::ChangeRefusal;
-use tanist_model::change::request::{BalanceGoal, ChangeCommand, ChangeRequest};
+use tanist_model::change::request::{BalanceGoal, ChangeCommand, ChangeRequest, PartitionCount};
 use tanist_model::failover::observation::{Fact, LogDirsReading};
 use tanist_model::failover::review::ReviewVerdict;
 use tanist_model::operator::request::RequestBody;
@@ -418,4 +421,105 @@ fn recovery_cancels_a_waiting_change_and_says_so() {
     let why = ChangeRefusal::TrioRecovered;
     let changes = &world.controller.state().changes;
     assert_eq!(changes[&id].status, ChangeStatus::OutOfDate { why });
+}
+
+/// Returns a world in which this request for the topic is approved, but Tanist is paused.
+fn approved_in_a_pause(request: impl FnOnce(TopicName) -> ChangeRequest) -> World {
+    let mut world = in_mode(Mode::Approve);
+    let topic = world.topology.topics[&partition(0).topic]
+        .name
+        .parse()
+        .unwrap();
+    let reason = "work".parse().unwrap();
+    world.request_body(1, RequestBody::Pause { reason });
+    world.commit();
+    world.ask_about_change(2, ChangeCommand::propose(request(topic)));
+    world.plan_and_commit();
+
+    let (change, _) = world.change();
+    world.ask_about_change(
+        3,
+        ChangeCommand::Approve {
+            change,
+            reason: None,
+        },
+    );
+    world.plan_and_commit();
+    assert_eq!(world.change(), (change, ChangeStatus::Running));
+    world
+}
+
+/// Lets another tool add a partition, and ends the pause. Returns the replacement of the change.
+fn resume_with_another_partition(world: &mut World) -> Change {
+    let (old, _) = world.change();
+    let existing = world.topology.partitions_of(partition(0).topic).count();
+    let next = partition(i32::try_from(existing).unwrap());
+    let partitions = &mut world.topology.partitions;
+    let like_first = partitions[&partition(0)].clone();
+    partitions.insert(next, like_first);
+    world.report_topology();
+    world.request_body(4, RequestBody::Resume);
+    world.live(Duration::from_secs(15));
+
+    let state = world.controller.state();
+    state.changes[&state.replacement_of(old).unwrap()].clone()
+}
+
+#[test]
+fn new_plan_keeps_the_approval_only_for_the_same_total() {
+    for (count, approvals) in [(PartitionCount::To(20), 1), (PartitionCount::By(6), 0)] {
+        let mut world = approved_in_a_pause(|topic| ChangeRequest::Partitions { topic, count });
+        let new = resume_with_another_partition(&mut world);
+        assert_eq!(new.approvals.len(), approvals, "{count:?}");
+        assert_eq!(new.began.is_some(), approvals > 0, "{count:?}");
+    }
+}
+
+#[test]
+fn new_plan_with_a_new_warning_needs_a_new_approval() {
+    let count = PartitionCount::To(20);
+    let mut world = approved_in_a_pause(|topic| ChangeRequest::Partitions { topic, count });
+
+    // A Kafka Streams application has started, and its internal topic has ten partitions.
+    let changelog = TopicId([9; 16]);
+    let mut topic = world.topology.topics[&partition(0).topic].clone();
+    topic.name = "shop-totals-changelog".to_owned();
+    world.topology.topics.insert(changelog, topic);
+    for number in 0..10 {
+        let like_first = world.topology.partitions[&partition(0)].clone();
+        world.topology.partitions.insert(
+            PartitionId {
+                topic: changelog,
+                number,
+            },
+            like_first,
+        );
+    }
+
+    let new = resume_with_another_partition(&mut world);
+    assert!(matches!(new.status, ChangeStatus::AwaitingApproval { .. }));
+}
+
+#[test]
+fn new_plan_for_replicas_asks_for_a_person_with_an_alert() {
+    let mut world = approved_in_a_pause(|topic| ChangeRequest::Replicas {
+        topic,
+        count: 2,
+        internal: false,
+    });
+    let (old, _) = world.change();
+    let new = resume_with_another_partition(&mut world);
+
+    assert!(matches!(new.status, ChangeStatus::AwaitingApproval { .. }));
+    assert_eq!(
+        new.plan.replica_changes().count(),
+        world.topology.partitions.len()
+    );
+    assert!(
+        world
+            .controller
+            .state()
+            .alerts
+            .contains_key(&old.to_string())
+    );
 }

@@ -59,8 +59,11 @@ pub enum ChangeWait {
     ObserveOnly,
     /// Somebody has paused Tanist.
     TanistPaused,
-    /// Only one change moves partitions at a time.
+    /// Only one change moves partitions at a time. A topic also gets more partitions and another
+    /// replication factor one after the other.
     OtherChange(ChangeId),
+    /// Kafka is moving replicas of the topic that gets more partitions.
+    Reassignment,
     /// These brokers have just failed, and their failover may not be over.
     RecentFailure(BTreeSet<BrokerId>),
     /// The guard holds the next step back.
@@ -86,6 +89,9 @@ pub struct ChangeView {
     pub plan: Arc<ChangePlan>,
     /// The change whose plan was out of date, with this plan. This one replaces it.
     pub replaces: Option<(ChangeId, Arc<ChangePlan>)>,
+    /// The other open changes that concern a topic of this one. Empty once this one has begun.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overlaps: Vec<ChangeId>,
     /// The topics that the plans mention.
     pub topics: BTreeMap<TopicId, Topic>,
     /// What the change has done. Tanist measures it some minutes after the end.

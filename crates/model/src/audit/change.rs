@@ -253,12 +253,7 @@ impl Change {
     /// Starts the change. It is done at once if Kafka has nothing to do.
     pub fn start(&mut self) {
         self.status = ChangeStatus::Running;
-        if self
-            .plan
-            .steps
-            .iter()
-            .all(|step| matches!(step, ChangeStep::ChangeTanist { .. }))
-        {
+        if !self.plan.needs_kafka() {
             self.status = ChangeStatus::Done;
             self.steps_done = 1;
         }

@@ -64,6 +64,29 @@ impl ChangePlan {
         steps.flatten()
     }
 
+    /// Returns the topic that gets more partitions, and how many it then has.
+    pub fn partition_total(&self) -> Option<(TopicId, usize)> {
+        let [
+            ChangeStep::AddPartitions {
+                topic,
+                existing,
+                replicas,
+            },
+        ] = self.steps.as_slice()
+        else {
+            return None;
+        };
+        let existing = usize::try_from(*existing).ok()?;
+        Some((*topic, existing.saturating_add(replicas.len())))
+    }
+
+    /// Returns whether any step goes to Kafka. Otherwise, the change is done as soon as it starts.
+    pub fn needs_kafka(&self) -> bool {
+        self.steps
+            .iter()
+            .any(|step| !matches!(step, ChangeStep::ChangeTanist { .. }))
+    }
+
     /// Returns whether Tanist can restore the replicas, leaders and settings from before. Deleted
     /// records stay deleted.
     pub fn can_undo(&self) -> bool {
@@ -412,7 +435,7 @@ impl ChangeWarning {
             | Self::MoreMoves { .. }
             | Self::SizesUnknown
             | Self::KeepsLeading { .. }
-| Self::NotRecovered(_)
+            | Self::NotRecovered(_)
             | Self::InternalTopic
             | Self::OldValueUnknown
             | Self::AllowsFastFailover

@@ -71,10 +71,12 @@ pub fn held_change(change: ChangeId, followers: &BlockingFollowers) -> AlertText
 }
 
 /// Describes an approved change that has ended too early.
+/// `new_plan` is its replacement, while that waits for an approval.
 pub fn stopped_change(
     change: ChangeId,
     status: &ChangeStatus,
     request: &ChangeRequest,
+    new_plan: Option<ChangeId>,
 ) -> AlertText {
     let is_refused = matches!(
         status,
@@ -93,7 +95,13 @@ pub fn stopped_change(
         ChangeStatus::OutOfDate {
             why: ChangeRefusal::OtherReplicaElected { .. },
         } => after_other_replica(request),
-        _ => vec![text!("{next}: {}", actions::change(request))],
+        _ => vec![match new_plan {
+            Some(new) => text!(
+                "Its new plan needs a new approval: {}",
+                actions::show_change(new)
+            ),
+            None => text!("{next}: {}", actions::change(request)),
+        }],
     };
     details.push(text!("Details: {}", actions::show_change(change)));
 

@@ -80,6 +80,7 @@ pub fn change_facts(view: &ChangeView) -> Vec<(&'static str, Text)> {
         ..Topology::default()
     };
     let mut lines = plan_lines(&view.plan, undo_text(&view.plan, None), &names);
+    lines.extend(super::status::overlap_text(view).map(|line| ("note", line)));
     lines.extend(
         view.summary
             .reason

@@ -834,7 +834,7 @@ mod tests {
         };
         let status = ChangeStatus::OutOfDate { why };
 
-        let alert = stopped_change(ChangeId(IncidentId(31)), &status, &RECOVER_ALL);
+        let alert = stopped_change(ChangeId(IncidentId(31)), &status, &RECOVER_ALL, None);
         let lines = std::iter::once(alert.title).chain(alert.details);
         expect![[r#"
             chg-31 has stopped: Kafka has elected b2 for orders-0 instead of the best copy, so more records may be lost than planned.

@@ -97,8 +97,9 @@ pub(crate) fn change(view: &ChangeView, style: Style) -> Text {
         lines.push(sentences::observe_only());
     }
     if let Some((old, _)) = &view.replaces {
-        lines.push(text!("It replaces {old}, whose plan was out of date."));
+        lines.push(replacement_text(*old, view.summary.approvals_needed).into());
     }
+    lines.extend(overlap_text(view));
 
     if let Some(effect) = view
         .effect
@@ -168,6 +169,27 @@ pub(crate) fn change(view: &ChangeView, style: Style) -> Text {
     }
 
     text
+}
+
+/// Says that a change is the new plan of `old`. If it needs no approval, it has those of `old`.
+pub(crate) fn replacement_text(old: ChangeId, approvals_needed: u8) -> String {
+    let kept = if approvals_needed == 0 {
+        ", and keeps its approval"
+    } else {
+        ""
+    };
+    format!("It replaces {old}, whose plan was out of date{kept}.")
+}
+
+/// Says which other open changes concern a topic of this one.
+pub(crate) fn overlap_text(view: &ChangeView) -> Option<Text> {
+    if view.overlaps.is_empty() {
+        return None;
+    }
+    Some(text!(
+        "Also open for the same topic: {}.",
+        join_and(&view.overlaps)
+    ))
 }
 
 /// Says how far a change is, and how to see more.
@@ -249,6 +271,9 @@ pub fn change_status(change: &ChangeSummary) -> Text {
                     join_and(brokers)
                 ),
                 Some(ChangeWait::OtherChange(other)) => text!("waits until {other} has ended"),
+                Some(ChangeWait::Reassignment) => {
+                    text!("waits until Kafka has moved the replicas of the topic")
+                }
                 Some(ChangeWait::Review) => {
                     text!("waits until the language model has checked the house rules")
                 }
@@ -311,6 +336,10 @@ fn awaited_approval(change: &ChangeSummary, doubt: Option<HoldReason>) -> Text {
 /// Returns why a change has ended too early.
 pub(crate) fn why_stopped(status: &ChangeStatus) -> Text {
     match status {
+        // The refusal would advise a new request, but Tanist may have made a new plan itself.
+        ChangeStatus::OutOfDate {
+            why: ChangeRefusal::ClusterChanged,
+        } => "The cluster has changed meanwhile.".into(),
         ChangeStatus::OutOfDate { why } => refusal_text(why),
         ChangeStatus::Expired => "it needed a new approval under the house rules".into(),
         ChangeStatus::Failed {
@@ -329,6 +358,10 @@ pub(crate) fn why_stopped(status: &ChangeStatus) -> Text {
 }
 
 fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<Text> {
+    if let Some(new) = view.summary.replaced_by {
+        return vec![text!("The new plan: {}", actions::show_change(new))];
+    }
+
     let end = || text!("End it: {}", actions::reject_change(id));
     match &view.summary.status {
         ChangeStatus::AwaitingApproval { .. } => {
@@ -383,6 +416,16 @@ fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<Text> {
 /// Says what a record tells about a change.
 pub fn change_record(record: &ChangeRecord) -> Text {
     match record {
+        ChangeRecord::Requested {
+            plan,
+            replaces: Some(old),
+            approvals_needed,
+            ..
+        } => text!(
+            "Tanist planned again: {} {}",
+            request_text(&plan.request),
+            replacement_text(*old, *approvals_needed)
+        ),
         ChangeRecord::Requested {
             plan, by, reason, ..
         } => {
@@ -441,11 +484,8 @@ pub fn change_record(record: &ChangeRecord) -> Text {
             }
             (ChangeStatus::Done, _) => "the change is done".into(),
             (ChangeStatus::Expired, _) => "the change has expired".into(),
-            (ChangeStatus::OutOfDate { why }, _) => {
-                text!("the change has stopped: {}", refusal_text(why))
-            }
-            (ChangeStatus::Failed { step, .. }, _) => {
-                text!("the change has stopped at step {step}")
+            (ChangeStatus::OutOfDate { .. } | ChangeStatus::Failed { .. }, _) => {
+                text!("the change has stopped: {}", why_stopped(status))
             }
         },
         ChangeRecord::Began { .. } => "the change begins".into(),
@@ -496,6 +536,7 @@ mod tests {
             summary,
             plan: Arc::new(plan),
             replaces: None,
+            overlaps: Vec::new(),
             topics: BTreeMap::new(),
             effect: None,
             review: None,

@@ -9,6 +9,7 @@ use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
 use tanist_model::audit::record::{Body, Record};
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, RecordIndex};
 use tanist_model::change::plan::ChangePlan;
+use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
 use tanist_model::failover::ruling::Objection;
 
@@ -16,7 +17,7 @@ use super::super::cost::{cost_notes, kafka_alone_with_source};
 use super::super::first_answers::{FirstAnswers, PresentLeaders};
 use super::super::incident::{interventions_text, response_text};
 use crate::render::change::requests::request_text;
-use crate::render::change::status::{change_record, why_stopped};
+use crate::render::change::status::{change_record, replacement_text, why_stopped};
 use crate::render::failover::review::{hold_reason, review_lines};
 use crate::render::formatting::{
     TopicNames, escape, full_sentence, join_and, quoted, reason_suffix, utc_seconds,
@@ -79,14 +80,23 @@ fn change_story(
         request_text(&plan.request)
     )];
     let mut approved = BTreeSet::new();
+    let mut needed = usize::MAX;
     let mut end = None;
     for record in own {
         match &record.body {
             Body::Change(ChangeRecord::Requested {
-                reason: Some(reason),
+                reason,
+                replaces,
+                approvals_needed,
                 ..
             }) => {
-                lines.push(text!("  reason: {}", quoted(reason.text())));
+                needed = usize::from(*approvals_needed);
+                if let Some(reason) = reason {
+                    lines.push(text!("  reason: {}", quoted(reason.text())));
+                }
+                if let Some(old) = replaces {
+                    lines.push(text!("  {}", replacement_text(*old, *approvals_needed)));
+                }
             }
             Body::Review(review) => {
                 lines.extend(review_lines(review).iter().map(|line| text!("  {line}")))
@@ -123,6 +133,11 @@ fn change_story(
             }
             _ => {}
         }
+
+        // Such a change is done with its last approval, and gets no record about that.
+        if end.is_none() && !plan.needs_kafka() && approved.len() >= needed {
+            end = Some((record.wall_ms, &ChangeStatus::Done));
+        }
     }
 
     if !approved.is_empty() {
@@ -152,7 +167,16 @@ fn change_story(
         Some((at, status)) => text!("  stopped at {}: {}", time(at), why_stopped(status)),
     });
 
-    lines.push(text!("  all about it: {}", actions::show_change(id)));
+    let more = match end {
+        Some((
+            _,
+            ChangeStatus::OutOfDate {
+                why: ChangeRefusal::ClusterChanged,
+            },
+        )) => "before you request it again, see whether it has a new plan",
+        _ => "all about it",
+    };
+    lines.push(text!("  {more}: {}", actions::show_change(id)));
     lines
 }
 
