@@ -410,11 +410,11 @@ impl Leader {
     /// replaced.
     fn write_outcome(&mut self, context: &StepContext<'_>, incident: IncidentId, outcome: Outcome) {
         let notes = self.joint_failovers(context, incident, &outcome);
-        if let Some(open) = context.state.incidents.get(&incident)
+        if let Some(broker) = context.state.broker_of(incident)
             && let Some(intent) = context.state.intents.get(&outcome.plan)
         {
             let takeovers = self.takeovers.entry(incident).or_default();
-            takeovers.note_own_plan(open.broker, &intent.plan, &outcome);
+            takeovers.note_own_plan(broker, &intent.plan, &outcome);
         }
 
         self.records
@@ -737,7 +737,7 @@ impl Leader {
 
         let state = context.state;
         self.takeovers
-            .retain(|id, _| state.incidents.contains_key(id));
+            .retain(|id, _| state.broker_of(*id).is_some());
         let mut situation = Situation::new(context, health, snapshot, None);
         situation.takeovers = Some(&self.takeovers);
         let active = self.alerts.check(context.now, situation, &state.alerts);
