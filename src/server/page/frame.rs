@@ -13,6 +13,7 @@ use crate::server::access::Visitor;
 use tanist_model::answer::status::{PauseView, PlanState, StatusView};
 use tanist_model::audit::change::ChangeStatus;
 use tanist_model::basics::input::Reason;
+use tanist_model::operator::notification::Notification;
 use tanist_model::operator::request::RequestBody;
 use tanist_model::settings::people::UserRole;
 
@@ -133,11 +134,12 @@ fn cluster_id(status: &StatusView) -> &str {
 }
 
 pub(super) fn header(current: Tab, status: &StatusView, site: &Site) -> Markup {
-    let pages = status
+    let alerts = status
         .alerts
         .iter()
-        .filter(|alert| alert.is_ongoing_page())
+        .filter(|alert| alert.needs_person())
         .count();
+    let has_page = status.alerts.iter().any(Notification::is_ongoing_page);
     let changes = status
         .changes
         .iter()
@@ -164,8 +166,10 @@ pub(super) fn header(current: Tab, status: &StatusView, site: &Site) -> Markup {
             nav aria-label="Pages" {
                 (entry(Tab::Cluster, "/", "Cluster", html! {}))
                 (entry(Tab::Groups, "/groups", "Groups", html! {}))
-                (entry(Tab::Alerts, "/alerts", "Alerts", html! { @if pages > 0 {
-                    " " span.count.bad { (pages) span.visually-hidden { " need you now" } }
+                (entry(Tab::Alerts, "/alerts", "Alerts", html! { @if alerts > 0 {
+                    " " span.count.bad[has_page] {
+                        (alerts) span.visually-hidden { " need you" @if has_page { " now" } }
+                    }
                 } }))
                 (entry(Tab::Incidents, "/incidents", "Incidents", html! {}))
                 (entry(Tab::Audit, "/audit", "Audit log", html! {}))
@@ -193,14 +197,15 @@ fn other_clusters(clusters: &BTreeMap<String, String>) -> Markup {
 /// Says what Tanist may do, how many of its nodes work, and when the page was rendered.
 fn trio(status: &StatusView) -> Markup {
     let heard = status.nodes.iter().filter(|node| node.is_heard()).count();
-    let mode = if status.paused.is_some() {
-        "paused"
-    } else {
-        status.mode.name()
-    };
     html! {
         p.trio {
-            a href="/settings" { "mode " b { (mode) } }
+            a href="/settings" {
+                @if status.paused.is_some() {
+                    b { "paused" }
+                } @else {
+                    "mode " b { (status.mode.name()) }
+                }
+            }
             " "
             a href="/#nodes" {
                 @if status.is_single_node() {

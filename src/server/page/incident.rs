@@ -291,7 +291,7 @@ fn kafka_alone(alone: Outage, session_timeout: Duration, scale: &Scale) -> Marku
 
     html! {
         div.row.total {
-            b.at { (alone.time().map_or_else(|| "never".to_owned(), render::duration)) }
+            b.at { (alone.time().map_or_else(|| "no end".to_owned(), render::duration)) }
             " " div { b { "Kafka alone" } " " p { (note) } }
             " " svg.lane aria-hidden="true" {
                 rect fill="url(#hatch)" width=(width) height="100%" {}

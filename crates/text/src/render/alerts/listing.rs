@@ -21,6 +21,11 @@ pub fn alert_log_line(alert: &Notification) -> String {
 
 /// Returns an alert as text for a list.
 pub(in crate::render) fn alert_line(alert: &Notification) -> Text {
+    // The title and the level change during an incident, so the alert's beginning dates neither.
+    if alert.incident.is_some() {
+        return text!("{}: {}", level_name(alert.level), alert_text(alert));
+    }
+
     text!(
         "{} since {} UTC: {}",
         level_name(alert.level),

@@ -260,6 +260,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
 /// Says who has taken over, and what that has lost.
 fn takeover_text(outage: &Outage<'_>, down: &[&FailedBroker]) -> Vec<Text> {
     let mut replaced = Vec::new();
+    let mut others = Vec::new();
     let mut leaders = BTreeSet::new();
     for failed in down {
         if matches!(failed.response, Response::FailedOver { .. })
@@ -267,6 +268,8 @@ fn takeover_text(outage: &Outage<'_>, down: &[&FailedBroker]) -> Vec<Text> {
         {
             replaced.push(*failed);
             leaders.extend(successors);
+        } else {
+            others.push(&failed.broker);
         }
     }
     if replaced.is_empty() {
@@ -290,6 +293,10 @@ fn takeover_text(outage: &Outage<'_>, down: &[&FailedBroker]) -> Vec<Text> {
         acks_one = takeovers
             .acks_one_loss(failed.broker, &names)
             .unwrap_or_else(|| sentences::unknown_acks_one_loss(failed.broker));
+    }
+    if !others.is_empty() {
+        let others = sentences::few_brokers(others);
+        acks_one.push_str(&format!(" Any that only {others} had are at risk too."));
     }
 
     let losses = if outage.has_lost_records {
@@ -851,13 +858,13 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
         ));
     }
 
-    let at_min_isr = outage.partitions.at_min_isr.len();
-    if at_min_isr > 0 {
-        let has = if at_min_isr == 1 { "has" } else { "have" };
-        steps.push(text!(
-            "{} {has} no copy to spare. Do not stop another broker until this alert ends.",
-            count_text(at_min_isr, "partition")
-        ));
+    // Other alerts can have further such partitions, so a count would contradict `tanist status`.
+    if !outage.partitions.at_min_isr.is_empty() {
+        steps.push(
+            "Some partitions have no copy to spare. Do not stop another broker until this alert \
+             ends."
+                .into(),
+        );
     } else if outage
         .brokers
         .iter()

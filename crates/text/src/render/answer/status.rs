@@ -190,10 +190,16 @@ fn summary(view: &StatusView) -> String {
         None => "clients can use all partitions; ".to_owned(),
     };
 
+    let listed = alerts(view).count();
+    let open_alerts = match (listed, view.alerts.len().saturating_sub(listed)) {
+        (_, 0) => count(listed, "alert"),
+        (0, others) => format!("{} for information", count(others, "alert")),
+        (_, others) => format!("{} and {others} for information", count(listed, "alert")),
+    };
+
     format!(
-        "{clients}{brokers}, {}, {} ({})",
+        "{clients}{brokers}, {}, {open_alerts} ({})",
         count(view.incidents.len(), "open incident"),
-        count(alerts(view).count(), "alert"),
         time_text(view.now_wall_ms, view.now_wall_ms)
     )
 }
@@ -600,6 +606,9 @@ fn next_text(incident: &IncidentView, state: &IncidentState, view: &StatusView) 
                 leaders_after_failover(*broker, &view.impacts)
             };
             text!("{done}. {}", next)
+        }
+        IncidentState::NoAction(Inaction::NoPlan(NoPlan::NothingAffected)) => {
+            "nothing is left for Tanist to move".into()
         }
         IncidentState::NoAction(why) => {
             text!(

@@ -3,15 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tanist_model::answer::incident::{IncidentReport, IncidentResponse};
+use tanist_model::answer::incident::{IncidentReport, IncidentResponse, failures_in};
 use tanist_model::answer::replication::PartitionView;
 use tanist_model::audit::record::{Body, Record, Resolution, finding_of};
 use tanist_model::audit::write_outage::{WriteOutage, WriteStop};
 use tanist_model::basics::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::change::recovery::PartitionRecovery;
+use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::outcome::Outcome;
 use tanist_model::failover::plan::{Action, Plan};
+use tanist_model::kafka::timeouts::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::kafka::topology::Topology;
 
 use super::cost::writes_text;
@@ -131,7 +133,7 @@ impl FirstAnswers {
 
         let names = TopicNames::from_records(records.iter().copied()).brief();
         Self {
-            leaders: history.leaders_text(report, present, &names),
+            leaders: history.leaders_text(report, records, present, &names),
             losses: history.losses_text(report, &names),
             downtime: downtime_text(report, history.last_outage),
             doubt: history.doubt,
@@ -209,6 +211,7 @@ impl<'a> IncidentHistory<'a> {
     fn leaders_text(
         &self,
         report: &IncidentReport,
+        records: &[&Record],
         present: PresentLeaders<'_>,
         names: &TopicNames,
     ) -> String {
@@ -250,6 +253,9 @@ impl<'a> IncidentHistory<'a> {
 
         if chosen.is_empty() {
             sentences.push(without_takeover(report, self.has_led_nothing));
+            if self.has_led_nothing && report.partitions_led > 0 {
+                sentences.extend(held_text(report, names));
+            }
             if present.is_none() && self.has_led_nothing && !self.led.is_empty() {
                 sentences.push("`tanist partitions` shows who leads now.".to_owned());
             }
@@ -268,6 +274,8 @@ impl<'a> IncidentHistory<'a> {
         for (incident, failed) in &self.failed {
             if report.end.is_none() && leaders.contains(failed) {
                 sentences.push(format!("{failed} failed too ({incident})."));
+                let other = last_failure(*incident, records);
+                sentences.extend(other.and_then(|other| held_text(&other, names)));
             }
         }
         sentences.join(" ")
@@ -351,6 +359,27 @@ fn present_text(leaders: &Leaders, names: &TopicNames) -> String {
     format!("In Kafka's latest metadata, {}.", clauses.join(", but "))
 }
 
+/// Sums up the last failure of another incident. Its cost assumes Kafka's default session timeout.
+fn last_failure(incident: IncidentId, records: &[&Record]) -> Option<IncidentReport> {
+    let mut own = records.to_vec();
+    own.retain(|record| record.incident == Some(incident));
+    let last = failures_in(&own).next_back()?;
+    IncidentReport::from_records(last, DEFAULT_SESSION_TIMEOUT)
+}
+
+/// Returns the recorded reason if the guard has left a failover to Kafka.
+fn held_text(report: &IncidentReport, names: &TopicNames) -> Option<String> {
+    let IncidentResponse::NoAction(why @ Inaction::Held(_)) = &report.response else {
+        return None;
+    };
+
+    Some(format!(
+        "The failover of {} was held back then: {}.",
+        report.broker,
+        sentences::inaction(why, names).plain()
+    ))
+}
+
 fn successors(report: &IncidentReport) -> Vec<&BrokerId> {
     match &report.response {
         IncidentResponse::MovedLeadership { new_leaders } => new_leaders.iter().collect(),
@@ -391,19 +420,15 @@ fn downtime_text(report: &IncidentReport, last_outage: Option<(u64, &WriteOutage
 
     if let (WriteStop::Ongoing(total), Some((recorded_ms, outage))) = (cost.writes, last_outage) {
         let (began_ms, _) = outage.span_ms(recorded_ms);
-        let mut text = format!(
-            "Since {} UTC: {}.",
-            utc_seconds(began_ms),
-            writes_text(cost.writes)
-        );
+        let mut since = format!("Since {} UTC", utc_seconds(began_ms));
         let earlier = total.saturating_sub(outage.lasted);
         if !earlier.is_zero() {
-            text.push_str(&format!(
-                " Earlier, writes had stopped for about {}.",
+            since.push_str(&format!(
+                " (and earlier for about {})",
                 duration_text(earlier)
             ));
         }
-        return text;
+        return format!("{since}: {}.", writes_text(cost.writes));
     }
 
     // The clients of a silent broker get a note of their own.

@@ -197,7 +197,7 @@ fn headline(report: &IncidentReport) -> String {
         IncidentResponse::MovedLeadership { .. }
             if matches!(writes, Some(WriteStop::Ongoing(_))) =>
         {
-            "writes still fail after its failover".to_owned()
+            "some writes fail now despite its failover".to_owned()
         }
         IncidentResponse::MovedLeadership { .. } => response_text(report),
         IncidentResponse::WouldHaveActed => "Tanist only observed".to_owned(),

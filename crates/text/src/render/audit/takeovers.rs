@@ -127,7 +127,7 @@ impl Takeovers {
                 records: self.deleted.iter().map(|loss| loss.records).sum(),
             };
             Some(format!(
-                "acks=1: {}.",
+                "acks=1: {}. It is not known whether any were acknowledged.",
                 sentences::deleted_records(broker, &all, names)
             ))
         } else if self.records_given_up > 0 {

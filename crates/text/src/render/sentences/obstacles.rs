@@ -282,7 +282,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
             restore_obstacle(obstacle, &names.partitions(set)).into()
         }
         Inaction::NoPlan(NoPlan::NotStableYet) => {
-            "the broker has not been stable for long enough".into()
+            "the broker must first be healthy for a while".into()
         }
         Inaction::NoPlan(NoPlan::NotCopied) => {
             "the other brokers do not copy from the broker, so it must not lead: see the alert"

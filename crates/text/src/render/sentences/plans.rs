@@ -50,18 +50,24 @@ pub(in crate::render) fn action(action: &Action) -> String {
         .iter()
         .map(|moved| moved.partitions.len())
         .sum();
+    let keeps_leaders = action
+        .moves()
+        .iter()
+        .all(|moved| moved.leader == Some(moved.new_leader));
+
     match action {
         Action::RemoveFromIsr { broker, .. } => {
+            let election = if keeps_leaders {
+                ""
+            } else {
+                " and elect new leaders"
+            };
             format!(
-                "take {broker} out of the ISR of {} and elect new leaders",
+                "take {broker} out of the ISR of {}{election}",
                 count_text(moved, "partition")
             )
         }
-        Action::ReorderAndElect { moves }
-            if moves
-                .iter()
-                .all(|moved| moved.leader == Some(moved.new_leader)) =>
-        {
+        Action::ReorderAndElect { .. } if keeps_leaders => {
             format!(
                 "restore the order of the replicas of {}",
                 count_text(moved, "partition")

@@ -154,7 +154,7 @@ fn alert_about_a_handled_failure_asks_for_a_new_broker() {
             - Records lost? acks=all: none in this failover. acks=1: at least those that only b2 had.
             - Writes stopped for 430 ms.
             - Start b2 again, or replace it.
-            - 2 partitions have no copy to spare. Do not stop another broker until this alert ends.
+            - Some partitions have no copy to spare. Do not stop another broker until this alert ends.
             - Details: tanist why inc-4
         "#]],
     );

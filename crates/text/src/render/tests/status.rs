@@ -41,8 +41,8 @@ fn status_shows_incidents_before_tables() {
                 for 1 min 1 s; details: tanist why inc-4)
 
             Alerts
-              page since 2026-11-22 03:31:00.000 UTC: clients cannot reach the leader of 4 partitions: b3 does not
-                respond. Tanist does not act: Tanist is paused. Start b3 again, or replace it.
+              page: clients cannot reach the leader of 4 partitions: b3 does not respond. Tanist does not act: Tanist is
+                paused. Start b3 again, or replace it.
 
             Plans
               5e5e5e5e5e5e for inc-4 is running (details: tanist plan show 5e5e5e5e5e5e)
