@@ -15,7 +15,7 @@ use tanist_model::basics::time::LogTime;
 use tanist_model::failover::broker_record::Transition;
 use tanist_model::failover::decision::{DecidedAction, Inaction, NoPlan};
 use tanist_model::failover::outcome::{FailoverStage, Outcome, OutcomeStatus, StepStatus};
-use tanist_model::failover::plan::{Action, ExpectedState, Origin, Plan, StepCondition};
+use tanist_model::failover::plan::{ExpectedState, Origin, Plan, StepCondition};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::kafka::topology::has_same_brokers;
 
@@ -272,8 +272,8 @@ impl Checks {
             Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => false,
             Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
         };
-        for (id, action) in done_partitions(outcome, &plan) {
-            if counts_as_move(action, id) {
+        for (id, step) in done_partitions(outcome, &plan) {
+            if step == ExpectedState::ReplicaOrderAndLeader {
                 self.count_move(scene, incident, &plan.origin, id)?;
             }
             if gives_back && matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial)
@@ -385,19 +385,9 @@ impl Checks {
     }
 }
 
-/// Returns whether a step counts as a move of this partition's leadership. Taking a follower out of
-/// the ISR does not.
-fn counts_as_move(action: &Action, id: PartitionId) -> bool {
-    if let Action::RemoveFromIsr { moves, .. } = action {
-        return moves
-            .iter()
-            .any(|moved| moved.partitions.contains(&id) && moved.leader != Some(moved.new_leader));
-    }
-    action.expected_state() == ExpectedState::ReplicaOrderAndLeader
-}
-
-/// Returns the partitions that were changed according to the outcome, each with its last step.
-fn done_partitions<'a>(outcome: &Outcome, plan: &'a Plan) -> BTreeMap<PartitionId, &'a Action> {
+/// Returns the partitions that were changed according to the outcome, each with the expected state
+/// of its last step.
+fn done_partitions(outcome: &Outcome, plan: &Plan) -> BTreeMap<PartitionId, ExpectedState> {
     let mut done = BTreeMap::new();
     for result in &outcome.steps {
         let step = plan.steps.iter().find(|step| step.number == result.step);
@@ -409,7 +399,7 @@ fn done_partitions<'a>(outcome: &Outcome, plan: &'a Plan) -> BTreeMap<PartitionI
                 continue;
             }
 
-            done.extend(applied.iter().map(|id| (id, &step.action)));
+            done.extend(applied.iter().map(|id| (id, step.action.expected_state())));
         }
     }
     done
