@@ -274,7 +274,7 @@ impl Checks {
         };
         for (id, step) in done_partitions(outcome, &plan) {
             if step == ExpectedState::ReplicaOrderAndLeader {
-                self.count_move(scene, incident, &plan.origin, id)?;
+                self.count_move(scene, incident, &plan, id)?;
             }
             if gives_back && matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial)
             {

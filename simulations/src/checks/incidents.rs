@@ -33,6 +33,8 @@ const FAILBACKS_MAX: u32 = 1;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct MoveCounts {
+    /// The leader that the last failover chose, and how many faults it had had by then.
+    successor: Option<(BrokerId, u32)>,
     away: u32,
     back: u32,
     was_taken_back: bool,
@@ -442,14 +444,30 @@ impl Checks {
         &mut self,
         scene: Scene<'_>,
         incident: IncidentId,
-        origin: &Origin,
+        plan: &Plan,
         partition: PartitionId,
     ) -> Result<(), Violation> {
         self.count_check("L6");
         let faults = self.incident_fault_count(scene, incident);
         let moved = self.move_counts.entry((incident, partition)).or_default();
-        let (count, most) = match origin {
-            Origin::Finding { .. } => (&mut moved.away, MOVES_MAX),
+        let (count, most) = match plan.origin {
+            Origin::Finding { .. } => {
+                let successor = plan
+                    .steps
+                    .iter()
+                    .flat_map(|step| step.action.moves())
+                    .find(|planned| planned.partitions.contains(&partition))
+                    .map(|planned| (planned.new_leader, fault_count(scene, planned.new_leader)));
+
+                // If the successor fails too, Kafka can elect the first broker again, for example
+                // because only clients cannot reach it. That new fault needs one more move.
+                if let Some((broker, before)) = std::mem::replace(&mut moved.successor, successor)
+                    && fault_count(scene, broker) > before
+                {
+                    return Ok(());
+                }
+                (&mut moved.away, MOVES_MAX)
+            }
             Origin::Failback { .. } => (&mut moved.back, FAILBACKS_MAX),
             Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => {
                 moved.was_taken_back = true;
