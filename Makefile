@@ -28,15 +28,15 @@ setup: ## installs what all tests need
 
 test: ## runs format, Clippy and `cargo test`, a failover and a change on real Kafka, and one page in a browser
 	@tests/setup/setup.sh test
-	@tests/setup/run.sh test
+	@tests/runners/run.sh test
 
 check: setup scenarios ## adds all scenarios, 100 random worlds, a real language model, Prometheus, all pages, and more on Kafka
-	tests/setup/random_worlds.py $(SIMULATOR) --worlds 100 --minutes 1 --first 1
-	tests/setup/fault_matrix.py $(SIMULATOR) --only '^calm:'
-	@tests/setup/run.sh check
+	tests/measurements/random_worlds.py $(SIMULATOR) --worlds 100 --minutes 1 --first 1
+	tests/measurements/fault_matrix.py $(SIMULATOR) --only '^calm:'
+	@tests/runners/run.sh check
 
 soak: setup ## runs every case on real clusters, 1,000 random worlds and all injected bugs; takes hours, and continues where it stopped (PART=name BUDGET=minutes ONLY=regex)
-	@exec tests/setup/soak.py $(if $(PART),--part=$(PART)) $(if $(BUDGET),--budget=$(BUDGET)) --only='$(value ONLY)'
+	@exec tests/runners/soak.py $(if $(PART),--part=$(PART)) $(if $(BUDGET),--budget=$(BUDGET)) --only='$(value ONLY)'
 
 demo: ## starts a real Kafka cluster and Tanist, and kills a leader (KEEP=1 keeps them running, SECURE=1 uses TLS and SCRAM, LLM=off asks no model)
 	@LLM=$(LLM) tests/setup/setup.sh demo
@@ -62,9 +62,9 @@ checked:
 	CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --release --target-dir $(TARGET)/checked $(ASSERT)
 
 simulate: scenarios checked ## plays all scenarios, random worlds (SEEDS=1000 MINUTES=10) and the fault matrix, and writes BENCHMARKS.md
-	tests/setup/random_worlds.py $(TARGET)/checked/release/tanist --worlds $(or $(SEEDS),1000) --minutes $(or $(MINUTES),10)
-	tests/setup/random_ratio.py $(TARGET)/checked/release/tanist 100 $(or $(MINUTES),10)
-	tests/setup/fault_matrix.py $(TARGET)/checked/release/tanist --publish
+	tests/measurements/random_worlds.py $(TARGET)/checked/release/tanist --worlds $(or $(SEEDS),1000) --minutes $(or $(MINUTES),10)
+	tests/measurements/random_ratio.py $(TARGET)/checked/release/tanist 100 $(or $(MINUTES),10)
+	tests/measurements/fault_matrix.py $(TARGET)/checked/release/tanist --publish
 
 injected-bugs: release ## finds out which check reports which injected bug, and writes docs/internals/injected-bugs.md
 	$(TARGET)/release/tanist simulate --injected-bugs simulations/scenarios --seeds $(or $(SEEDS),40) --report docs/internals/injected-bugs.md
@@ -100,7 +100,7 @@ bench-lag: simulator ## measures the noise between healthy followers, and failov
 	$(TARGET)/debug/tanist-lab bench-lag --program $(SIMULATOR) --runs 3
 
 bench-sim: release ## measures the simulator (minutes)
-	tests/setup/bench_sim.py $(TARGET)/release/tanist
+	tests/measurements/bench_sim.py $(TARGET)/release/tanist
 
 release: ## builds the program without debug checks
 	cargo build --locked --release

@@ -25,4 +25,4 @@ jobs:
       - uses: actions/checkout@v4
       - uses: Swatinem/rust-cache@v2
       - run: make checked
-      - run: tests/setup/${{ matrix.script }} target/checked/release/tanist
+      - run: tests/measurements/${{ matrix.script }} target/checked/release/tanist

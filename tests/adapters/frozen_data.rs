@@ -1,6 +1,6 @@
 //! Today's program works with the data that each earlier record format has left.
 //!
-//! `tests/setup/freeze_data.py` has made the files in `tests/fixtures/frozen` on a real cluster.
+//! `tests/upgrade/freeze_data.py` has made the files in `tests/fixtures/frozen` on a real cluster.
 //! Never make them again to get these tests to pass: people have such data.
 
 use std::fs::{self, File};
@@ -35,7 +35,7 @@ impl FrozenTrio {
         );
         assert!(
             Path::new(&archive).exists(),
-            "make {archive} with tests/setup/freeze_data.py"
+            "make {archive} with tests/upgrade/freeze_data.py"
         );
 
         // The path of a Unix socket must be short.

@@ -45,7 +45,7 @@ fn missing_packages_are_named_with_the_install_command() {
     let debian = bare_machine(&[("apt-get", "exit 9"), ("id", "echo 1000")]);
     let install = "apt-get install -y --no-install-recommends gcc g++ make ";
     check(
-        &mut command("setup.sh", &["demo"]),
+        &mut command("setup/setup.sh", &["demo"]),
         debian.path(),
         1,
         install,
@@ -53,7 +53,7 @@ fn missing_packages_are_named_with_the_install_command() {
 
     let other = bare_machine(&[("cargo", "")]);
     check(
-        &mut command("setup.sh", &["test"]),
+        &mut command("setup/setup.sh", &["test"]),
         other.path(),
         0,
         "with your package manager",
@@ -64,9 +64,14 @@ fn missing_packages_are_named_with_the_install_command() {
 fn missing_tools_skip_their_tests_but_ci_needs_kafka() {
     let bare = bare_machine(&[("cargo", CARGO)]);
     let skipped = "SKIPPED: page\n  It needs Chromium: install";
-    check(&mut command("run.sh", &["test"]), bare.path(), 0, skipped);
     check(
-        command("run.sh", &["test"]).env("CI", "true"),
+        &mut command("runners/run.sh", &["test"]),
+        bare.path(),
+        0,
+        skipped,
+    );
+    check(
+        command("runners/run.sh", &["test"]).env("CI", "true"),
         bare.path(),
         1,
         "CI must not skip",
@@ -77,9 +82,14 @@ fn missing_tools_skip_their_tests_but_ci_needs_kafka() {
 fn ignored_tests_run_if_their_target_and_tools_fit() {
     let bare = bare_machine(&[("cargo", CARGO), ("chromium", "")]);
     let started = "--test=demo -- --include-ignored --exact page";
-    check(&mut command("run.sh", &["test"]), bare.path(), 0, started);
     check(
-        &mut command("run.sh", &["check"]),
+        &mut command("runners/run.sh", &["test"]),
+        bare.path(),
+        0,
+        started,
+    );
+    check(
+        &mut command("runners/run.sh", &["check"]),
         bare.path(),
         1,
         "FAILED: slow",
@@ -88,7 +98,7 @@ fn ignored_tests_run_if_their_target_and_tools_fit() {
 
 fn command(name: &str, arguments: &[&str]) -> Command {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/setup")
+        .join("tests")
         .join(name);
     let mut command = Command::new("/bin/bash");
     command

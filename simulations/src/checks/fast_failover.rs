@@ -18,7 +18,7 @@ use super::{Checks, Scene, Violation};
 /// Without the cancel behind a request, Tanist must first see the removal. It looks twice a second.
 const WATCH_DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// In one world. `tests/setup/random_worlds.py` also limits the sum of all worlds.
+/// In one world. `tests/measurements/random_worlds.py` also limits the sum of all worlds.
 const UNAVOIDABLE_LOSSES_MAX: u64 = 1;
 
 #[derive(Debug, Default)]

@@ -474,8 +474,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// JVM options for a fast start and a small heap, so that six JVMs fit on a small machine.
 ///
 /// Linux closes the connections of a killed process only after it has freed its memory. Huge pages
-/// make this faster, so that clients notice the failure earlier. `tests/setup/death.py` measures
-/// it.
+/// make this faster, so that clients notice the failure earlier. `tests/measurements/death.py`
+/// measures it.
 pub(crate) const JVM_OPTIONS: [&str; 7] = [
     "-Xss512k",
     "-XX:+UseSerialGC",

@@ -124,7 +124,7 @@ impl Runner {
         let is_wanted = cfg!(feature = "soak") || arguments.ignored || arguments.include_ignored;
         let is_selected_as_ignored = arguments.ignored && !cfg!(feature = "soak");
         let trial = Trial::ignorable_test(name, move || {
-            // The flag of libtest-mimic prints no reason, and `tests/setup/run.sh` needs it.
+            // The flag of libtest-mimic prints no reason, and `tests/runners/run.sh` needs it.
             if !is_wanted {
                 return Ok(Completion::ignored_with(format!(
                     "make {target} runs it with Kafka"

@@ -161,13 +161,13 @@ def build(parts):
         output_of([*MAKE, target])
     programs = build_test_programs() if "tests" in builds else []
 
-    worlds = ["tests/setup/random_worlds.py", TARGET / "checked/release/tanist", "--worlds", "1000"]
+    worlds = ["tests/measurements/random_worlds.py", TARGET / "checked/release/tanist", "--worlds", "1000"]
     suites = [
         Suite("doc", [*CARGO_TEST, "--doc", "--no-fail-fast"]),
         Suite("deny", [*MAKE, "deny"]),
         Suite("scenarios", [*MAKE, "--assume-old=simulator", "scenarios"]),
         *programs,
-        Suite("matrix", ["tests/setup/fault_matrix.py", TARGET / "checked/release/tanist"]),
+        Suite("matrix", ["tests/measurements/fault_matrix.py", TARGET / "checked/release/tanist"]),
         Suite("worlds", worlds),
     ]
 
