@@ -12,12 +12,14 @@ PURE := $(filter-out measure,$(subst _,-,$(notdir $(wildcard crates/*))))
 OPTIMISE := $(foreach crate,$(filter-out text,$(PURE)) sim,--config profile.dev.package.tanist-$(crate).opt-level=1)
 # Random worlds need the speed of a release build, and `debug_assert!`.
 ASSERT := $(foreach crate,$(PURE),--config profile.release.package.tanist-$(crate).debug-assertions=true)
+# A machine that cannot build librdkafka checks only the default members.
+WORKSPACE = $(shell source tests/setup/tools.sh; has librdkafka && echo --workspace)
 # The faults of `bench-clients` that also measure new connections.
 PROBED_FAULTS := kill-probed,kill-probed-many,hang-probed,hang-probed-many
 # Its kills in clusters of other shapes. Each gets a command of its own, so that its runs share the cluster.
 OTHER_KILLS := kill-among-150 kill-among-10000 kill-among-30000 kill-replicated kill-with-controller
 
-.PHONY: help setup test check soak demo bless simulator checked scenarios simulate injected-bugs differential deny \
+.PHONY: help setup lint test check soak demo bless simulator checked scenarios simulate injected-bugs differential deny \
 	bench bench-applications bench-clients bench-lag bench-node bench-sim release dist dist-test clean
 
 help: ## lists the targets
@@ -26,11 +28,17 @@ help: ## lists the targets
 setup: ## installs what all tests need
 	@tests/setup/setup.sh all
 
-test: ## runs format, Clippy and `cargo test`, a failover and a change on real Kafka, and one page in a browser
+# Clippy shares the results of build scripts with the tests, so librdkafka is built only once.
+lint: ## checks the format, and runs Clippy on all targets
+	@tests/setup/setup.sh lint
+	cargo fmt --all --check
+	MAKEFILES="$(CURDIR)/tests/setup/unoptimised.mk" cargo clippy --locked $(WORKSPACE) --all-targets -- --deny warnings
+
+test: ## runs `cargo test`, a failover and a change on real Kafka, and one page in a browser
 	@tests/setup/setup.sh test
 	@tests/runners/run.sh test
 
-check: setup scenarios ## adds all scenarios, 100 random worlds, a real language model, Prometheus, all pages, and more on Kafka
+check: setup lint scenarios ## adds the lints, all scenarios, 100 random worlds, a real language model, Prometheus, all pages, and more on Kafka
 	tests/measurements/random_worlds.py $(SIMULATOR) --worlds 100 --minutes 1 --first 1
 	tests/measurements/fault_matrix.py $(SIMULATOR) --only '^calm:'
 	@tests/runners/run.sh check
@@ -49,9 +57,8 @@ bless: simulator ## writes the expected output of tests and scenarios; read the 
 	find simulations/scenarios -name '*.scn' -print0 | xargs -0 -P "$$(getconf _NPROCESSORS_ONLN)" -n 1 $(SIMULATOR) simulate --rewrite
 	@git diff --stat
 
-# Clippy has checked this code in the debug build.
 simulator:
-	RUSTC_WORKSPACE_WRAPPER= CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --bin tanist --target-dir $(TARGET)/simulator $(OPTIMISE)
+	CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --bin tanist --target-dir $(TARGET)/simulator $(OPTIMISE)
 
 scenarios: simulator ## plays all scenarios and compares the output with the files
 	@mkdir -p $(TARGET)/tmp

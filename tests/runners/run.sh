@@ -15,8 +15,6 @@ times=""
 skipped=""
 failed=""
 
-# Clippy compiles in place of rustc. A separate `cargo clippy` would check all dependencies a second time.
-export RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=--deny=warnings
 export MAKEFILES="$PWD/tests/setup/unoptimised.mk"
 
 # stage NAME COMMAND...
@@ -73,8 +71,7 @@ fi
 programs=(--tests)
 [[ "$target" == test ]] || programs+=(--bench decisions --bench balance)
 
-stage "format" cargo fmt --all --check
-stage "build with Clippy" "${cargo_test[@]}" "${programs[@]}" --no-run
+stage "build" "${cargo_test[@]}" "${programs[@]}" --no-run
 [[ -z "$failed" ]] || finish
 stage "tests that need no tools" run_plain_tests
 

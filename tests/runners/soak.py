@@ -20,11 +20,9 @@ import time
 from pathlib import Path
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or "target")
-# As in run.sh, so that Cargo reuses the crates of `make test` that the feature `soak` does not change.
-WITH_CLIPPY = ["env", "RUSTC_WORKSPACE_WRAPPER=clippy-driver", "CLIPPY_ARGS=--deny=warnings"]
 # With resolver 1, a plain `soak` reaches only the root package. The tests on real clusters would stay ignored.
 FEATURES = "soak,tanist-lab/soak,tanist-system-tests/soak"
-CARGO_TEST = [*WITH_CLIPPY, "cargo", "test", "--locked", "--workspace", "--features", FEATURES]
+CARGO_TEST = ["cargo", "test", "--locked", "--workspace", "--features", FEATURES]
 MAKE = ["make", "--no-print-directory"]
 # These files count only for the parts that name them in `reads`. All other files count for every part.
 DOCUMENTS = r".*\.md$|benches/results/|docs/images/"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs what `make demo`, `make test` or all other tests need besides Rust (argument: demo, test or all), and says what it
-# installs. If everything is there, it ends at once.
+# Installs what `make lint`, `make demo`, `make test` or all other tests need besides Rust (argument: lint, demo, test or all), and
+# says what it installs. If everything is there, it ends at once.
 #
 # Packages need root and apt-get. Otherwise, the script says what is missing, and only `demo` fails. The language model and Kafka's
 # jars go into the cache ($XDG_CACHE_HOME/tanist, by default ~/.cache/tanist), which `make clean` leaves alone.
@@ -8,7 +8,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 source tests/setup/tools.sh
 
-purpose="${1:?usage: setup.sh demo|test|all}"
+purpose="${1:?usage: setup.sh lint|demo|test|all}"
 packages="" # the missing ones, with Debian's names
 
 say() { printf 'setup: %s\n' "$*"; }
@@ -42,6 +42,7 @@ list_packages() {
   need pkgconf pkg-config
   [[ -e /usr/include/openssl/ssl.h ]] || packages+=" libssl-dev"
   [[ -e /etc/ssl/certs/ca-certificates.crt || -d /etc/pki/tls ]] || packages+=" ca-certificates"
+  [[ "$purpose" != lint ]] || return 0
   has_java || packages+=" $(java_package)"
   need maven mvn
   need procps ps
@@ -126,7 +127,7 @@ if [[ "$purpose" == demo ]]; then
   done
 fi
 has_commands cargo || { say "Rust is missing: install it with rustup"; exit 1; }
-[[ "$purpose" != test ]] || exit 0
+[[ "$purpose" != lint && "$purpose" != test ]] || exit 0
 
 mkdir -p "$cache"
 exec 9>"$cache/setup.lock"
