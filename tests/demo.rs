@@ -346,7 +346,7 @@ fn person_kills_a_broker_and_sees_the_failover() {
 
 /// The short look of `make test`, which needs no driver for the browser.
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make test runs it with Chromium")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Chromium")]
 fn browser_shows_an_incident_without_errors() {
     let mut demo = RunningDemo::start_with_speed("1", &[]);
     demo.wait_for("Type `kill b1`");
@@ -382,10 +382,7 @@ fn browser_shows_an_incident_without_errors() {
 
 /// `tests/page.py` opens the pages in a real browser.
 #[test]
-#[cfg_attr(
-    not(feature = "soak"),
-    ignore = "make check runs it with Chromium and PyPI"
-)]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Chromium and PyPI")]
 fn pages_work_in_a_browser() {
     let has_chromium = Command::new("chromium").arg("--version").output().is_ok();
     let Some(python) = python::python().filter(|python| python.exists() && has_chromium) else {
@@ -423,7 +420,7 @@ fn pages_work_in_a_browser() {
 /// Schemathesis sends valid and invalid requests, and compares the answers with the description of
 /// the API.
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with PyPI")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs PyPI")]
 fn api_keeps_to_its_description() {
     let Some(python) =
         python::python().filter(|python| python.with_file_name("schemathesis").exists())
@@ -475,7 +472,7 @@ fn api_keeps_to_its_description() {
 
 /// `tests/sign_in.py` starts a node and an identity provider.
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with PyPI")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs PyPI")]
 fn people_sign_in_at_an_identity_provider() {
     let Some(python) = python::python().filter(|python| python.exists()) else {
         missing::missing("the Python packages of the tests are missing");

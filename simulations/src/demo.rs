@@ -531,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    #[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+    #[cfg_attr(not(feature = "soak"), ignore = "is slow")]
     fn killed_broker_gets_its_partitions_back() {
         let mut demo = Demo::new(1, 0, 6, 0, crate::reviewer::SimulatedReviewer::Off);
         demo.advance(Duration::from_secs(30));

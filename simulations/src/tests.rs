@@ -246,7 +246,7 @@ fn restart(broker: i32, faults: &[&str], seconds: u64) -> (bool, usize, usize) {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+#[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 fn restart_is_allowed_if_it_stops_nothing() {
     // Followers cannot fetch from b1. If b4 stops, b1 becomes the leader of three more partitions.
     let not_copied: &[&str] = &["replication-freeze b1"];

@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[tokio::test]
-    #[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+    #[cfg_attr(not(feature = "soak"), ignore = "is slow")]
     async fn chat_says_once_that_it_waits_for_a_slow_model() {
         for (seconds, notices) in [(1, 0), (17, 1)] {
             let (text, _) =

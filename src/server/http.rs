@@ -384,7 +384,7 @@ mod tests {
 
     #[tokio::test]
     #[cfg(target_os = "linux")]
-    #[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+    #[cfg_attr(not(feature = "soak"), ignore = "is slow")]
     async fn request_that_does_not_arrive_in_time_is_closed() {
         let address = start().await;
         let mut slow = begin_requests(address, 1).await;

@@ -32,7 +32,7 @@ fn succeeds(tool: &str, arguments: &[&str], name: &str) {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Prometheus")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Prometheus")]
 fn alert_rules_pass_their_tests() {
     succeeds("promtool", &["check", "rules"], "tanist-rules.yml");
     succeeds("promtool", &["test", "rules"], "tanist-rules-test.yml");
@@ -54,7 +54,7 @@ async fn muted(alertmanager: &Alertmanager) -> Vec<String> {
 }
 
 #[tokio::test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Prometheus")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Prometheus")]
 async fn outage_that_tanist_has_reported_pages_only_once() {
     install_ring();
     let alertmanager = match Alertmanager::start(&file("alertmanager.yml")).await {

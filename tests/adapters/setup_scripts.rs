@@ -4,18 +4,18 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Stands in for Cargo. It has one ignored test for each target, and says how it was called.
+/// Stands in for Cargo, and says how it was called. It has every test, and those of `--lib` fail.
 const CARGO: &str = r#"echo "cargo $*"
-echo '     Running tests/demo.rs (target/debug/deps/demo-0123abcd)'
-echo 'test page ... ignored, make test runs it with Chromium'
-echo 'test slow ... ignored, make check runs it'
-test "$*" = "${*%slow}"
+case "$*" in
+  *--list) printf '%s: test\n' "$@" ;;
+  *--lib*) exit 1 ;;
+esac
 "#;
 
 /// Returns a folder for `PATH` with only basic tools, and with these scripts.
 fn bare_machine(scripts: &[(&str, &str)]) -> tempfile::TempDir {
     let bare = tempfile::tempdir().unwrap();
-    for tool in ["awk", "dirname", "grep", "mktemp", "rm", "sed", "tee"] {
+    for tool in ["dirname", "grep", "mktemp", "rmdir", "sed"] {
         let places = ["/bin", "/usr/bin"].map(|folder| Path::new(folder).join(tool));
         let found = places.iter().find(|path| path.exists()).unwrap();
         symlink(found, bare.path().join(tool)).unwrap();
@@ -63,7 +63,7 @@ fn missing_packages_are_named_with_the_install_command() {
 #[test]
 fn missing_tools_skip_their_tests_but_ci_needs_kafka() {
     let bare = bare_machine(&[("cargo", CARGO)]);
-    let skipped = "SKIPPED: page\n  It needs Chromium: install";
+    let skipped = "\n  It needs Chromium: install";
     check(
         &mut command("runners/run.sh", &["test"]),
         bare.path(),
@@ -81,7 +81,7 @@ fn missing_tools_skip_their_tests_but_ci_needs_kafka() {
 #[test]
 fn ignored_tests_run_if_their_target_and_tools_fit() {
     let bare = bare_machine(&[("cargo", CARGO), ("chromium", "")]);
-    let started = "--test=demo -- --include-ignored --exact page";
+    let started = "--test=demo -- --ignored --exact browser_";
     check(
         &mut command("runners/run.sh", &["test"]),
         bare.path(),
@@ -92,7 +92,18 @@ fn ignored_tests_run_if_their_target_and_tools_fit() {
         &mut command("runners/run.sh", &["check"]),
         bare.path(),
         1,
-        "FAILED: slow",
+        "FAILED: ",
+    );
+}
+
+#[test]
+fn name_that_matches_no_test_fails() {
+    let bare = bare_machine(&[("cargo", ""), ("chromium", "")]);
+    check(
+        &mut command("runners/run.sh", &["test"]),
+        bare.path(),
+        1,
+        "has no ignored test",
     );
 }
 

@@ -54,7 +54,7 @@ const NODES_MAX: u32 = 20;
 const COMPARED_PERCENT_MIN: usize = 60;
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with PyPI")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs PyPI")]
 fn plans_are_close_to_the_best_possible_ones() {
     let Some(solver) = solver() else {
         missing::missing("HiGHS is missing; run `make setup`");

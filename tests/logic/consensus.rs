@@ -52,7 +52,7 @@ fn must_hold(seed: u64, chaos: Chaos) -> World {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+#[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 fn invariants_hold_under_network_and_disk_faults() {
     let mut committed = 0;
     let mut snapshots = 0;

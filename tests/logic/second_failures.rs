@@ -89,7 +89,7 @@ fn finding_about_b1(event: &TimelineEvent) -> Option<FindingKind> {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+#[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 fn each_fault_is_handled_after_each_return() {
     let cases = FIRST_FAULTS.into_iter().flat_map(|first| {
         MOMENTS

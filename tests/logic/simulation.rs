@@ -35,7 +35,7 @@ fn random_runs_keep_every_invariant() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+#[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 fn same_seed_gives_the_same_trace() {
     let minutes = if cfg!(feature = "soak") { 2 } else { 1 };
     let trace = || {

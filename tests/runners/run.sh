@@ -2,15 +2,12 @@
 # Runs the Rust tests of `make test` (argument: test) or `make check` (argument: check). Ends with the time of each stage, and with
 # the tests that this machine cannot run.
 #
-# A test that needs a tool or much time is ignored with a reason such as "make check runs it with Kafka and Prometheus". This script
-# finds these reasons in the output of `cargo test`, and starts each test whose tools are there.
+# After `cargo test`, it runs the ignored tests that test.txt and check.txt name, one at a time.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 source tests/setup/tools.sh
 
 target="${1:?usage: run.sh test|check}"
-log="$(mktemp)"
-trap 'rm -f "$log"' EXIT
 times=""
 skipped=""
 failed=""
@@ -38,24 +35,29 @@ can_run() {
   done
 }
 
-run_plain_tests() {
-  "${cargo_test[@]}" --no-fail-fast --color never 2>&1 | tee "$log"
+# run_ignored CARGO_TARGET NAME
+run_ignored() {
+  local command=("${cargo_test[@]}" --quiet "$1" -- --ignored --exact "$2")
+  # Cargo succeeds if a name matches no test.
+  if [[ "$("${command[@]}" --list)" != *"$2: test"* ]]; then
+    echo "$1 has no ignored test $2: correct its line in tests/runners"
+    return 1
+  fi
+  "${command[@]}"
 }
 
-# Prints a line for each ignored test of this target: Cargo's option for its program, its name, and its tools.
-list_further_tests() {
-  awk -v wanted="make (test|$target) runs it" '
-    $1 == "Running" {
-      program = $NF
-      sub(/.*\//, "", program)
-      sub(/-[0-9a-f]+\)$/, "", program)
-      option = $2 == "unittests" ? "--lib" : "--test=" program
-    }
-    $1 == "test" && match($0, wanted) {
-      tools = substr($0, RSTART + RLENGTH)
-      gsub(/ with | and |\)/, " ", tools)
-      print option, $2, tools
-    }' "$log"
+# run_list FILE
+run_list() {
+  local lines option name tools
+  if ! lines="$(grep '^[^#]' "$1")"; then
+    failed+="FAILED: $1 names no test"$'\n'
+    return
+  fi
+  while read -r option name tools; do
+    if can_run "$name" $tools; then
+      stage "$name" run_ignored "$option" "$name" </dev/null
+    fi
+  done <<<"$lines"
 }
 
 finish() {
@@ -73,16 +75,7 @@ programs=(--tests)
 
 stage "build" "${cargo_test[@]}" "${programs[@]}" --no-run
 [[ -z "$failed" ]] || finish
-stage "tests that need no tools" run_plain_tests
-
-further="$(list_further_tests)"
-if [[ -z "$further" ]] || { has librdkafka && [[ "$further" != *" Kafka"* ]]; }; then
-  failed+="FAILED: cannot find the ignored tests in Cargo's output: adapt list_further_tests in $0"$'\n'
-  finish
-fi
-while read -r option name tools; do
-  if can_run "$name" $tools; then
-    stage "$name" "${cargo_test[@]}" --quiet "$option" -- --include-ignored --exact "$name" </dev/null
-  fi
-done <<<"$further"
+stage "tests that need no tools" "${cargo_test[@]}" --no-fail-fast
+run_list tests/runners/test.txt
+[[ "$target" == test ]] || run_list tests/runners/check.txt
 finish

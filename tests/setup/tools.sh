@@ -1,4 +1,4 @@
-# Finds the tools that some tests need. setup.sh and run.sh read this file. All three work with bash 3.2, which macOS has.
+# Finds the tools that some tests need. This file and the scripts that read it work with bash 3.2, which macOS has.
 
 PATH="$PATH:/usr/sbin:/sbin" # mkfs and losetup are there
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/tanist"
@@ -43,7 +43,7 @@ has() {
 how_to_get() {
   case "$1" in
     librdkafka) echo "use Linux, and install a C++ compiler, make, pkg-config and the headers of OpenSSL" ;;
-    Kafka) echo "install Java 17 or newer, Maven, procps and util-linux" ;;
+    Kafka) echo "use Linux, and install Java 17 or newer, Maven, procps and util-linux" ;;
     Chromium) echo "install Chromium, and put it on the PATH as chromium" ;;
     Prometheus) echo "put prometheus, promtool and prometheus-alertmanager on the PATH" ;;
     Python) echo "install Python 3" ;;

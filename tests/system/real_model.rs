@@ -30,7 +30,7 @@ fn tiny_reviewer(base_url: &str) -> Arc<LanguageModel> {
 }
 
 #[tokio::test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with llama.cpp")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs llama.cpp")]
 async fn real_model_reviews_plans_and_streams_its_answers() {
     // Beside a real cluster on a slow machine, an answer can take minutes.
     const PATIENCE: Duration = Duration::from_secs(600);

@@ -23,7 +23,7 @@ fn work_per_second(cluster: &str, seconds: u32) -> Vec<Duration> {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+#[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 fn thirty_thousand_idle_partitions_cost_a_tenth_of_a_core() {
     let cluster = "world brokers=2 replication=1\n\ntopic idle partitions=25 count=1200\n";
     let all_brokers: Duration = work_per_second(cluster, 120).into_iter().sum();

@@ -150,7 +150,7 @@ fn site(topology: Topology) -> Site {
 }
 
 #[tokio::test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+#[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 async fn pages_stay_small_with_200_brokers_and_200_000_partitions() {
     let site = site(topology(TOPICS));
     let topic = "topic-7".parse().unwrap();

@@ -79,7 +79,7 @@ fn flip(path: &Path, at: u64, bit: u64) {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+#[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 fn flipped_bit_is_harmless_or_store_is_quarantined() {
     run(async {
         let base = tempfile::tempdir().expect("a folder");

@@ -90,7 +90,7 @@ fn edit(text: &str, change: impl FnOnce(&mut Vec<String>)) -> String {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make test runs it with Python")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Python")]
 fn good_export_is_accepted_by_both_verifiers() {
     let text = export();
     check(&text, None, Ok("120 records"));
@@ -99,7 +99,7 @@ fn good_export_is_accepted_by_both_verifiers() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make test runs it with Python")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Python")]
 fn manipulated_record_is_named_by_both_verifiers() {
     let text = export();
     check(
@@ -163,7 +163,7 @@ fn manipulated_record_is_named_by_both_verifiers() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make test runs it with Python")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Python")]
 fn missing_tail_is_only_detected_with_a_head() {
     let text = export();
     let truncated = edit(&text, |lines| lines.truncate(113));
@@ -182,7 +182,7 @@ fn missing_tail_is_only_detected_with_a_head() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make test runs it with Python")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Python")]
 fn export_can_start_after_any_record() {
     let text = run(async {
         let dir = tempfile::tempdir().expect("a folder");
@@ -217,7 +217,7 @@ async fn text_of(store: &AuditStore) -> String {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make test runs it with Python")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Python")]
 fn gaps_are_valid_only_with_their_record() {
     let expired = AuditGap {
         after: ChainHead::GENESIS,

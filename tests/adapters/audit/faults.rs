@@ -48,7 +48,7 @@ impl Drop for SmallDisk {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make test runs it with mount")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs mount")]
 fn full_disk_is_reported_and_loses_nothing() {
     let Some(disk) = SmallDisk::mount("size=24m") else {
         missing("no permission to mount a small disk");
@@ -102,7 +102,7 @@ fn full_disk_is_reported_and_loses_nothing() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make test runs it with mount")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs mount")]
 fn disk_error_while_sled_opens_damages_nothing() {
     // The disk has free bytes but no free inodes. The store's own check passes, and sled gets the
     // error.

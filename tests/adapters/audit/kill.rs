@@ -73,7 +73,7 @@ fn start_child(dir: &Path) -> Child {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+#[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 fn killed_writer_loses_no_synced_record() {
     let mut rng = TestRng(20_261_122);
     let mut quarantined = 0_u64;

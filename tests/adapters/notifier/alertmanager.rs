@@ -79,7 +79,7 @@ fn told(received: &[Received]) -> Vec<String> {
 }
 
 #[tokio::test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Prometheus")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Prometheus")]
 async fn alertmanager_tells_people_about_each_level_and_the_end() {
     let people = Server::start(|_, _| OK).await;
     let alertmanager = alertmanager(&people).await;
@@ -140,7 +140,7 @@ async fn alertmanager_tells_people_about_each_level_and_the_end() {
 }
 
 #[tokio::test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Prometheus")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Prometheus")]
 async fn maintenance_silences_the_alerts_of_the_broker() {
     let people = Server::start(|_, _| OK).await;
     let alertmanager = alertmanager(&people).await;

@@ -45,7 +45,7 @@ fn written() -> (tempfile::TempDir, RaftStore) {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+#[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 fn flipped_bit_is_reported_or_harmless() {
     let (dir, store) = written();
     let mut reported = 0;

@@ -46,7 +46,7 @@ pub(crate) fn listen(child: &mut Child, until: impl Fn(u64) -> bool) -> (u64, Op
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+#[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 fn killed_writer_loses_no_acknowledged_write() {
     let dir = prepared();
     let mut acknowledged = 1;

@@ -68,7 +68,7 @@ async fn start_secure_cluster(token_url: &str) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
 async fn each_kind_of_login_works_and_mistakes_are_explained() {
     let _turn = alone::alone();
     let (token_url, _identity_provider) = start_identity_provider(0).await;
@@ -784,7 +784,7 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
 /// A user with the rights that `tanist doctor --acls` prints, and without access to the
 /// controllers, must be enough.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
 async fn printed_acls_are_enough_for_a_failover() {
     let _turn = alone::alone();
     for &kafka in ACL_RELEASES {

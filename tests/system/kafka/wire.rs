@@ -133,7 +133,7 @@ fn body<T>(answer: Result<Answer<T>, WireError>) -> T {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
 async fn all_requests_work_on_a_real_cluster() {
     let _turn = alone::alone();
     let cluster = Cluster::start(ClusterOptions::default()).await.unwrap();

@@ -21,22 +21,11 @@ type CaseFunction = for<'a> fn(&'a AutoTestbed) -> LocalBoxFuture<'a, ()>;
 pub(crate) struct Case {
     name: &'static str,
     function: CaseFunction,
-    /// The first target of the Makefile that runs it.
-    target: &'static str,
 }
 
 impl Case {
     pub(crate) const fn new(name: &'static str, function: CaseFunction) -> Self {
-        Self {
-            name,
-            function,
-            target: "soak",
-        }
-    }
-
-    /// Lets `make test` or `make check` run this case too.
-    pub(crate) const fn in_make(self, target: &'static str) -> Self {
-        Self { target, ..self }
+        Self { name, function }
     }
 }
 
@@ -82,7 +71,7 @@ impl Runner {
     pub(crate) fn add_group(&mut self, group: Group) {
         for case in group.cases {
             let site = Arc::clone(&self.site);
-            self.add(case.name, case.target, async move |kept| {
+            self.add(case.name, async move |kept| {
                 let options = (group.cluster)();
                 if options.network == NetworkKind::Proxies {
                     return play(group, case, kept).await;
@@ -99,13 +88,13 @@ impl Runner {
         }
     }
 
-    /// Adds a test for `make soak` that starts its cluster by itself.
+    /// Adds a test that starts its cluster by itself.
     pub(crate) fn add_with_own_cluster(
         &mut self,
         name: &'static str,
         test: impl AsyncFnOnce() + Send + 'static,
     ) {
-        self.add(name, "soak", async move |kept| {
+        self.add(name, async move |kept| {
             stop(kept).await;
             test().await;
             Ok(Completion::Completed)
@@ -115,22 +104,11 @@ impl Runner {
     fn add(
         &mut self,
         name: &'static str,
-        target: &'static str,
         test: impl AsyncFnOnce(&mut KeptTestbed) -> Result<Completion, Failed> + Send + 'static,
     ) {
         let runtime = self.runtime.handle().clone();
         let kept = Arc::clone(&self.kept);
-        let arguments = &self.arguments;
-        let is_wanted = cfg!(feature = "soak") || arguments.ignored || arguments.include_ignored;
-        let is_selected_as_ignored = arguments.ignored && !cfg!(feature = "soak");
         let trial = Trial::ignorable_test(name, move || {
-            // The flag of libtest-mimic prints no reason, and `tests/runners/run.sh` needs it.
-            if !is_wanted {
-                return Ok(Completion::ignored_with(format!(
-                    "make {target} runs it with Kafka"
-                )));
-            }
-
             let began = clock::now();
             let result = runtime.block_on(test(&mut kept.blocking_lock()));
             print!("{name} took {:.1?}: ", began.elapsed());
@@ -138,7 +116,7 @@ impl Runner {
         });
 
         self.trials
-            .push(trial.with_ignored_flag(is_selected_as_ignored));
+            .push(trial.with_ignored_flag(!cfg!(feature = "soak")));
     }
 
     /// Runs the tests that the command line selects, in the order in which they were added.

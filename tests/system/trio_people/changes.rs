@@ -346,10 +346,7 @@ async fn change_survives_the_leader(nodes: &TestTrio, leader: u8, follower: u8, 
 }
 
 #[test]
-#[cfg_attr(
-    not(feature = "soak"),
-    ignore = "make check runs it with Kafka and PyPI"
-)]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka and PyPI")]
 fn people_change_topics_while_clients_use_them() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await.name;
@@ -475,7 +472,7 @@ async fn waiting_change(nodes: &TestTrio, id: u8, command: &[&str]) -> String {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
 fn replicas_and_partitions_change_in_both_orders() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await.name;

@@ -19,7 +19,7 @@ async fn await_output(nodes: &TestTrio, id: u8, command: &[&str], words: &[&str]
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
 fn failed_broker_appears_in_risks_and_events() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await;

@@ -20,7 +20,7 @@ async fn await_victim_leads(testbed: &PeopleTestbed, topic: &str, wanted: usize)
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make test runs it with Kafka")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
 fn person_moves_the_leaders_away_and_back() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await;
@@ -41,7 +41,7 @@ fn person_moves_the_leaders_away_and_back() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
 fn failback_after_a_failure_undoes_the_incident() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await;

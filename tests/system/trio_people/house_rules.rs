@@ -56,7 +56,7 @@ async fn run(
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
 fn change_that_breaks_a_rule_waits_for_a_person() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await.name;

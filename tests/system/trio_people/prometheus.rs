@@ -119,10 +119,7 @@ async fn get(url: &str) -> Option<(u16, String)> {
 }
 
 #[test]
-#[cfg_attr(
-    not(feature = "soak"),
-    ignore = "make check runs it with Kafka and Prometheus"
-)]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka and Prometheus")]
 fn prometheus_collects_metrics_and_evaluates_the_alert_rules() {
     install_ring();
     with_testbed(async |testbed| {

@@ -36,7 +36,7 @@ fn is_intent(entry: &Value) -> bool {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
 fn review_is_recorded_before_the_plan() {
     with_testbed(async |testbed| {
         let reply = format!(r#"{{"assessment":"{WORDS}","because":["S1"],"verdict":"approve"}}"#);

@@ -135,7 +135,7 @@ impl Watch {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
 fn watch_shows_a_failure_only_to_those_with_its_token() {
     install_ring();
     with_testbed(async |testbed| {
@@ -229,7 +229,7 @@ fn watch_shows_a_failure_only_to_those_with_its_token() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it with Kafka")]
+#[cfg_attr(not(feature = "soak"), ignore = "needs Kafka")]
 fn dry_runs_need_no_node() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await;

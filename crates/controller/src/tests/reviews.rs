@@ -359,7 +359,7 @@ fn change_that_starts_soon_is_checked_once() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+#[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 fn change_that_starts_late_waits_if_it_breaks_a_new_rule() {
     let approves = || says(ReviewVerdict::Approve);
     for (first, second, waits) in [

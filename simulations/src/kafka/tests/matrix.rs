@@ -38,7 +38,7 @@ struct Run {
 type Cell = (String, String, String, u64, usize);
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+#[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 fn model_matches_the_measured_outages() {
     let mut cells: BTreeMap<Cell, Vec<Run>> = BTreeMap::new();
     for run in RECORDED

@@ -109,7 +109,7 @@ fn tuned_settings_shorten_outages() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+#[cfg_attr(not(feature = "soak"), ignore = "is slow")]
 fn many_partitions_prolong_outages() {
     let rows = "kill b1 | none 0                   | 9.8 8.0-11.8  | 9.8 8.0-11.8
                 kill b1 | fence 0.3                | 1.25 1.0-1.9  | 1.25 1.0-1.9

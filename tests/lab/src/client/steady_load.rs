@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    #[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+    #[cfg_attr(not(feature = "soak"), ignore = "is slow")]
     fn refused_first_batch_does_not_count_as_delivered() {
         let (_mock, options, producer, deliveries) = broker_that_refuses_next_batch();
         let stop = AtomicBool::new(false);
@@ -346,7 +346,7 @@ mod tests {
     /// Shows the bug in librdkafka. If this test fails, the bug is fixed, and `await_first_records`
     /// can be removed.
     #[test]
-    #[cfg_attr(not(feature = "soak"), ignore = "make check runs it")]
+    #[cfg_attr(not(feature = "soak"), ignore = "is slow")]
     fn librdkafka_reports_refused_first_batch_as_delivered() {
         let (_mock, options, producer, deliveries) = broker_that_refuses_next_batch();
         for id in 0..10_u64 {
