@@ -16,7 +16,9 @@ if [[ "$part" == compose ]] && docker info &>/dev/null; then
 fi
 if [[ "$EUID" != 0 || ! -d /sys/fs/cgroup/freezer ]] || ! hash apt-get micromamba mvn; then
   say "SKIPPED the $part test: its box needs root, cgroups v1, Debian 12, micromamba and Maven"
-  exit 0
+  [[ "${ALLOW_SKIP:-}" != 1 ]] || exit 0
+  say "FAILED: run it on such a machine, or set ALLOW_SKIP=1 to go on without it"
+  exit 1
 fi
 
 if [[ ! -d "$WORK/tools/kafka/libs" ]]; then
