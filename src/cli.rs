@@ -149,7 +149,11 @@ async fn run_command(command: Command, output: OutputFormat) -> anyhow::Result<E
         }
         Command::InitNewTrio(config) => init::init_new_trio(&load(&config)?, output).await,
         Command::Backup { file, target } => backup::run(&file, target, style, out).await,
-        Command::Recover { config, from } => recover::run(&load(&config)?, from, output).await,
+        Command::Recover {
+            config,
+            from,
+            if_needed,
+        } => recover::run(&load(&config)?, from, if_needed, output).await,
         Command::Ask { query, target } => {
             run_query(query, find_endpoint(target)?, style, out).await
         }

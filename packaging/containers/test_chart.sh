@@ -18,6 +18,12 @@ wait_for_pod() {
   kubectl wait "pod/$1" --for="$2" --timeout=5m
 }
 
+check_no_second_restore() {
+  kubectl delete "pod/$1"
+  wait_for_pod "$1" condition=Ready
+  shows "a new trio already" kubectl logs "$1" -c prepare
+}
+
 kafka="$(grep -o 'apache/kafka:.*' "$REPO/packaging/compose.yaml")"
 sed "s|KAFKA_IMAGE|$kafka|" kafka.yaml | kubectl create --validate=false --filename -
 kubectl rollout status statefulset/kafka --timeout=10m
@@ -53,6 +59,7 @@ upgrade --set restoreFrom=backup
 wait_for_pod tanist-1 'jsonpath={.status.initContainerStatuses[0].started}=true'
 kubectl attach -i tanist-1 -c prepare <backup
 wait_for_pod tanist-1 condition=Ready
+check_no_second_restore tanist-1
 upgrade --set restoreFrom=
 wait_for_trio
 check_restored
@@ -61,6 +68,7 @@ kubectl delete statefulset tanist --cascade=foreground
 kubectl delete pvc data-tanist-{1,3}
 upgrade --set restoreFrom=2
 wait_for_pod tanist-2 condition=Ready
+check_no_second_restore tanist-2
 upgrade --set restoreFrom=
 wait_for_trio
 check_restored

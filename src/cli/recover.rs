@@ -23,10 +23,12 @@ use crate::command_language::exit::ExitStatus;
 use crate::command_language::output::OutputFormat;
 use crate::config::Settings;
 use crate::node::audit_options;
-use crate::node::data_dir::{raft_dir, read_cluster_id};
+use crate::node::data_dir::{CLUSTER_FILE, raft_dir, read_cluster_id};
 use crate::server::socket::recorded_name;
 use tanist_consensus::wire::EntryKind;
-use tanist_consensus::{HardState, LogPosition, RecoveredState, SnapshotData, TrioId, raft_id};
+use tanist_consensus::{
+    HardState, LogPosition, Members, RecoveredState, SnapshotData, TrioId, raft_id,
+};
 use tanist_controller::state::{State, UnappliedEntry};
 use tanist_model::audit::record::{Body, OLDEST_RECORD_VERSION, Record};
 use tanist_model::basics::canonical_json::to_canonical_bytes;
@@ -37,6 +39,7 @@ use tanist_model::basics::ids::{ClusterId, Person};
 pub(super) async fn run(
     settings: &Settings,
     from: Option<PathBuf>,
+    if_needed: bool,
     output: OutputFormat,
 ) -> anyhow::Result<ExitStatus> {
     ensure!(
@@ -44,6 +47,11 @@ pub(super) async fn run(
         "a single node needs no recovery: start it, or restore a backup with `tanist node \
          restore`. To recover a trio, list its three nodes in peers"
     );
+    if if_needed && is_alone_in_new_trio(settings)? {
+        let words = "this node has begun a new trio already, so nothing was changed".to_owned();
+        return print_prepared(settings, &read_cluster_id(settings)?, words, output);
+    }
+
     let cluster = match from {
         Some(file) => restore(settings, &file).await?,
         None => continue_alone(settings).await?,
@@ -62,6 +70,30 @@ pub(super) async fn run(
         settings.node.data_dir.display()
     );
     print_prepared(settings, &cluster, words, output)
+}
+
+/// Returns whether this node has begun a trio that no other node has joined yet.
+///
+/// A marker file would not do: after the others have joined, the next loss needs a new recovery.
+fn is_alone_in_new_trio(settings: &Settings) -> anyhow::Result<bool> {
+    // A restore writes this file last.
+    if !settings.node.data_dir.join(CLUSTER_FILE).try_exists()? {
+        return Ok(false);
+    }
+
+    let owner = StoreOwner {
+        cluster: read_cluster_id(settings)?,
+        node: settings.node.id,
+    };
+    let store = RaftStore::open(&raft_dir(settings), &owner)?;
+    let log = store.recover(u64::MAX)?;
+
+    let alone = Members::voters([raft_id(settings.node.id, &store.store_id())]);
+    let have_members_changed = log
+        .entries
+        .iter()
+        .any(|entry| entry.kind == EntryKind::Members);
+    Ok(log.snapshot.members == alone && !have_members_changed)
 }
 
 /// Replaces the Raft store of the surviving node, and keeps the old one beside it.
@@ -246,7 +278,7 @@ fn person() -> Person {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_consensus::{LogEntry, Members, NotAdmitted};
+    use tanist_consensus::{LogEntry, NotAdmitted};
     use tanist_model::basics::ids::{NodeId, RaftIndex, Term};
 
     #[tokio::test]

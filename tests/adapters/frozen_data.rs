@@ -201,10 +201,21 @@ async fn old_backup_is_restored() {
         }
 
         trio.run("audit verify backup");
-        trio.run("node restore backup --old-nodes-stopped --config 1.toml");
+        let restore = "node restore backup --if-needed --old-nodes-stopped --config 1.toml";
+        assert!(trio.run(restore).contains("is ready"));
+        assert!(trio.run(restore).contains("nothing was changed"));
         trio.run("node init --config 2.toml");
         trio.run("node init --config 3.toml");
         trio.start_and_check().await;
+    }
+}
+
+#[test]
+fn recovery_if_needed_happens_once() {
+    for trio in all_versions() {
+        let recover = "node recover --if-needed --old-nodes-stopped --config 1.toml";
+        assert!(trio.run(recover).contains("is ready"));
+        assert!(trio.run(recover).contains("nothing was changed"));
     }
 }
 

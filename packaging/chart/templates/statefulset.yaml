@@ -73,11 +73,11 @@ spec:
         - name: prepare
           {{- include "tanist.container" . | nindent 10 }}
           {{- if eq $from "backup" }}
-          args: [node, restore, "-", --old-nodes-stopped, --config, /etc/tanist/tanist.toml]
+          args: [node, restore, "-", --if-needed, --old-nodes-stopped, --config, /etc/tanist/tanist.toml]
           stdin: true
           stdinOnce: true
           {{- else if $from }}
-          args: [node, recover, --old-nodes-stopped, --config, /etc/tanist/tanist.toml]
+          args: [node, recover, --if-needed, --old-nodes-stopped, --config, /etc/tanist/tanist.toml]
           {{- else }}
           args: [node, init, --if-needed, --config, /etc/tanist/tanist.toml]
           {{- end }}

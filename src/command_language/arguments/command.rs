@@ -95,6 +95,7 @@ pub enum Command {
     Recover {
         config: PathBuf,
         from: Option<PathBuf>,
+        if_needed: bool,
     },
     /// Check a settings file.
     CheckConfig(PathBuf),

@@ -33,6 +33,9 @@ pub(super) enum NodeArguments {
         /// Confirm that all nodes with old data are stopped, and will not start again
         #[arg(long, required = true)]
         old_nodes_stopped: bool,
+        /// Do nothing if this node has begun a new trio already, and still waits for the others
+        #[arg(long)]
+        if_needed: bool,
     },
     /// Begin a new trio from this stopped node, after the other two have lost their data
     Recover {
@@ -40,6 +43,9 @@ pub(super) enum NodeArguments {
         /// with it again
         #[arg(long, required = true)]
         old_nodes_stopped: bool,
+        /// Do nothing if this node has begun a new trio already, and still waits for the others
+        #[arg(long)]
+        if_needed: bool,
     },
     /// Create the certificates with which the nodes recognise each other, or renew them
     Certificates {
@@ -74,13 +80,17 @@ impl NodeArguments {
                 if_needed,
             },
             Self::Backup { file } => Command::Backup { file, target },
-            Self::Restore { file, .. } => Command::Recover {
+            Self::Restore {
+                file, if_needed, ..
+            } => Command::Recover {
                 config: config_for(target, "node restore")?,
                 from: Some(file),
+                if_needed,
             },
-            Self::Recover { .. } => Command::Recover {
+            Self::Recover { if_needed, .. } => Command::Recover {
                 config: config_for(target, "node recover")?,
                 from: None,
+                if_needed,
             },
             Self::Certificates { hosts, folder } => Command::CreateCertificates { hosts, folder },
             Self::List => Command::Ask {
