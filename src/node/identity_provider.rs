@@ -50,7 +50,7 @@ pub(super) struct OpenIdConnect {
     name: PersonClaim,
     /// The addresses and keys of the provider.
     provider: Recent<Result<CoreProviderMetadata, Arc<DiscoveryError<reqwest::Error>>>>,
-    /// Places for people who are signing in.
+    /// Limits the number of people who are signing in.
     free: Semaphore,
 }
 

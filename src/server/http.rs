@@ -32,8 +32,8 @@ use tower::ServiceExt as _;
 use super::access::Access;
 use super::metrics::TextFormat;
 use super::tls::{Acceptors, certificate_name};
+use crate::connection_limiter::ConnectionLimiter;
 use crate::own_thread::OwnThread;
-use crate::places::Places;
 use tanist_model::basics::ids::Person;
 use tanist_model::operator::access::{Login, LoginKind};
 
@@ -151,8 +151,8 @@ impl HttpServer {
             .route("/metrics", metrics);
         let router = router.merge(pages);
         let mut tasks = JoinSet::new();
-        let mut places: Places<AbortHandle> =
-            Places::new(CONNECTIONS_MAX, CONNECTIONS_PER_MACHINE_MAX);
+        let mut limiter: ConnectionLimiter<AbortHandle> =
+            ConnectionLimiter::new(CONNECTIONS_MAX, CONNECTIONS_PER_MACHINE_MAX);
         let thread = &self.thread.handle;
 
         loop {
@@ -161,11 +161,11 @@ impl HttpServer {
                 continue;
             };
             while tasks.try_join_next().is_some() {}
-            places.retain(|connection| !connection.is_finished());
+            limiter.retain(|connection| !connection.is_finished());
             let acceptor = self.tls.as_ref().map(|newest| newest());
             let connection = serve_connection(stream, address, acceptor, router.clone());
             let connection = tasks.spawn_on(connection, thread);
-            if let Some(closed) = places.add(address.ip(), connection) {
+            if let Some(closed) = limiter.add(address.ip(), connection) {
                 closed.abort();
             }
         }

@@ -69,7 +69,7 @@ pub(crate) const OPEN_PAGES_MAX: usize = 128;
 #[derive(Clone)]
 struct Server {
     site: Site,
-    /// Places for open pages.
+    /// Limits the number of open pages.
     free: Arc<Semaphore>,
     /// Proves that a conversation comes from this node.
     seal: Arc<Key>,

@@ -56,7 +56,7 @@ static DESCRIPTION: LazyLock<Value> = LazyLock::new(describe);
 #[derive(Clone)]
 struct Server {
     site: Site,
-    /// Places for streams.
+    /// Limits the number of streams.
     free: Arc<Semaphore>,
 }
 

@@ -14,7 +14,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("src/strict_json", 1),
     ("src/ports", 1),
     ("src/own_thread", 1),
-    ("src/places", 1),
+    ("src/connection_limiter", 1),
     ("src/driver", 2),
     ("src/adapters", 2),
     ("src/config", 1),

@@ -13,7 +13,7 @@ use super::connection::{PeerConnection, SETUP_TIMEOUT, keepalive_interval};
 use super::frame::Frame;
 use super::handshake::{Reason, Refusal};
 use super::{LinkEvent, Shared, lock};
-use crate::places::Places;
+use crate::connection_limiter::ConnectionLimiter;
 use tanist_model::basics::ids::NodeId;
 
 /// How many connections may be in their handshake, and how many of them from one machine. A node
@@ -26,7 +26,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Accepts connections until the task is aborted. This also closes the accepted connections.
 pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener) {
-    let mut places: Places<AbortHandle> = Places::new(HANDSHAKES_MAX, HANDSHAKES_PER_MACHINE_MAX);
+    let mut limiter: ConnectionLimiter<AbortHandle> =
+        ConnectionLimiter::new(HANDSHAKES_MAX, HANDSHAKES_PER_MACHINE_MAX);
     let mut handshakes = JoinSet::new();
     let mut accepted = JoinSet::new();
     loop {
@@ -42,8 +43,8 @@ pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener) {
                     handshakes.spawn(async move {
                         timeout(SETUP_TIMEOUT, perform_handshake(&shared, tcp)).await
                     });
-                places.retain(|handshake| !handshake.is_finished());
-                if let Some(closed) = places.add(address.ip(), handshake) {
+                limiter.retain(|handshake| !handshake.is_finished());
+                if let Some(closed) = limiter.add(address.ip(), handshake) {
                     closed.abort();
                 }
             }

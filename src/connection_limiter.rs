@@ -1,4 +1,4 @@
-//! Shares a limited number of places for connections fairly among the machines that open them.
+//! Limits the number of connections, and shares them fairly among the machines that open them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -6,10 +6,10 @@ use std::net::IpAddr;
 
 /// The open connections of each machine, the oldest first.
 ///
-/// If no place is free, the machine with the most connections loses its oldest one. So a machine
+/// At the limit, the machine with the most connections loses its oldest one. So a machine
 /// cannot keep others out by opening many connections.
 #[derive(Debug)]
-pub(crate) struct Places<C> {
+pub(crate) struct ConnectionLimiter<C> {
     all_max: usize,
     per_machine_max: usize,
     /// Each connection has a number, which grows.
@@ -17,8 +17,8 @@ pub(crate) struct Places<C> {
     next_number: u64,
 }
 
-impl<C> Places<C> {
-    /// Returns `all_max` free places, of which one machine may hold `per_machine_max`.
+impl<C> ConnectionLimiter<C> {
+    /// Allows `all_max` connections, of which one machine may hold `per_machine_max`.
     pub(crate) fn new(all_max: usize, per_machine_max: usize) -> Self {
         Self {
             all_max,
@@ -36,7 +36,7 @@ impl<C> Places<C> {
         });
     }
 
-    /// Adds a connection. Returns the one that must be closed for it, if no place is free.
+    /// Adds a connection. Returns the one that must be closed for it, if a limit is exceeded.
     pub(crate) fn add(&mut self, address: IpAddr, connection: C) -> Option<C> {
         let own = self.machines.entry(machine(address)).or_default();
         own.push_back((self.next_number, connection));
@@ -76,8 +76,8 @@ mod tests {
 
     #[test]
     fn machine_with_the_most_connections_makes_room_for_others() {
-        let mut places = Places::new(4, 3);
-        let mut add = |address: &str, connection| places.add(address.parse().unwrap(), connection);
+        let mut limiter = ConnectionLimiter::new(4, 3);
+        let mut add = |address: &str, connection| limiter.add(address.parse().unwrap(), connection);
         assert_eq!(
             [add("10.0.0.1", 1), add("10.0.0.1", 2), add("10.0.0.1", 3)],
             [None; 3]
@@ -85,7 +85,7 @@ mod tests {
         assert_eq!(
             add("::ffff:10.0.0.1", 4),
             Some(1),
-            "it has three places at most"
+            "it has three connections at most"
         );
 
         assert_eq!(
@@ -93,14 +93,15 @@ mod tests {
             (None, Some(2))
         );
         assert_eq!((add("10.0.0.2", 7), add("10.0.0.3", 8)), (Some(3), Some(5)));
-        places.retain(|connection| *connection != 4);
-        assert_eq!(places.add("10.0.0.4".parse().unwrap(), 9), None);
+        limiter.retain(|connection| *connection != 4);
+        assert_eq!(limiter.add("10.0.0.4".parse().unwrap(), 9), None);
     }
 
     #[test]
     fn oldest_connection_makes_room_if_all_machines_have_one() {
-        let mut places = Places::new(3, 2);
-        let mut add = |last: u8, connection| places.add(IpAddr::from([10, 0, 0, last]), connection);
+        let mut limiter = ConnectionLimiter::new(3, 2);
+        let mut add =
+            |last: u8, connection| limiter.add(IpAddr::from([10, 0, 0, last]), connection);
         assert_eq!([add(1, 1), add(9, 2), add(5, 3)], [None; 3]);
         assert_eq!([add(8, 4), add(7, 5)], [Some(1), Some(2)]);
     }
