@@ -2,6 +2,7 @@
 //! options and do not use `config` or `server`.
 
 pub mod clock;
+pub mod critical_task;
 pub mod http_client;
 pub mod isolation;
 pub mod kafka;
@@ -14,4 +15,3 @@ pub mod planner;
 pub mod renewed;
 pub mod store;
 pub mod thread_priority;
-pub mod vital;

@@ -30,6 +30,7 @@ use tracing::level_filters::LevelFilter;
 use uuid::Uuid;
 
 use crate::adapters::clock;
+use crate::adapters::critical_task::exit_on_panic;
 use crate::adapters::isolation::Isolator;
 use crate::adapters::kafka::wire::{Reword, Rights};
 use crate::adapters::kafka::{KafkaOptions, KafkaProbe, TcpNetwork};
@@ -42,7 +43,6 @@ use crate::adapters::renewed::Renewed;
 use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
 use crate::adapters::store::events::EventFiles;
 use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
-use crate::adapters::vital::vital;
 use crate::command_language::address::{self, TlsError};
 use crate::command_language::exit::{CommandError, ExitStatus};
 use crate::command_language::output::OutputFormat;
@@ -528,7 +528,7 @@ impl SharedParts<'_> {
         let heads = self.audit_heads.subscribe();
         let retention = self.settings.audit.retention;
 
-        tokio::spawn(vital(async move {
+        tokio::spawn(exit_on_panic(async move {
             // This takes minutes for millions of records. No decision needs them, so the node runs
             // meanwhile.
             let opened =

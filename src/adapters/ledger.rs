@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::adapters::critical_task::exit_on_panic;
 use crate::adapters::peers::{LinkEvent, LinkStatus, PeerFrame, PeerLinks};
 use crate::adapters::store::redb_log::{RaftStore, StoreError};
-use crate::adapters::vital::vital;
 use crate::ports::{Ledger, LedgerEvent, PeerMessage};
 use tanist_consensus::{Members, Peer, PeerOptions, PeerStatus, RaftRole, StartError, name_of};
 use tanist_model::basics::chain::ChainHead;
@@ -155,7 +155,7 @@ pub fn start(
     let (history_sender, history) = mpsc::channel(HISTORY_QUEUE_MAX);
     let task = task::LedgerTask::new(peer, disk, links, event_sender, history_sender);
 
-    tokio::spawn(vital(task.run(
+    tokio::spawn(exit_on_panic(task.run(
         first_outputs,
         tick,
         command_receiver,

@@ -203,7 +203,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::adapters::vital::EndOnPanic;
+    use crate::adapters::critical_task::ExitOnPanic;
 
     const IS_CHILD: &str = "TANIST_TEST_LOG_QUEUE";
     const PATIENCE: Duration = Duration::from_secs(20);
@@ -280,7 +280,7 @@ mod tests {
     async fn process_ends_although_nobody_reads_its_log() {
         let mut child = flooding_process("process_ends_although_nobody_reads_its_log", || {
             print_before_exit(|| eprintln!("{}", "x".repeat(QUEUED_BYTES_MAX)));
-            let _guard = EndOnPanic;
+            let _guard = ExitOnPanic;
             panic!("on purpose");
         });
 

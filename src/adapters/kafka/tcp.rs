@@ -18,7 +18,7 @@ use super::wire::{
     Answer, CloseReason, Connection, Endpoint, Obstacle, Options, Rights, Sent, WireError,
 };
 use crate::adapters::clock;
-use crate::adapters::vital::vital;
+use crate::adapters::critical_task::exit_on_panic;
 use tanist_kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request};
 use tanist_model::basics::ids::{BrokerId, Term};
 use tanist_model::basics::node_role::NodeRole;
@@ -195,7 +195,7 @@ impl Network for TcpNetwork {
 
         // The task closes a connection that hangs, even if the caller does not need this reply any
         // more.
-        tokio::spawn(vital(exchange.in_current_span()))
+        tokio::spawn(exit_on_panic(exchange.in_current_span()))
             .await
             .unwrap_or_else(|error| Err(CallError::sent(Cause::Closed, error.to_string())))
     }
@@ -221,7 +221,9 @@ impl Network for TcpNetwork {
     }
 
     fn spawn(&self, task: BoxFuture<'static, ()>) {
-        tokio::spawn(vital(self.stop.clone().run_until_cancelled_owned(task)));
+        tokio::spawn(exit_on_panic(
+            self.stop.clone().run_until_cancelled_owned(task),
+        ));
     }
 
     async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {

@@ -6,8 +6,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{CHECKPOINT_NOTE, Checkpoint};
 use crate::adapters::clock;
+use crate::adapters::critical_task::ExitOnPanic;
 use crate::adapters::store::redb_log::{RaftStore, StoreError};
-use crate::adapters::vital::EndOnPanic;
 use tanist_consensus::{Persist, PersistToken};
 
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl Disk {
         std::thread::Builder::new()
             .name("raft-disk".to_owned())
             .spawn(move || {
-                let _guard = EndOnPanic;
+                let _guard = ExitOnPanic;
                 run(store, request_receiver, &result_sender);
             })?;
         Ok(Self { requests, results })

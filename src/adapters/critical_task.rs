@@ -7,12 +7,13 @@
 use std::future::Future;
 
 /// Ends the process if the thread panics while this is in scope.
-pub struct EndOnPanic;
+pub struct ExitOnPanic;
 
-impl Drop for EndOnPanic {
+impl Drop for ExitOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             tracing::error!(
+                target: "tanist::adapters::vital",
                 "a task has panicked, so this node stops; report the message above as a bug"
             );
             super::log_queue::flush();
@@ -22,8 +23,8 @@ impl Drop for EndOnPanic {
 }
 
 /// Runs a task. If it panics, ends the process.
-pub async fn vital<T>(task: impl Future<Output = T>) -> T {
-    let _guard = EndOnPanic;
+pub async fn exit_on_panic<T>(task: impl Future<Output = T>) -> T {
+    let _guard = ExitOnPanic;
     task.await
 }
 
@@ -33,20 +34,20 @@ mod tests {
 
     use super::*;
 
-    const IS_CHILD: &str = "TANIST_TEST_VITAL_TASK";
+    const IS_CHILD: &str = "TANIST_TEST_CRITICAL_TASK";
 
     #[test]
-    fn panic_in_a_vital_task_ends_the_process() {
+    fn panic_in_a_critical_task_ends_the_process() {
         if std::env::var_os(IS_CHILD).is_some() {
             let runtime = tokio::runtime::Builder::new_multi_thread().build().unwrap();
-            let task = runtime.spawn(vital(async { panic!("on purpose") }));
+            let task = runtime.spawn(exit_on_panic(async { panic!("on purpose") }));
             return drop(runtime.block_on(task));
         }
 
         let mut child = Command::new(std::env::current_exe().unwrap());
         child.args([
             "--exact",
-            "adapters::vital::tests::panic_in_a_vital_task_ends_the_process",
+            "adapters::critical_task::tests::panic_in_a_critical_task_ends_the_process",
             "--nocapture",
         ]);
         let output = child.env(IS_CHILD, "1").output().unwrap();
