@@ -12,6 +12,6 @@ pub mod log_queue;
 pub mod notifier;
 pub mod peers;
 pub mod planner;
-pub mod renewed;
+pub mod reloadable;
 pub mod store;
 pub mod thread_priority;

@@ -39,7 +39,7 @@ use crate::adapters::ledger::{self, LedgerHandle, LedgerOptions, StartedLedger};
 use crate::adapters::notifier::Notifier;
 use crate::adapters::peers::{LinkEvent, LinkOptions, PeerFrame, PeerIdentity, PeerLinks, Refusal};
 use crate::adapters::planner::Planners;
-use crate::adapters::renewed::Renewed;
+use crate::adapters::reloadable::Reloadable;
 use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
 use crate::adapters::store::events::EventFiles;
 use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
@@ -740,7 +740,7 @@ fn acceptors(settings: &Settings) -> Result<Option<Acceptors>, TlsError> {
     };
     let changed = vec![cert.clone(), key.clone(), ca.clone()];
     let files = address::TlsFiles { cert, key, ca };
-    let newest = Renewed::new(changed, move || tls::acceptor(&files))?;
+    let newest = Reloadable::new(changed, move || tls::acceptor(&files))?;
     Ok(Some(Box::new(move || newest.get())))
 }
 

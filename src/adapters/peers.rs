@@ -29,7 +29,7 @@ pub use self::handshake::{PeerIdentity, Refusal};
 use self::outbox::Outbox;
 pub use self::outbox::SendOutcome;
 pub use self::tls::TlsFiles;
-use crate::adapters::renewed::Renewed;
+use crate::adapters::reloadable::Reloadable;
 use tanist_consensus::{Admission, NotAdmitted, Standing, TrioId, wire};
 use tanist_model::basics::ids::{NodeId, RaftIndex};
 
@@ -97,7 +97,7 @@ pub enum LinkError {
 struct Shared {
     identity: PeerIdentity,
     incarnation: u64,
-    tls: Renewed<tls::LoadedTls>,
+    tls: Reloadable<tls::LoadedTls>,
     admission: Mutex<Admission>,
     outgoing: Mutex<BTreeMap<NodeId, OutgoingLink>>,
     incoming: Mutex<BTreeMap<NodeId, AbortHandle>>,
@@ -133,7 +133,7 @@ impl PeerLinks {
             tls,
             admission,
         } = options;
-        let tls = tls::LoadedTls::renewed(tls, identity.node)?;
+        let tls = tls::LoadedTls::reloadable(tls, identity.node)?;
         let failed = |source| LinkError::Listen {
             address: listen,
             source,

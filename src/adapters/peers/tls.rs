@@ -23,7 +23,7 @@ use x509_parser::extensions::GeneralName;
 
 use super::handshake::{Reason, Refusal, RefusedBy};
 use crate::adapters::clock;
-use crate::adapters::renewed::Renewed;
+use crate::adapters::reloadable::Reloadable;
 use tanist_model::basics::ids::NodeId;
 
 /// The PEM files that the settings `node.tls` name.
@@ -118,15 +118,15 @@ impl LoadedTls {
     ///
     /// The first files need not pass it, because there are no better ones. The node can then still
     /// tell people what is wrong, and needs no restart when they have corrected it.
-    pub(super) fn renewed(files: TlsFiles, node: NodeId) -> Result<Renewed<Self>, TlsError> {
+    pub(super) fn reloadable(files: TlsFiles, node: NodeId) -> Result<Reloadable<Self>, TlsError> {
         let paths = vec![
             files.ca.clone(),
             files.certificate.clone(),
             files.key.clone(),
         ];
         let to_load = files.clone();
-        let renewed = Renewed::new(paths, move || Self::new(&to_load))?;
-        Ok(renewed.only_if(move |loaded| loaded.check(&files, node)))
+        let reloadable = Reloadable::new(paths, move || Self::new(&to_load))?;
+        Ok(reloadable.only_if(move |loaded| loaded.check(&files, node)))
     }
 
     fn new(files: &TlsFiles) -> Result<Self, TlsError> {

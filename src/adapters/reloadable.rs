@@ -11,7 +11,7 @@ type Versions = Vec<Option<SystemTime>>;
 type Load<T> = dyn Fn() -> anyhow::Result<T> + Send + Sync;
 
 /// A value that is loaded again when the modification time of one of its files changes.
-pub struct Renewed<T> {
+pub struct Reloadable<T> {
     files: Vec<PathBuf>,
     load: Box<Load<T>>,
     current: Mutex<Current<T>>,
@@ -24,7 +24,7 @@ struct Current<T> {
     error: Option<String>,
 }
 
-impl<T: Clone + 'static> Renewed<T> {
+impl<T: Clone + 'static> Reloadable<T> {
     /// Loads the value, and again each time that one of the files has changed.
     ///
     /// Errors: those of the first time. Later, the old value stays in use.
@@ -45,7 +45,7 @@ impl<T: Clone + 'static> Renewed<T> {
         })
     }
 
-    /// Lets a renewed value replace the present one only if it passes this check.
+    /// Lets a reloaded value replace the present one only if it passes this check.
     pub fn only_if<E: Error + Send + Sync + 'static>(
         self,
         check: impl Fn(&T) -> Result<(), E> + Send + Sync + 'static,
@@ -77,6 +77,7 @@ impl<T: Clone + 'static> Renewed<T> {
                     let error = format!("{error:#}");
                     if current.error.as_ref() != Some(&error) {
                         tracing::warn!(
+                            target: "tanist::adapters::renewed",
                             %error,
                             "cannot use the changed files; the old ones stay in use"
                         );
@@ -124,7 +125,7 @@ mod tests {
 
         write("1", 0);
         let read = file.clone();
-        let number = Renewed::new(vec![file.clone()], move || {
+        let number = Reloadable::new(vec![file.clone()], move || {
             std::fs::read_to_string(&read).unwrap().parse::<u32>()
         });
         let number = number.unwrap();
