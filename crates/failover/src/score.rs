@@ -20,7 +20,7 @@ use super::timing::FENCED_WITHIN;
 use super::votes;
 use tanist_model::basics::ids::{BrokerId, PartitionId, Rack};
 use tanist_model::failover::broker_record::Eligibility;
-use tanist_model::failover::copying::Cure;
+use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{LogEnd, Reachability};
 use tanist_model::failover::plan::{
@@ -40,7 +40,7 @@ pub struct LeaderScorer<'a> {
     even_share: EvenShare,
     is_topology_stale: bool,
     /// Whether the failed brokers answer, so that their stuck partitions are freshly read.
-    cures_stuck_partitions: bool,
+    remedies_stuck_partitions: bool,
 }
 
 /// A broker that has paused only once competes with the others after it has been healthy for this
@@ -92,7 +92,7 @@ struct BrokerCandidate {
     /// Whether nothing but `detect.healthy_after` keeps it from leading.
     is_only_recovering: bool,
     /// The same rule for a stuck partition that waits for this broker.
-    ineligible_as_cure: Option<Ineligible>,
+    ineligible_as_remedy: Option<Ineligible>,
     promotion: Promotion,
     has_failed_recently: bool,
     failed_rack: FailedRack,
@@ -140,7 +140,7 @@ impl<'a> LeaderScorer<'a> {
 
         let is_topology_stale = snapshot.topology_age > policy.limits.topology_age_max;
         let even_share = even_share(&brokers);
-        let cures_stuck_partitions = failed.iter().all(|broker| {
+        let remedies_stuck_partitions = failed.iter().all(|broker| {
             votes::gray_failure(*broker, snapshot, policy)
                 .is_some_and(|(kind, _)| kind.lacks_followers())
         });
@@ -152,7 +152,7 @@ impl<'a> LeaderScorer<'a> {
             leaders_by_rack,
             even_share,
             is_topology_stale,
-            cures_stuck_partitions,
+            remedies_stuck_partitions,
         }
     }
 
@@ -316,10 +316,10 @@ impl<'a> LeaderScorer<'a> {
         // suspected one can block its partitions until a person acts.
         let replaces_suspected =
             candidate.is_only_recovering && self.would_elect_suspected(partition);
-        let broken_rule = if !self.cures_stuck_partitions || !self.snapshot.needs_election(id) {
+        let broken_rule = if !self.remedies_stuck_partitions || !self.snapshot.needs_election(id) {
             candidate.ineligible
-        } else if self.snapshot.is_cure(Cure::Elect(broker), id) {
-            candidate.ineligible_as_cure
+        } else if self.snapshot.is_remedy(StuckRemedy::Elect(broker), id) {
+            candidate.ineligible_as_remedy
         } else {
             return Some(Ineligible::FollowerStalled);
         };
@@ -583,7 +583,7 @@ fn broker_candidate(
     let only_fails_to_fetch = !snapshot.may_lead(broker).is_suspected()
         && votes::gray_failure(broker, snapshot, policy)
             .is_some_and(|(kind, _)| kind == FindingKind::SlowFollower);
-    let ineligible_as_cure = match ineligible {
+    let ineligible_as_remedy = match ineligible {
         Some(Ineligible::Suspected) if load.partitions_led == 0 => None,
         Some(Ineligible::GrayFailure) if only_fails_to_fetch => None,
         other => other,
@@ -592,7 +592,7 @@ fn broker_candidate(
     BrokerCandidate {
         ineligible,
         is_only_recovering,
-        ineligible_as_cure,
+        ineligible_as_remedy,
         promotion,
         has_failed_recently,
         failed_rack: match failed_rack {

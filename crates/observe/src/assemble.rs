@@ -13,7 +13,7 @@ use tanist_failover::policy::{METADATA_LAG_AGE_MAX, Policy};
 use tanist_failover::votes;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::basics::time::{LogTime, Timestamp, truncate_to_ms};
-use tanist_model::failover::copying::{CopyObstacle, Cure};
+use tanist_model::failover::copying::{CopyObstacle, StuckRemedy};
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{BrokerObservation, ProbeError, ProbeKind, Report};
@@ -92,7 +92,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         throttled_topics: readings.tightly_throttled_topics(),
         exhausted_throttles: readings.exhausted_throttles(),
         stalled_followers: stalled_followers(readings),
-        stuck: stuck_by_cure(readings),
+        stuck: stuck_by_remedy(readings),
         not_copying: BTreeMap::new(),
         known_directories: known_directories(readings),
         untested_releases: untested_releases(readings),
@@ -165,17 +165,17 @@ fn stalled_followers(readings: &Readings) -> BTreeMap<BrokerId, PartitionSet> {
         .collect()
 }
 
-fn stuck_by_cure(readings: &Readings) -> Vec<(Cure, PartitionSet)> {
-    let mut stuck: BTreeMap<Cure, Vec<PartitionId>> = BTreeMap::new();
-    for (id, cures) in readings.cures_by_partition() {
-        for cure in cures {
-            stuck.entry(cure).or_default().push(id);
+fn stuck_by_remedy(readings: &Readings) -> Vec<(StuckRemedy, PartitionSet)> {
+    let mut stuck: BTreeMap<StuckRemedy, Vec<PartitionId>> = BTreeMap::new();
+    for (id, remedies) in readings.remedies_by_partition() {
+        for remedy in remedies {
+            stuck.entry(remedy).or_default().push(id);
         }
     }
 
     stuck
         .into_iter()
-        .map(|(cure, ids)| (cure, ids.into_iter().collect()))
+        .map(|(remedy, ids)| (remedy, ids.into_iter().collect()))
         .collect()
 }
 

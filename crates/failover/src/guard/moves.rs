@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::context::GuardContext;
 use super::{Objections, check_maintenance, check_named_brokers, object_to};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::failover::copying::Cure;
+use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::fast_failover::FastFailover;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{
@@ -113,11 +113,11 @@ fn check_only_stuck_partitions_move(
     }
 
     for moved in all_moves(plan) {
-        let cure = Cure::Elect(moved.new_leader);
+        let remedy = StuckRemedy::Elect(moved.new_leader);
         if !moved
             .partitions
             .iter()
-            .all(|id| context.snapshot.is_cure(cure, &id))
+            .all(|id| context.snapshot.is_remedy(remedy, &id))
         {
             objections.insert(Objection::ClusterStateChanged);
         }

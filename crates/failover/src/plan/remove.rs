@@ -15,7 +15,7 @@ use crate::policy::Policy;
 use crate::votes::{catch_up, caught_up_since_failure, count_votes, is_lagging};
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::failover::copying::{CopyObstacle, Cure};
+use tanist_model::failover::copying::{CopyObstacle, StuckRemedy};
 use tanist_model::failover::decision::NoPlan;
 use tanist_model::failover::fast_failover::{FastFailover, LeftInIsr, NoFastFailover};
 use tanist_model::failover::finding::Finding;
@@ -97,7 +97,7 @@ pub(super) fn removals<'a>(
         if partition.isr.len() == 1 || (keeps_leadership && partition.leader == Some(broker)) {
             continue;
         }
-        let is_needless = only_stuck && !snapshot.is_cure(Cure::RemoveFromIsr(broker), id);
+        let is_needless = only_stuck && !snapshot.is_remedy(StuckRemedy::RemoveFromIsr(broker), id);
         if is_needless || snapshot.topology_scope.postpones(id) {
             continue;
         }

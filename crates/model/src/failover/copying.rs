@@ -41,8 +41,9 @@ pub struct BlockingFollowers {
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
-#[serde(rename_all = "snake_case")]
-pub enum Cure {
+// The frozen schemas in `proto` have this name.
+#[serde(rename = "Cure", rename_all = "snake_case")]
+pub enum StuckRemedy {
     /// Enough other followers copy.
     RemoveFromIsr(BrokerId),
     /// The follower is needed, or none copies. It has all acknowledged records, and as the leader

@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::broker_record::{BrokerOutage, BrokerRecord, EARLIER_OUTAGES_KEPT_FOR, Eligibility};
-use super::copying::{CopyObstacle, Cure, ExhaustedThrottle};
+use super::copying::{CopyObstacle, ExhaustedThrottle, StuckRemedy};
 use super::fast_failover::KafkaRelease;
 use super::observation::{LogEnd, ProbeError, ProbeKind, ReadScope, Report};
 use crate::basics::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, TopicId};
@@ -86,7 +86,7 @@ pub struct Snapshot {
     /// The partitions that have stood still for half of `replica.lag.time.max.ms`, by what would
     /// end their wait.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub stuck: Vec<(Cure, PartitionSet)>,
+    pub stuck: Vec<(StuckRemedy, PartitionSet)>,
     /// Brokers that copy from no leader, with the signs of that in the whole cluster.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub not_copying: BTreeMap<BrokerId, BTreeSet<CopyObstacle>>,
@@ -129,17 +129,17 @@ impl Snapshot {
     }
 
     /// Returns whether a partition is stuck, and this can end its wait.
-    pub fn is_cure(&self, cure: Cure, id: &PartitionId) -> bool {
+    pub fn is_remedy(&self, remedy: StuckRemedy, id: &PartitionId) -> bool {
         self.stuck
             .iter()
-            .any(|(known, partitions)| *known == cure && partitions.contains(id))
+            .any(|(known, partitions)| *known == remedy && partitions.contains(id))
     }
 
     /// Returns whether a partition is stuck, and an election can end its wait.
     pub fn needs_election(&self, id: &PartitionId) -> bool {
-        self.stuck
-            .iter()
-            .any(|(cure, partitions)| matches!(cure, Cure::Elect(_)) && partitions.contains(id))
+        self.stuck.iter().any(|(remedy, partitions)| {
+            matches!(remedy, StuckRemedy::Elect(_)) && partitions.contains(id)
+        })
     }
 
     /// Returns the broker's recorded outage, or `None` if it has none.

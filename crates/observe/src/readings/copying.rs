@@ -9,7 +9,7 @@
 //! 2. A leader is replaced if no follower copies from it, and two that stand still do copy from
 //!    others ([`CopyTable::cut_off_leader`]).
 //! 3. Anything else waits for a deadline. Then the follower leaves the ISR if another one copies,
-//!    or else it is elected. If neither can help, Tanist only alerts ([`Readings::cures`]).
+//!    or else it is elected. If neither can help, Tanist only alerts ([`Readings::remedies`]).
 //!
 //! Alerts, `status` and the account of outages apply rules 1 and 2 to all waits. This node's votes
 //! leave out the waits that may have a harmless reason ([`Readings::counts_from`]).
@@ -24,7 +24,7 @@ use super::{Readings, WaitingPartition};
 use tanist_failover::timing::{COPIED_WITHIN, PROOF_AWAITED_FOR, RECOVERS_WITHIN, SETTLES_WITHIN};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::copying::Cure;
+use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::kafka::topology::{Partition, Topology};
 
@@ -302,7 +302,7 @@ impl Readings {
     /// what can end its wait.
     pub(super) fn stuck_partitions(
         &self,
-    ) -> impl Iterator<Item = (WaitingPartition<'_>, Vec<Cure>)> {
+    ) -> impl Iterator<Item = (WaitingPartition<'_>, Vec<StuckRemedy>)> {
         // A reading that comes a moment too early must not cost a whole interval.
         let still_min = self
             .stuck_deadline()
@@ -314,24 +314,24 @@ impl Readings {
             // A new leader epoch, a smaller ISR or a lifted throttle may be about to end the wait.
             .filter(|waiting| waiting.has_lasted_from(waiting.unchanged_since))
             .map(|waiting| {
-                let cures = self.cures(
+                let remedies = self.remedies(
                     &waiting.id,
                     waiting.partition,
                     &waiting.followers,
                     waiting.others_copy,
                 );
-                (waiting, cures)
+                (waiting, remedies)
             })
     }
 
     /// Rule 3: returns what can end the wait of a stuck partition for these followers.
-    pub(super) fn cures(
+    pub(super) fn remedies(
         &self,
         id: &PartitionId,
         partition: &Partition,
         followers: &[BrokerId],
         others_copy: bool,
-    ) -> Vec<Cure> {
+    ) -> Vec<StuckRemedy> {
         // A follower that only tries to join the ISR can neither lead nor be taken out.
         if followers
             .iter()
@@ -350,35 +350,41 @@ impl Readings {
 
         match followers {
             // The leader must never be left alone in the ISR, because it may be the cause.
-            [only] if are_enough && working > 1 && others_copy => vec![Cure::RemoveFromIsr(*only)],
+            [only] if are_enough && working > 1 && others_copy => {
+                vec![StuckRemedy::RemoveFromIsr(*only)]
+            }
             // Kafka will drop them all. Electing one would restart Kafka's timer for the others.
             [_, _, ..] if are_enough => Vec::new(),
             // One election has not helped, and each further one would restart that timer again.
             _ if self.elected_while_stuck.contains_key(id) => Vec::new(),
             // This helps whether the leader or the follower is broken: a leader need not fetch.
-            _ => followers.iter().copied().map(Cure::Elect).collect(),
+            _ => followers.iter().copied().map(StuckRemedy::Elect).collect(),
         }
     }
 
-    /// Returns a vote against each broker that a cure would replace.
+    /// Returns a vote against each broker that a remedy would replace.
     fn votes_at_deadline(
         &self,
         works_since: impl Fn(BrokerId) -> Option<Timestamp>,
     ) -> BTreeMap<(BrokerId, FindingKind), GrayEvidence> {
         let mut votes = BTreeMap::new();
-        for (waiting, cures) in self.stuck_partitions() {
+        for (waiting, remedies) in self.stuck_partitions() {
             // A broker that has just woken up gets some seconds to copy.
             let runs = |broker| works_since(broker).is_some_and(|at| waiting.has_lasted_from(at));
             if !runs(waiting.leader) {
                 continue;
             }
 
-            let cure = cures
-                .iter()
-                .find(|(Cure::RemoveFromIsr(follower) | Cure::Elect(follower))| runs(*follower));
-            let (broker, kind) = match cure {
-                Some(Cure::RemoveFromIsr(follower)) => (*follower, FindingKind::SlowFollower),
-                Some(Cure::Elect(_)) => (waiting.leader, FindingKind::WritesStuck),
+            let remedy = remedies.iter().find(
+                |(StuckRemedy::RemoveFromIsr(follower) | StuckRemedy::Elect(follower))| {
+                    runs(*follower)
+                },
+            );
+            let (broker, kind) = match remedy {
+                Some(StuckRemedy::RemoveFromIsr(follower)) => {
+                    (*follower, FindingKind::SlowFollower)
+                }
+                Some(StuckRemedy::Elect(_)) => (waiting.leader, FindingKind::WritesStuck),
                 None => continue,
             };
             let vote = votes.entry((broker, kind)).or_insert(GrayEvidence {

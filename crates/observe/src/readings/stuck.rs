@@ -8,7 +8,7 @@ use super::Readings;
 use tanist_failover::timing::STOPPED_AFTER;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
-use tanist_model::failover::copying::Cure;
+use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::observation::{LOG_END_INTERVAL, OffsetsReading};
 use tanist_model::kafka::topology::Topology;
 
@@ -18,12 +18,12 @@ impl Readings {
     /// A broker reads no further request of a producer while one waits. So the leader's other
     /// partitions look idle, and would become stuck one after the other, 15 s each. They count too if
     /// they depend on the same followers, and these have copied nothing of them since.
-    pub(crate) fn cures_by_partition(&self) -> BTreeMap<PartitionId, Vec<Cure>> {
+    pub(crate) fn remedies_by_partition(&self) -> BTreeMap<PartitionId, Vec<StuckRemedy>> {
         let mut all = BTreeMap::new();
         let mut copied_leaders = BTreeSet::new();
         let mut stalled_since = BTreeMap::new();
-        for (waiting, cures) in self.stuck_partitions() {
-            if !cures.is_empty() {
+        for (waiting, remedies) in self.stuck_partitions() {
+            if !remedies.is_empty() {
                 for follower in &waiting.followers {
                     stalled_since.insert((waiting.partition.leader, *follower), waiting.since);
                 }
@@ -31,7 +31,7 @@ impl Readings {
             if waiting.others_copy {
                 copied_leaders.insert(waiting.partition.leader);
             }
-            all.insert(waiting.id, cures);
+            all.insert(waiting.id, remedies);
         }
 
         let Some(topology) = self.topology() else {
@@ -58,7 +58,7 @@ impl Readings {
             {
                 let others_copy = copied_leaders.contains(&partition.leader);
                 all.entry(*id)
-                    .or_insert_with(|| self.cures(id, partition, &followers, others_copy));
+                    .or_insert_with(|| self.remedies(id, partition, &followers, others_copy));
             }
         }
         all

@@ -5,7 +5,7 @@ use tanist_failover::fixture::{
     PLAIN, log_dirs_reading, offsets_reading, parse, partition, topology_reading,
 };
 use tanist_model::basics::ids::{LeaderEpoch, Offset};
-use tanist_model::failover::copying::Cure;
+use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::observation::LogEnd;
 
 fn at(ms: u64) -> Timestamp {
@@ -326,8 +326,12 @@ fn read_p0(readings: &mut Readings, seconds: u64, ends: [u64; 3], high_watermark
     }
 }
 
-/// Returns the cures after one reading every 5 s, with these high watermarks.
-fn cures_after(min_isr: u8, ends: [u64; 3], high_watermarks: &[Option<u64>]) -> Vec<Cure> {
+/// Returns the remedies after one reading every 5 s, with these high watermarks.
+fn remedies_after(
+    min_isr: u8,
+    ends: [u64; 3],
+    high_watermarks: &[Option<u64>],
+) -> Vec<StuckRemedy> {
     let cluster = PLAIN.replace("min 2", &format!("min {min_isr}"));
     let mut readings = Readings::default();
     readings.note_topology(&topology_reading(&cluster, at(0)));
@@ -337,31 +341,34 @@ fn cures_after(min_isr: u8, ends: [u64; 3], high_watermarks: &[Option<u64>]) -> 
 
     readings
         .stuck_partitions()
-        .flat_map(|(_, cures)| cures)
+        .flat_map(|(_, remedies)| remedies)
         .collect()
 }
 
 #[test]
-fn stuck_partition_gets_the_cure_that_its_logs_show() {
+fn stuck_partition_gets_the_remedy_that_its_logs_show() {
     let [b2, b3] = [2, 3].map(BrokerId);
     let still = [Some(100); 4];
 
     assert_eq!(
-        cures_after(2, [110, 100, 100], &still),
-        [Cure::Elect(b2), Cure::Elect(b3)]
+        remedies_after(2, [110, 100, 100], &still),
+        [StuckRemedy::Elect(b2), StuckRemedy::Elect(b3)]
     );
     assert_eq!(
-        cures_after(2, [110, 110, 100], &still),
-        [Cure::RemoveFromIsr(b3)]
+        remedies_after(2, [110, 110, 100], &still),
+        [StuckRemedy::RemoveFromIsr(b3)]
     );
-    assert_eq!(cures_after(3, [110, 110, 100], &still), [Cure::Elect(b3)]);
+    assert_eq!(
+        remedies_after(3, [110, 110, 100], &still),
+        [StuckRemedy::Elect(b3)]
+    );
 }
 
 #[test]
 fn slow_or_briefly_waiting_partition_is_not_stuck() {
-    assert_eq!(cures_after(2, [110, 100, 100], &[Some(100); 3]), []);
+    assert_eq!(remedies_after(2, [110, 100, 100], &[Some(100); 3]), []);
     assert_eq!(
-        cures_after(
+        remedies_after(
             2,
             [110, 100, 100],
             &[98, 98, 99, 99, 99, 100, 100].map(Some)
@@ -372,7 +379,7 @@ fn slow_or_briefly_waiting_partition_is_not_stuck() {
 
 #[test]
 fn withheld_high_watermark_counts_as_standing_still() {
-    assert_eq!(cures_after(2, [110, 100, 100], &[None; 4]).len(), 2);
+    assert_eq!(remedies_after(2, [110, 100, 100], &[None; 4]).len(), 2);
 }
 
 /// Returns what counts against b1 after one reading every 5 s. Each has the log ends of b1, b2 and
