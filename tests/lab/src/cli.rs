@@ -91,8 +91,7 @@ enum Command {
     BenchClients(ClientsArgs),
     /// Measure how long applications with eight client libraries wait (needs root)
     BenchApplications(LibrariesArgs),
-    /// Measure how many acks=1 records are lost if a follower lags, and how soon Tanist sends its
-    /// request (needs root)
+    /// Measure how many acks=1 records are lost if a follower lags (needs root)
     BenchLag(LagArgs),
     /// Measure how far the log ends of healthy followers differ (needs root)
     BenchNoise(NoiseArgs),

@@ -86,29 +86,26 @@ pub async fn run(args: ClientsArgs) -> Result<(), LabError> {
     }
 
     let environment = BenchEnvironment::new(&args.common, WATCH_TIME)?;
-    let runs = plan::plan(&args.row, &faults, args.limits.runs)
-        .into_iter()
-        .map(|run| (run, &environment))
-        .collect();
-    let measured = site.run(async || measure_missing(runs, &args.limits, &mut results).await)?;
+    let runs = plan::plan(&args.row, &faults, args.limits.runs);
+    let measured =
+        site.run(async || measure_missing(runs, &environment, &args.limits, &mut results).await)?;
 
     write_pages(&args.common, &results)?;
     measured
 }
 
 async fn measure_missing(
-    runs: Vec<(PlannedRun, &BenchEnvironment)>,
+    runs: Vec<PlannedRun>,
+    environment: &BenchEnvironment,
     args: &RunArgs,
     results: &mut Results<Measurement>,
 ) -> Result<(), LabError> {
-    for (_, environment) in &runs {
-        check_comparable(&results.all(), environment)?;
-    }
+    check_comparable(&results.all(), environment)?;
 
     let began = clock::now();
     let mut testbed = None;
     let mut failed = Vec::new();
-    for (run, environment) in runs {
+    for run in runs {
         if results.has(&run.key(), &environment.commit) || kafka_never_recovers(run, &results.all())
         {
             continue;
@@ -192,18 +189,13 @@ fn check_comparable(all: &[&Measurement], environment: &BenchEnvironment) -> Res
     for stored in all {
         let then = &stored.conditions;
         let now = environment.conditions(stored.run.row.has_trio());
-        let baselines = stored
-            .baseline_commit
-            .as_ref()
-            .zip(environment.baseline_commit.as_ref());
         if then.kafka != now.kafka
             || then.cores != now.cores
             || then.tanist_build != now.tanist_build
-            || baselines.is_some_and(|(then, now)| then != now)
         {
             return Err(LabError::Usage(format!(
                 "cannot continue: the stored run \"{}\" had another Kafka release, number of \
-                 cores, build or baseline; choose another file with --results",
+                 cores or build; choose another file with --results",
                 stored.key
             )));
         }

@@ -20,8 +20,6 @@ pub(super) struct BenchEnvironment {
     pub(super) program_sha256: String,
     /// The commit from which the program was built.
     pub(super) commit: String,
-    /// Set if the program is an older one, for a comparison.
-    pub(super) baseline_commit: Option<String>,
     pub(super) kafka: String,
     /// See [`build_type`].
     build: String,
@@ -61,30 +59,9 @@ impl BenchEnvironment {
             commit,
             program_sha256: checksum(&program)?,
             program,
-            baseline_commit: None,
             kafka: args.kafka.clone(),
             build,
             watch_time,
-        })
-    }
-
-    /// Returns the same environment with an older program.
-    pub(super) fn for_baseline(&self, program: &Path, commit: &str) -> Result<Self, LabError> {
-        if build_type(program) != self.build {
-            return Err(LabError::Usage(format!(
-                "{} is another kind of build than {}: build both with the same command, and leave \
-                 them in their target folders",
-                program.display(),
-                self.program.display()
-            )));
-        }
-
-        Ok(Self {
-            program: program.to_owned(),
-            program_sha256: checksum(program)?,
-            commit: commit.to_owned(),
-            baseline_commit: Some(commit.to_owned()),
-            ..self.clone()
         })
     }
 

@@ -9,13 +9,11 @@ mod measurement;
 mod report;
 mod usage;
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 
 use super::environment::BenchEnvironment;
-use super::origin::program_commit;
 use super::results::{BenchArgs, Results};
 use crate::LabError;
 use growing_cluster::GrowingCluster;
@@ -32,9 +30,6 @@ pub struct NodeArgs {
     /// How long to watch the nodes. Their rarest reading comes every two minutes
     #[arg(long, value_parser = humantime::parse_duration, default_value = "2m")]
     watch: Duration,
-    /// Also measure this older release build, on the same cluster
-    #[arg(long)]
-    baseline: Option<PathBuf>,
     #[command(flatten)]
     common: BenchArgs,
 }
@@ -53,20 +48,14 @@ async fn measure_missing(
     args: &NodeArgs,
     results: &mut Results<NodeMeasurement>,
 ) -> Result<(), LabError> {
-    let current = BenchEnvironment::new(&args.common, args.watch)?;
-    let mut programs = vec![current.clone()];
-    if let Some(older) = &args.baseline {
-        programs.push(current.for_baseline(older, &program_commit(older)?)?);
-    }
+    let environment = BenchEnvironment::new(&args.common, args.watch)?;
 
     let mut missing = Vec::new();
     for &partitions in &args.partitions {
         for run in 1..=args.n {
-            for program in &programs {
-                let key = run_key(program, partitions, run);
-                if !results.has(&key, &program.commit) {
-                    missing.push((partitions, key, program));
-                }
+            let key = run_key(&environment, partitions, run);
+            if !results.has(&key, &environment.commit) {
+                missing.push((partitions, key));
             }
         }
     }
@@ -74,11 +63,11 @@ async fn measure_missing(
         return Ok(());
     }
 
-    missing.sort_by_key(|(partitions, ..)| *partitions);
-    let mut cluster = GrowingCluster::start(&current).await?;
-    for (partitions, key, program) in missing {
+    missing.sort_by_key(|(partitions, _)| *partitions);
+    let mut cluster = GrowingCluster::start(&environment).await?;
+    for (partitions, key) in missing {
         cluster.grow_to(partitions).await?;
-        let measurement = cluster.measure(key, program).await?;
+        let measurement = cluster.measure(key, &environment).await?;
         eprintln!("{}", report::table(&[&measurement]));
         results.append(measurement)?;
     }

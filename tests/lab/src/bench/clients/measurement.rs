@@ -22,8 +22,6 @@ pub(super) struct Measurement {
     pub(super) conditions: RunConditions,
     /// The checksum of the measured program.
     pub(super) tanist_sha256: String,
-    /// `None` unless the row is [`Row::Baseline`].
-    pub(super) baseline_commit: Option<String>,
     pub(super) lab_build: String,
     /// The share of all cores that other programs took during the fault.
     pub(super) other_work_percent: u64,

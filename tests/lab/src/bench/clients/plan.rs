@@ -36,9 +36,6 @@ pub(super) enum Row {
     /// Like `tanist`, with an `isolate.command` that kills the broker
     #[strum(to_string = "Tanist, with `isolate.command`")]
     Isolate,
-    /// Like `tanist`, with the older program that `bench-lag` was given.
-    #[value(skip)]
-    Baseline,
 }
 
 impl Row {

@@ -270,7 +270,6 @@ impl BenchTestbed {
             run,
             conditions,
             tanist_sha256: environment.program_sha256.clone(),
-            baseline_commit: environment.baseline_commit.clone(),
             lab_build: LAB_BUILD.to_owned(),
             other_work_percent,
             runs_before,
@@ -482,7 +481,6 @@ async fn make_leader(trio: &Trio, wanted: u8) -> Result<(), LabError> {
     }
 }
 
-/// Reads single fields, because the records of a baseline can have an older format.
 fn findings(entries: &[Value]) -> Vec<(BrokerId, FindingKind)> {
     entries
         .iter()

@@ -119,7 +119,6 @@ impl GrowingCluster {
         Ok(NodeMeasurement {
             key,
             conditions,
-            is_baseline: environment.baseline_commit.is_some(),
             partitions: self.topics * IDLE_TOPIC_PARTITIONS,
             watched_ms: millis(watched),
             brokers_alone_permille,

@@ -15,7 +15,6 @@ pub(super) struct NodeMeasurement {
     pub(super) key: String,
     #[serde(flatten)]
     pub(super) conditions: RunConditions,
-    pub(super) is_baseline: bool,
     pub(super) partitions: u32,
     pub(super) watched_ms: u64,
     /// The CPU time of all brokers, in thousandths of a core.
@@ -52,9 +51,5 @@ impl results::Measurement for NodeMeasurement {
 }
 
 pub(super) fn run_key(program: &BenchEnvironment, partitions: u32, run: u32) -> String {
-    let row = match program.baseline_commit {
-        Some(_) => "baseline",
-        None => "tanist",
-    };
-    format!("{} {row} x{partitions} #{run}", program.kafka)
+    format!("{} tanist x{partitions} #{run}", program.kafka)
 }

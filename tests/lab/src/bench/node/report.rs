@@ -1,7 +1,6 @@
 //! Writes the node table of BENCHMARKS.md. Each figure is the median of the runs, and of each run
 //! the highest node counts.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use comfy_table::Table;
@@ -20,8 +19,7 @@ pub(super) fn section(measurements: &[&NodeMeasurement]) -> String {
 pub(super) fn table(measurements: &[&NodeMeasurement]) -> Table {
     let mut table = page::table([
         "partitions",
-        "Tanist",
-        "n",
+        "runs",
         "CPU added to all brokers",
         "CPU of a node",
         "its memory (peak)",
@@ -34,19 +32,16 @@ pub(super) fn table(measurements: &[&NodeMeasurement]) -> Table {
 
     let mut rows: BTreeMap<_, Vec<&NodeMeasurement>> = BTreeMap::new();
     for run in measurements {
-        rows.entry((run.partitions, Reverse(run.is_baseline)))
-            .or_default()
-            .push(run);
+        rows.entry(run.partitions).or_default().push(run);
     }
 
-    for ((partitions, Reverse(is_baseline)), runs) in rows {
+    for (partitions, runs) in rows {
         let added = runs.iter().map(|run| {
             run.brokers_with_trio_permille
                 .saturating_sub(run.brokers_alone_permille)
         });
         table.add_row([
             partitions.to_string(),
-            if is_baseline { "before" } else { "now" }.to_owned(),
             runs.len().to_string(),
             percent(median(added)),
             percent(of_nodes(&runs, |node| node.cpu_permille)),
@@ -124,7 +119,7 @@ mod tests {
         };
         let line = json!({
             "key": "", "origin": { "commit": "08b20f88", "date": "2026-12-31" },
-            "kafka": "4.4.0", "cores": 2, "is_baseline": false, "partitions": 150,
+            "kafka": "4.4.0", "cores": 2, "partitions": 150,
             "watched_ms": 60_000, "brokers_alone_permille": 100, "brokers_with_trio_permille": 250,
             "nodes": [node(20_480), node(40_961)], "request": request,
         });
