@@ -28,10 +28,10 @@ pub(super) enum Row {
     #[strum(to_string = "Kafka alone, tuned")]
     Tuned,
     /// Tanist in mode `auto`, with default settings everywhere
-    #[strum(to_string = "Tanist auto, default timeouts")]
+    #[strum(to_string = "Tanist")]
     Tanist,
     /// Tanist in mode `auto`, with the timeouts that it recommends for brokers and clients
-    #[strum(to_string = "Tanist auto, short timeouts")]
+    #[strum(to_string = "Tanist, short timeouts")]
     Recommended,
     /// Like `tanist`, with an `isolate.command` that kills the broker
     #[strum(to_string = "Tanist, with `isolate.command`")]
@@ -52,54 +52,54 @@ impl Row {
     }
 }
 
-/// Each text completes the words "if a broker".
+/// Each text completes the words "producers wait when".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum BrokerFault {
-    #[strum(to_string = "is killed")]
+    #[strum(to_string = "a broker crashes")]
     Kill,
-    #[strum(to_string = "loses its host")]
+    #[strum(to_string = "a host is lost")]
     HostLost,
-    #[strum(to_string = "loses its host, with the active controller")]
+    #[strum(to_string = "the active controller's host is lost")]
     ControllerHostLost,
-    #[strum(to_string = "hangs")]
+    #[strum(to_string = "a broker hangs")]
     Hang,
-    #[strum(to_string = "has a disk that hangs")]
+    #[strum(to_string = "a disk hangs")]
     DiskFreeze,
-    #[strum(to_string = "loses its followers")]
+    #[strum(to_string = "followers cannot reach a leader")]
     ReplicationFreeze,
-    #[strum(to_string = "does not copy")]
+    #[strum(to_string = "a follower stops fetching")]
     FetchFreeze,
-    #[strum(to_string = "has a disk that hangs under 16 more producers")]
+    #[strum(to_string = "a disk hangs under 16 more producers")]
     DiskFreezeCrowded,
-    #[strum(to_string = "loses only its clients")]
+    #[strum(to_string = "clients cannot reach a broker")]
     ClientFreeze,
-    #[strum(to_string = "answers after 0.6 s")]
+    #[strum(to_string = "a broker answers after 0.6 s")]
     ClientDelay,
-    #[strum(to_string = "is killed beside 150 partitions")]
+    #[strum(to_string = "a broker crashes beside 150 partitions")]
     #[value(name = "kill-among-150")]
     KillAmong150,
-    #[strum(to_string = "is killed beside 10,000 partitions")]
+    #[strum(to_string = "a broker crashes beside 10,000 partitions")]
     #[value(name = "kill-among-10000")]
     KillAmong10000,
-    #[strum(to_string = "is killed beside 30,000 partitions")]
+    #[strum(to_string = "a broker crashes beside 30,000 partitions")]
     #[value(name = "kill-among-30000")]
     KillAmong30000,
-    #[strum(to_string = "is killed with 3,000 replicated partitions")]
+    #[strum(to_string = "a broker crashes with 3,000 replicated partitions")]
     KillReplicated,
-    #[strum(to_string = "is killed with the active controller")]
+    #[strum(to_string = "a broker crashes with the active controller")]
     KillWithController,
-    #[strum(to_string = "is killed with 2,000 idle partitions")]
+    #[strum(to_string = "a broker crashes with 2,000 idle partitions")]
     KillLarge,
-    #[strum(to_string = "is killed while a follower lags")]
+    #[strum(to_string = "a broker crashes while a follower lags")]
     KillWithLag,
-    #[strum(to_string = "is killed with 6 probed partitions")]
+    #[strum(to_string = "a broker crashes with 6 probed partitions")]
     KillProbed,
-    #[strum(to_string = "is killed with 500 probed partitions")]
+    #[strum(to_string = "a broker crashes with 500 probed partitions")]
     KillProbedMany,
-    #[strum(to_string = "hangs with 6 probed partitions")]
+    #[strum(to_string = "a broker hangs with 6 probed partitions")]
     HangProbed,
-    #[strum(to_string = "hangs with 500 probed partitions")]
+    #[strum(to_string = "a broker hangs with 500 probed partitions")]
     HangProbedMany,
 }
 

@@ -18,8 +18,8 @@ pub(super) struct Overview {
     pub(super) rows: Vec<(Row, Vec<Summary>)>,
     /// Says what the figures are, and from how many runs.
     pub(super) caption: String,
-    /// The commit and date of the runs with Tanist, short enough for the README.
-    origin: String,
+    /// The same for the README, with the size of the cluster and the commit of Tanist.
+    readme_caption: String,
 }
 
 impl Overview {
@@ -41,6 +41,18 @@ impl Overview {
             rows.push((row, cells));
         }
 
+        let origin = match origin::describe(origins.into_iter()).as_slice() {
+            [only] => only.clone(),
+            _ => "at [several commits](BENCHMARKS.md)".to_owned(),
+        };
+        let figures = match (*counts.first()?, *counts.last()?) {
+            (_, 1) => "Single runs".to_owned(),
+            (min, max) if min == max => format!("Medians of {max} runs"),
+            (min, max) => format!("Medians of {min} to {max} runs"),
+        };
+        let mut readme_caption =
+            format!("{figures} with three brokers and six partitions per producer, {origin}.");
+
         let has_single_runs = counts.remove(&1);
         let mut caption = match counts.first().zip(counts.last()) {
             None => "Single runs".to_owned(),
@@ -57,25 +69,21 @@ impl Overview {
             .filter_map(|run| run.conditions.tanist_build.as_deref());
         if builds.any(|build| build != "release") {
             caption.push_str(" Not a release build.");
+            readme_caption.push_str(" Not a release build.");
         }
-
-        let origin = match origin::describe(origins.into_iter()).as_slice() {
-            [only] => only.clone(),
-            _ => "at [several commits](BENCHMARKS.md)".to_owned(),
-        };
 
         Some(Self {
             rows,
             caption,
-            origin,
+            readme_caption,
         })
     }
 
     /// Returns a table with a line for each fault, and a column for each [`Row`].
-    fn table(&self) -> String {
+    fn table(&self, cell_text: fn(&Summary) -> String) -> String {
         let columns = Row::IN_README.map(|row| row.to_string());
         let mut text = format!(
-            "| connected producers wait, if a broker | {} |\n|---|{}\n",
+            "| How long do producers wait when ... | {} |\n|---|{}\n",
             columns.join(" | "),
             "---|".repeat(columns.len())
         );
@@ -84,27 +92,24 @@ impl Overview {
                 .rows
                 .iter()
                 .filter_map(|(_, cells)| cells.get(index))
-                .map(ToString::to_string)
+                .map(cell_text)
                 .collect();
             text.push_str(&format!("| {fault} | {} |\n", cells.join(" | ")));
         }
 
-        format!("{text}\n{}", self.caption)
+        text
     }
 
     pub(super) fn readme_section(&self) -> String {
-        format!(
-            "{}\nTanist ran in mode `auto`, {}. The [timeouts](docs/guides/lost-host.md) are those \
-             of clients and brokers.\nTuned Kafka has the short ones, and a session timeout of 3 s.",
-            self.table(),
-            self.origin
-        )
+        let table = self.table(|summary| summary.median.to_string());
+        format!("{table}\n{}", self.readme_caption)
     }
 
     pub(super) fn benchmarks_section(&self, all: &[&Measurement]) -> String {
         format!(
-            "![The next table as a bar chart]({CHART_FILE})\n\n{}\n\n{}",
-            self.table(),
+            "![The next table as a bar chart]({CHART_FILE})\n\n{}\n{}\n\n{}",
+            self.table(Summary::to_string),
+            self.caption,
             details(all)
         )
     }
@@ -112,15 +117,9 @@ impl Overview {
 
 /// Returns the figures of each client for all measured cells, and the conditions of the runs.
 pub(super) fn details(all: &[&Measurement]) -> String {
-    let mut writes = page::table([
-        "a broker",
-        "with",
-        "runs",
-        "librdkafka writes",
-        "Java writes",
-    ]);
+    let mut writes = page::table(["fault", "with", "runs", "librdkafka writes", "Java writes"]);
     let mut hosts = page::table([
-        "a broker",
+        "fault",
         "with",
         "runs",
         "librdkafka writes",
@@ -129,7 +128,7 @@ pub(super) fn details(all: &[&Measurement]) -> String {
         "transactions",
     ]);
     let mut probed = page::table([
-        "a broker",
+        "fault",
         "with",
         "runs",
         "librdkafka writes",
@@ -253,6 +252,17 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn readme_has_one_figure_in_each_cell() {
+        let runs = plan(&Row::IN_README, &BrokerFault::IN_README, Some(3));
+        let runs: Vec<Measurement> = runs.into_iter().map(measured).collect();
+        let all: Vec<&Measurement> = runs.iter().collect();
+
+        let text = Overview::of(&all).unwrap().readme_section();
+        assert!(text.contains("| a broker crashes | 2.0 s |"), "{text}");
+        assert!(text.contains("of 3 runs with three brokers"), "{text}");
+    }
+
+    #[test]
     fn partial_results_say_how_many_runs_they_have() {
         let runs = plan(&Row::IN_README, &BrokerFault::IN_README, Some(3));
         let runs: Vec<Measurement> = runs.into_iter().map(measured).collect();
@@ -264,7 +274,7 @@ pub(super) mod tests {
             (25, "A figure alone is a single run"),
             (49, "of 2 to 3 runs"),
             (72, "of 3 runs"),
-            (72, "| is killed | 2.0 s (3.0 s) |"),
+            (72, "| a broker crashes | 2.0 s (3.0 s) |"),
             (72, "over 64 s (over 64 s)"),
             (72, "at most 3 %"),
             (72, "\nMeasured at commit 08b20f88 (2026-12-31).\n"),
