@@ -27,6 +27,9 @@ use crate::{Cluster, LabError, Listener, Site};
 use tanist::adapters::clock;
 
 const NAME: &str = "applications";
+
+/// The applications load the machine so much that their table is no benchmark of Tanist.
+const LAB_NOTES: &str = "docs/internals/lab-notes.md";
 const SCRIPT: &str = "benches/applications/run.sh";
 const PROGRAMS: [&str; 4] = ["go", "node", "python", "streams"];
 
@@ -92,7 +95,9 @@ pub fn run(args: &LibrariesArgs) -> Result<(), LabError> {
         Site::open(&args.common.kafka)?
             .run(async || measure_missing(args.runs, &environment, &mut results).await)??;
     }
-    args.common.write(NAME, &results, section)
+
+    let notes = args.common.page.with_file_name(LAB_NOTES);
+    args.common.write_to(&notes, NAME, &results, section)
 }
 
 async fn measure_missing(
