@@ -1,5 +1,5 @@
-//! Checks that links to documents lead somewhere, that the index is complete, that the README stays
-//! short, and that benchmarks name their commit.
+//! Checks that links to documents lead somewhere, that the index is complete, that the README and
+//! the benchmarks stay short, and that benchmarks name their commit.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,6 +8,9 @@ use tanist_sim::scenario::commands_of;
 
 /// A new reader should get through the README in five minutes.
 const README_WORDS_MAX: usize = 1_000;
+
+/// Enough to explain the tables, which do not count.
+const BENCHMARKS_WORDS_MAX: usize = 1_800;
 
 /// The folders with sources. Others, such as `target`, contain the output of builds and demos.
 const FOLDERS: &[&str] = &[
@@ -198,5 +201,19 @@ fn readme_is_short() {
     assert!(
         words <= README_WORDS_MAX,
         "the README has {words} words: move details into a guide"
+    );
+}
+
+#[test]
+fn benchmarks_are_short_beside_their_tables() {
+    let page = fs::read_to_string(root().join("BENCHMARKS.md")).unwrap();
+    let words = page
+        .lines()
+        .filter(|line| !line.starts_with('|'))
+        .flat_map(str::split_whitespace)
+        .count();
+    assert!(
+        words <= BENCHMARKS_WORDS_MAX,
+        "BENCHMARKS.md has {words} words beside its tables: move details into the lab notes"
     );
 }
