@@ -182,6 +182,34 @@ fn benchmark_tables_name_their_commit_and_date() {
     );
 }
 
+/// Returns the numbers in a text, without commas between their digits.
+fn numbers_in(text: &str) -> Vec<String> {
+    text.split_whitespace()
+        .map(|word| word.trim_matches(['*', '%', '.', ',']).replace(',', ""))
+        .filter(|word| word.starts_with(char::is_numeric))
+        .collect()
+}
+
+#[test]
+fn figures_that_the_readme_quotes_are_in_their_table() {
+    let readme = prose(&root().join("README.md"));
+    let benchmarks = prose(&root().join("BENCHMARKS.md"));
+    for heading in ["## A follower that lags", "## Cost of a node"] {
+        let (_, section) = benchmarks.split_once(heading).unwrap();
+        let table = section.split("\n\n").find(|part| part.starts_with('|'));
+        let measured = numbers_in(table.unwrap());
+
+        let anchor = anchor_of(heading);
+        let quotation = readme.split("\n\n").find(|part| part.contains(&anchor));
+        for number in numbers_in(quotation.unwrap()) {
+            assert!(
+                measured.contains(&number),
+                "update the README: {number} is not in the table below {heading:?}"
+            );
+        }
+    }
+}
+
 /// `scenarios.rs` plays the file.
 #[test]
 fn guide_shows_the_commands_of_its_scenario() {
