@@ -192,7 +192,7 @@ enum CommandArguments {
     ///
     /// It only asks Kafka, changes nothing, and needs no running node. Name the cluster with
     /// --bootstrap-server, or use the settings of a node (--config FILE). If these name a language
-    /// model, it gets an exam of 17 questions.
+    /// model, it gets an exam.
     Doctor {
         #[command(flatten)]
         cluster: ClusterArguments,
