@@ -13,7 +13,6 @@ impl Drop for ExitOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             tracing::error!(
-                target: "tanist::adapters::vital",
                 "a task has panicked, so this node stops; report the message above as a bug"
             );
             super::log_queue::flush();

@@ -77,7 +77,6 @@ impl<T: Clone + 'static> Reloadable<T> {
                     let error = format!("{error:#}");
                     if current.error.as_ref() != Some(&error) {
                         tracing::warn!(
-                            target: "tanist::adapters::renewed",
                             %error,
                             "cannot use the changed files; the old ones stay in use"
                         );
