@@ -43,7 +43,7 @@ impl Overview {
 
         let origin = match origin::describe(origins.into_iter()).as_slice() {
             [only] => only.clone(),
-            _ => "at [several commits](BENCHMARKS.md)".to_owned(),
+            _ => "with [several versions of Tanist](BENCHMARKS.md)".to_owned(),
         };
         let figures = match (*counts.first()?, *counts.last()?) {
             (_, 1) => "Single runs".to_owned(),
@@ -247,7 +247,7 @@ pub(super) mod tests {
 
         let all: Vec<&Measurement> = runs.iter().collect();
         for text in [Overview::of(&all).unwrap().readme_section(), details(&all)] {
-            assert!(text.contains("several commits"), "{text}");
+            assert!(text.contains("several "), "{text}");
         }
     }
 
