@@ -132,6 +132,13 @@ impl FirstAnswers {
         }
 
         let names = TopicNames::from_records(records.iter().copied()).brief();
+        // Kafka can fence a broker that has failed only as a follower, and no decision need follow.
+        if report.end.is_none()
+            && let Some(leaders) = history.present_leaders(report, present, &names)
+        {
+            history.has_led_nothing |= leaders.values().all(|now| *now != Some(report.broker));
+        }
+
         Self {
             leaders: history.leaders_text(report, records, present, &names),
             losses: history.losses_text(report, &names),
@@ -156,7 +163,7 @@ struct IncidentHistory<'a> {
     takeovers: Takeovers,
     /// The partitions that the broker led, as far as decisions show them.
     led: BTreeSet<PartitionId>,
-    /// Whether a decision has seen the broker without partitions to lead.
+    /// Whether the broker was seen without partitions to lead.
     has_led_nothing: bool,
     /// The other brokers that have failed meanwhile.
     failed: BTreeMap<IncidentId, BrokerId>,
@@ -309,6 +316,7 @@ impl<'a> IncidentHistory<'a> {
             .lost_in_cluster
             .map(|title| format!("During this incident, {}.", escape(title)));
         let has_elected = !self.takeovers.chosen.is_empty() || !successors(report).is_empty();
+        let was_replaced = self.has_led_nothing && !self.led.is_empty();
         let acks_all = match alerted {
             _ if !self.recoveries.is_empty() => {
                 let recovery = format!("In a recovery, {}.", elected_text(&self.recoveries));
@@ -316,7 +324,7 @@ impl<'a> IncidentHistory<'a> {
             }
             Some(alerted) => format!("{alerted} They can include acks=all records."),
             None if has_elected => sentences::NO_ACKS_ALL_LOSS.to_owned(),
-            None if report.kind == FindingKind::SlowFollower => {
+            None if report.kind == FindingKind::SlowFollower && !was_replaced => {
                 return format!(
                     "None with acks=all or acks=1, unless {broker} also fails as a leader."
                 );
