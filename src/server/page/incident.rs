@@ -510,6 +510,9 @@ fn choices(story: &IncidentStory) -> Markup {
     html! {
         @if !choices.rows.is_empty() { section.part {
             header { h2 { "Who could lead" } }
+            @if !matches!(story.report.response, IncidentResponse::MovedLeadership { .. }) {
+                p { "This is only Tanist's plan. It has not confirmed these leaders." }
+            }
             table.table {
                 thead { tr {
                     th scope="col" { (broker) }
