@@ -246,9 +246,10 @@ pub(super) mod tests {
         newer.conditions.origin = origin::Origin::today("12345678");
 
         let all: Vec<&Measurement> = runs.iter().collect();
-        for text in [Overview::of(&all).unwrap().readme_section(), details(&all)] {
-            assert!(text.contains("several "), "{text}");
-        }
+        let readme = Overview::of(&all).unwrap().readme_section();
+        assert!(readme.contains("several versions of Tanist"), "{readme}");
+        let page = details(&all);
+        assert!(page.contains("several commits"), "{page}");
     }
 
     #[test]
