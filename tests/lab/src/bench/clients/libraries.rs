@@ -28,7 +28,7 @@ use tanist::adapters::clock;
 
 const NAME: &str = "applications";
 
-/// The applications load the machine so much that their table is no benchmark of Tanist.
+/// The table goes into the lab notes, because the applications overload the machine.
 const LAB_NOTES: &str = "docs/internals/lab-notes.md";
 const SCRIPT: &str = "benches/applications/run.sh";
 const PROGRAMS: [&str; 4] = ["go", "node", "python", "streams"];
