@@ -71,6 +71,20 @@ fn verdict(cluster: &ClusterSnapshot, failed: &str, fault: BrokerFailure) -> Str
 }
 
 #[test]
+fn only_details_show_scores() {
+    for details in [false, true] {
+        let question = WhatIf {
+            failed: ["rack:a".parse().unwrap()].into(),
+            details,
+            ..WhatIf::default()
+        };
+        let forecast = answer(&cluster(SIX), &question, |_, _| ());
+        let text = render::answer(&forecast, Style::plain(200));
+        assert_eq!(text.contains("score 460"), details, "{text}");
+    }
+}
+
+#[test]
 fn second_broker_of_a_rack_sees_the_plan_for_the_first() {
     shows(
         &ask(&cluster(SIX), "rack:a", BrokerFailure::Crash),
@@ -95,11 +109,11 @@ fn second_broker_of_a_rack_sees_the_plan_for_the_first() {
                 ISR of 6 partitions and elect new leaders immediately; restore the order of the replicas of 4 partitions after the
                 previous step.
 
-            PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  LAST KNOWN LAG, AND SCORE (BEST FIRST)
-            t1-1..3     b1   b2           b3           b3 (rack c, 0 records behind): 0, b2 (rack b, 0 records behind): 400
-            t1-5..7     b4   b2           b3           b3 (rack c, 0 records behind): 400, b2 (rack b, 0 records behind): 460
-            t1-0        b1   b2           b2           b2 (rack b, 0 records behind): 0, b3 (rack c, 0 records behind): 0
-            t1-4        b4   b2           b2           b2 (rack b, 0 records behind): 400, b3 (rack c, 0 records behind): 400
+            PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  LAST KNOWN LAG (BEST FIRST)
+            t1-1..3     b1   b2           b3           b3 (rack c, 0 records behind), b2 (rack b, 0 records behind)
+            t1-5..7     b4   b2           b3           b3 (rack c, 0 records behind), b2 (rack b, 0 records behind)
+            t1-0        b1   b2           b2           b2 (rack b, 0 records behind), b3 (rack c, 0 records behind)
+            t1-4        b4   b2           b2           b2 (rack b, 0 records behind), b3 (rack c, 0 records behind)
 
             BROKER  RACK  LEADS NOW  KAFKA ALONE  WITH TANIST
             b1      a     4          0            0
@@ -181,10 +195,10 @@ fn guard_holds_back_if_two_racks_fail() {
               b1 and b2: Tanist does not act: 2 brokers are unreachable at once, in different racks (a and b), so the network may be
                 the reason: check the network first.
 
-            PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  LAST KNOWN LAG, AND SCORE (BEST FIRST)
-            t1-0..2     b1   b3           b3           b3 (rack c, 0 records behind): 0
-            t1-8..9     b2   b3           b3           b3 (rack c, 0 records behind): 0
-            t1-3        b1   b3           b3           b3 (rack c, 0 records behind): 400
+            PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  LAST KNOWN LAG (BEST FIRST)
+            t1-0..2     b1   b3           b3           b3 (rack c, 0 records behind)
+            t1-8..9     b2   b3           b3           b3 (rack c, 0 records behind)
+            t1-3        b1   b3           b3           b3 (rack c, 0 records behind)
 
             BROKER  RACK  LEADS NOW  KAFKA ALONE  WITH TANIST
             b1      a     4          0            0

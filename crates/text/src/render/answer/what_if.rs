@@ -44,7 +44,7 @@ pub const LEADERS_HEAD: [&str; 5] = [
     "Now",
     "Kafka alone",
     "With Tanist",
-    "Last known lag, and score (best first)",
+    "Last known lag (best first)",
 ];
 /// The column titles of the table of topics that would stop working.
 pub const STOPPED_HEAD: [&str; 3] = ["Topic", "Without leader", "Refuse acks=all"];
@@ -651,15 +651,24 @@ pub(crate) fn leader_text(leader: Option<BrokerId>) -> String {
 /// Returns the rows below [`LEADERS_HEAD`].
 pub fn leader_rows(view: &WhatIfView) -> Vec<[String; 5]> {
     let names = TopicNames::from_map(&view.topics);
+    // Only the answer to `--details` includes plans.
+    let has_details = view
+        .decisions
+        .iter()
+        .any(|decision| decision.plan.is_some());
     let row = |leaders: &NewLeaders| {
-        let scores = join_commas(leaders.scores.iter().map(|replica| {
+        let candidates = join_commas(leaders.scores.iter().map(|replica| {
             let name = sentences::candidate(
                 replica.broker,
                 replica.rack.as_ref(),
                 replica.lag_records_max,
                 leaders.partitions.len(),
             );
-            format!("{name}: {}", replica.score_permille)
+            if has_details {
+                format!("{name}: score {}", replica.score_permille)
+            } else {
+                name
+            }
         }));
         let [now, alone, with_tanist] =
             [Some(leaders.now), leaders.kafka_alone, leaders.with_tanist].map(leader_text);
@@ -668,7 +677,7 @@ pub fn leader_rows(view: &WhatIfView) -> Vec<[String; 5]> {
             now,
             alone,
             with_tanist,
-            scores,
+            candidates,
         ]
     };
 
