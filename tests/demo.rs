@@ -718,7 +718,7 @@ fn failover_and_failback_are_commands_and_sentences() {
         assert!(answer.contains(part), "{line}: {output:?}");
     };
 
-    check("failback b2", "b2 is not demoted");
+    check("failback b2", "b2 has no manual failover to end");
     check("failover b2", "away from b2 until somebody gives it back");
     check("failback b2", "the leadership back to b2");
 

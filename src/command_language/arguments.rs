@@ -299,7 +299,7 @@ enum CommandArguments {
     Change(ChangeArguments),
     /// Move the leadership away from brokers, and keep it away (copies no data)
     ///
-    /// The brokers stay demoted until `tanist failback` or --until ends that.
+    /// The failover lasts until you run `tanist failback`, or until the time given with --until.
     ///
     /// To see only the plan: tanist change failover b2 --dry-run
     #[command(name = "failover", alias = "demote")]

@@ -427,10 +427,9 @@ pub(crate) async fn show(
         let is_question = request.as_ref().is_some_and(RequestBody::only_reads);
         if is_question || starts == ChangeStart::AfterApproval {
             match style.format {
-                OutputFormat::Table => writeln!(
-                    out,
-                    "{broker} is not demoted, but has an incident. To fail back: {undo}"
-                )?,
+                OutputFormat::Table => {
+                    writeln!(out, "{broker} has an incident. To fail back: {undo}")?;
+                }
                 OutputFormat::Json => {
                     let offer = Interpretation {
                         meaning: Meaning::Command(undo),
@@ -445,7 +444,7 @@ pub(crate) async fn show(
         if style.format == OutputFormat::Table {
             writeln!(
                 out,
-                "{broker} is not demoted, but has an incident, so this means: {undo}\n\
+                "{broker} has an incident, so this means: {undo}\n\
                  An undo takes no reason, so your sentence is not recorded in the audit log."
             )?;
         }

@@ -341,7 +341,7 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
             article.change.brief id="demotion" {
                 div { h3 { "Only as a leader" } " "
                     p.soft {
-                        "Other brokers lead the partitions of a demoted broker. Kafka copies no \
+                        "Other brokers lead its partitions until the failback. Kafka copies no \
                          data." }
                 }
                 (parts::button(
@@ -354,7 +354,7 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
             article.change.brief id="maintenance" {
                 div { h3 { "For a few hours" } " "
                     p.soft {
-                        "Tanist demotes " (id)
+                        "Tanist moves the leadership away from " (id)
                         " and raises no alerts about it. This ends by itself."
                     }
                 }

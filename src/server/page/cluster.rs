@@ -312,7 +312,7 @@ fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
     } else if broker.is_unreachable() {
         "does not answer".to_owned()
     } else if data.status.demotions.contains_key(&broker.id) {
-        "demoted".to_owned()
+        "failed over".to_owned()
     } else {
         broker.state.to_string()
     };

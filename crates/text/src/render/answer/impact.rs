@@ -351,7 +351,7 @@ pub fn add_leadership(
         )
     } else if let Some(demotion) = demotions.get(broker) {
         text!(
-            "{broker} is demoted ({}). {leads}",
+            "{broker} was failed over by {}. {leads}",
             escape(demotion.by.name())
         )
     } else if !failed.is_empty() {

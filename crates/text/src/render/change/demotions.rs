@@ -27,7 +27,7 @@ pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<Text> {
         let why: Text = match view.mode {
             Mode::Observe => ", because Tanist only observes".into(),
             Mode::Approve | Mode::Auto => text!(
-                ". Its demotion may wait for an approval: {}",
+                ". Its failover may wait for an approval: {}",
                 actions::list_changes()
             ),
         };
@@ -70,7 +70,7 @@ pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<Text> {
         ),
     };
     Some(text!(
-        "{broker} was demoted by {}{}. {}",
+        "{broker} was failed over by {}{}. {}",
         escape(demotion.by.name()),
         leads,
         end

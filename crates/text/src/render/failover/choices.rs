@@ -373,7 +373,9 @@ fn drawback(loser: &Score, winner: &Score) -> Drawback {
     let text = if loser.promotion != winner.promotion {
         match loser.promotion {
             Promotion::Prefer | Promotion::Neutral => "is not preferred in score.promotion",
-            Promotion::PreferNot => "was demoted, or is to be avoided in score.promotion",
+            Promotion::PreferNot => {
+                "was failed over by hand, or is to be avoided in score.promotion"
+            }
             Promotion::LastResort => "had failed as a leader, and may not be repaired",
         }
     } else if loser.standing() != winner.standing() {

@@ -245,12 +245,12 @@ fn reason(refusal: &ChangeRefusal) -> Text {
         ),
         ChangeRefusal::NotDemoted { broker } => {
             text!(
-                "{broker} is not demoted. To spread the leaders evenly: {}",
+                "{broker} has no manual failover to end. To spread the leaders evenly: {}",
                 actions::balance_leaders()
             )
         }
         ChangeRefusal::DemotionIsOpen { change } => text!(
-            "The demotion {change} has not ended. Wait for it, or end it: {}",
+            "The failover {change} has not ended. Wait for it, or end it: {}",
             actions::reject_change(*change)
         ),
         ChangeRefusal::InMaintenance { broker } => text!(
