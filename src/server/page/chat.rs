@@ -43,7 +43,7 @@ const ANSWER_PLACE: &str = "<!-- answer -->";
 const EXAMPLES: [&str; 4] = [
     "what happened in the last hour?",
     "which topics stop if rack b fails?",
-    "can I restart broker 2?",
+    "can I restart b2?",
     "keep orders for 30 days",
 ];
 

@@ -477,7 +477,7 @@ pub fn role_source(source: &RoleSource) -> String {
 const EXAMPLES: [&str; 5] = [
     "what is wrong?",
     "why is orders-3 lagging?",
-    "can I restart broker 2?",
+    "can I restart b2?",
     "add 6 partitions to orders",
     "keep orders for 7 days",
 ];
