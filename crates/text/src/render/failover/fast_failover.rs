@@ -18,10 +18,9 @@ use crate::{Text, actions, text};
 pub(crate) const EXPLANATION: &str = "A fast failover takes a failed broker out of the ISRs. \
     Writes with acks=all then continue at once, instead of waiting 9 s or more for Kafka. It has \
     two risks. First, Kafka does not document the request: other forms of it have halted \
-    controllers, and a patch release can change it. Second, if the broker that forwards the \
-    request hangs just then, partitions can lose their replica on the failed broker. That is \
-    estimated to be rare. If a proxy then resets the connection, all of them can. No acks=all \
-    record is lost: Tanist alerts you, and adds the replicas again when their broker is healthy.";
+    controllers, and a patch release can change it. Second, in a rare race, Kafka drops the \
+    failed broker from some or all replica lists, instead of only the ISR. Tanist alerts you and \
+    adds it back. No acks=all record is lost.";
 
 pub(crate) fn switch_off() -> Text {
     text!(
