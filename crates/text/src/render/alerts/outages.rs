@@ -23,6 +23,7 @@ use super::affected::{
 use super::brokers::{PAUSE_CAUSES, in_sync_title, pauses};
 use super::partitions::{NOT_COPYING_CAUSES, error_text};
 use super::{AlertText, log_dirs};
+use crate::render::answer::risks::{LOWER_MIN_ISR, lower_min_isr};
 use crate::render::audit::cost::{approval_text, writes_text};
 use crate::render::audit::takeovers::Takeovers;
 use crate::render::formatting::{
@@ -33,6 +34,8 @@ use crate::{Text, actions, text};
 
 /// An alert refers to at most this many incidents.
 const NAMED_INCIDENTS_MAX: usize = 3;
+/// An alert offers a command for at most this many topics.
+const OFFERED_TOPICS_MAX: usize = 3;
 
 /// Failures that began together, and what follows from them.
 #[derive(Debug)]
@@ -239,6 +242,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     details.extend(outage.errors.iter().map(|error| error_text(*error).into()));
     details.extend(down.iter().copied().filter_map(log_dirs::full_disk_cause));
     details.extend(next_step(&down, &hung, outage));
+    details.extend(lower_min_isr_text(&down, outage));
     details.extend(outage.drains.iter().map(drain_text));
     let subjects = if down.is_empty() {
         outage.brokers.iter().collect()
@@ -741,6 +745,52 @@ fn keep_disks_text(FailedBroker { broker, data, .. }: &FailedBroker) -> Option<T
             actions::recover_broker(*broker)
         )),
     }
+}
+
+/// Offers a lower `min.insync.replicas` for topics that refuse writes because of one stopped broker.
+fn lower_min_isr_text(down: &[&FailedBroker], outage: &Outage<'_>) -> Option<Text> {
+    let [failed] = down else {
+        return None;
+    };
+    let affected = &outage.partitions;
+    // When the minimum changes, Kafka forgets the ELR, which a partition without a leader needs.
+    let lacks_leaders = !affected.offline.is_empty() || affected.leader_unreachable > 0;
+    if lacks_leaders || !failed.kind.has_stopped() || !affected.also_needed.is_empty() {
+        return None;
+    }
+
+    let mut replica_counts = BTreeMap::new();
+    for id in affected.under_min_isr.iter() {
+        let partition = outage.topology.partitions.get(&id)?;
+        let topic = outage.topology.topics.get(&id.topic)?;
+        let are_others_in_sync = partition
+            .replicas
+            .iter()
+            .all(|broker| *broker == failed.broker || partition.isr.contains(broker));
+        if are_others_in_sync && !partition.has_spare_replica(Some(topic)) {
+            replica_counts.insert(
+                topic.name.as_str(),
+                u32::try_from(partition.replicas.len()).ok()?,
+            );
+        }
+    }
+
+    let mut commands: Vec<Text> = replica_counts
+        .iter()
+        .take(OFFERED_TOPICS_MAX)
+        .filter_map(|(name, count)| Some(lower_min_isr(name.parse().ok()?, *count)))
+        .collect();
+    if commands.is_empty() {
+        return None;
+    }
+    if replica_counts.len() > OFFERED_TOPICS_MAX {
+        commands.push(text!("more topics: {}", actions::risks()));
+    }
+
+    Some(text!(
+        "If writes cannot wait, {LOWER_MIN_ISR}: {}",
+        Text::join(commands, "; ")
+    ))
 }
 
 /// Offers a drain. Its size is rounded down to a power of ten, because each new text of an alert is
