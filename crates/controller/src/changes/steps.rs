@@ -42,6 +42,7 @@ use tanist_model::failover::review::{HoldReason, ProceedReason, ReviewOutcome};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
+use tanist_model::settings::topic::MIN_ISR;
 use tanist_review::change_checked_as;
 
 /// How long a change waits for a broker that should get replicas. Most restarts take less.
@@ -277,8 +278,7 @@ fn continue_change(
     let copies = watch_copies(round, id, change);
     let stop = if copies.must_stop {
         StopCopies::All
-    } else if change.plan.request.is_recovery() || just_failed(round.step).is_empty() {
-        // A failed broker is the reason for a recovery.
+    } else if awaited_failovers(round.step, change).is_empty() {
         StopCopies::None
     } else if would_copies_stall_failover(round) {
         StopCopies::All
@@ -362,9 +362,37 @@ fn partition_left_behind(plan: &ChangePlan, topology: &Topology) -> Option<Parti
         .map(|moved| moved.partition)
 }
 
+/// Returns the brokers whose recent failure makes a change wait. Only one plan runs at a time, so a
+/// step of the change could delay their failover.
+pub(super) fn awaited_failovers(context: &StepContext<'_>, change: &Change) -> BTreeSet<BrokerId> {
+    // A failed broker is the reason for a recovery.
+    if change.plan.request.is_recovery() {
+        return BTreeSet::new();
+    }
+
+    let mut failed = just_failed(context);
+    // A minimum of 1 can end the outage, and cannot stop any writes. It does not wait for a broker
+    // that Kafka has fenced and taken out of all ISRs, if all partitions have a leader.
+    if let ChangeRequest::Setting { name, value, .. } = &change.plan.request
+        && name == MIN_ISR
+        && value.as_deref() == Some("1")
+        && let Some(topology) = context.topology()
+    {
+        failed.retain(|broker| {
+            topology.is_active(*broker)
+                || topology
+                    .partitions
+                    .values()
+                    .any(|partition| partition.leader.is_none() || partition.isr.contains(broker))
+        });
+    }
+
+    failed
+}
+
 /// Returns the brokers whose failover may not be over. Clients that stop writing are too weak a
 /// sign to throw copies away.
-pub(super) fn just_failed(context: &StepContext<'_>) -> BTreeSet<BrokerId> {
+fn just_failed(context: &StepContext<'_>) -> BTreeSet<BrokerId> {
     context
         .state
         .outages()

@@ -1,6 +1,6 @@
 //! What people see of a change: its state, what it waits for, and how far it is.
 
-use super::steps::{just_failed, wait_for_topic};
+use super::steps::{awaited_failovers, wait_for_topic};
 use crate::context::{LlmReview, StepContext, cannot_act};
 use tanist_model::answer::change::{ChangeSummary, ChangeWait};
 use tanist_model::audit::change::{Change, ChangeStatus};
@@ -105,8 +105,8 @@ fn waits_for(
                 return Some(ChangeWait::Held(why.clone()));
             }
 
-            let failed = just_failed(context);
-            if !failed.is_empty() && !change.plan.request.is_recovery() {
+            let failed = awaited_failovers(context, change);
+            if !failed.is_empty() {
                 return Some(ChangeWait::RecentFailure(failed));
             }
 
