@@ -40,7 +40,7 @@ pub fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
 /// Says how Tanist's record of a broker has changed.
 pub fn transition_text(broker: BrokerId, transition: &Transition) -> String {
     match transition {
-        Transition::Recovered => format!("{broker} shows no failure now"),
+        Transition::Recovered => format!("{broker} passes Tanist's probes"),
         Transition::TrialAbandoned => {
             format!("the trial of {broker} has no result, because it does not lead that partition")
         }
