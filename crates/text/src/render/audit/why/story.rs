@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use tanist_model::answer::incident::{IncidentReport, failures_in};
 use tanist_model::audit::change::{ChangeRecord, ChangeStatus};
-use tanist_model::audit::record::{Body, Record};
+use tanist_model::audit::record::{Body, Record, finding_of};
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, RecordIndex};
 use tanist_model::change::plan::ChangePlan;
 use tanist_model::change::refusal::ChangeRefusal;
 use tanist_model::failover::decision::{DecidedAction, Decision, Inaction, NoPlan};
+use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::ruling::Objection;
 
 use super::super::cost::{cost_notes, kafka_alone_with_source};
@@ -243,7 +244,7 @@ fn incident_story(
     let mut lines = vec![text!(
         "{id}, since {}: {}",
         time(report.began_wall_ms),
-        sentences::problem(report.kind, report.broker)
+        cause_text(&report, own)
     )];
     lines.extend(answers.doubt.iter().map(|doubt| text!("  {doubt}")));
     for (question, answer) in answers.with_questions() {
@@ -271,6 +272,24 @@ fn incident_story(
     lines.push(present_state(report.broker, own, records, &names));
     lines.extend(incident_reviews(id, records, answers.doubt.as_ref()));
     lines
+}
+
+/// Names the cause of an incident. A slow follower is often the first sign of another failure, which
+/// the alert then names.
+fn cause_text(report: &IncidentReport, own: &[&Record]) -> String {
+    let first = sentences::problem(report.kind, report.broker);
+    let latest = own.iter().rev().find_map(|record| match &record.body {
+        Body::Decided(decision) => decision.finding.as_ref(),
+        body => finding_of(body),
+    });
+
+    match latest {
+        Some(latest) if report.kind == FindingKind::SlowFollower && latest.kind != report.kind => {
+            let later = sentences::problem(latest.kind, latest.broker);
+            format!("{first}; later finding: {later}")
+        }
+        _ => first,
+    }
 }
 
 /// Says how an incident has ended, or what it waits for.
