@@ -213,7 +213,8 @@ pub(in crate::render) fn objection(objection: &Objection, names: &TopicNames) ->
                 "the process of {broker} has ended, and the command could end the one that starts"
             )
         }
-        Objection::PlanInFlight(incident) => format!("the plan of {incident} is still running"),
+        // The ID does not show whether it belongs to an incident or to a change.
+        Objection::PlanInFlight(_) => "another plan is still running".to_owned(),
         Objection::ClusterStateChanged => {
             "the cluster has changed since the plan was made".to_owned()
         }
