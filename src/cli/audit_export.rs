@@ -22,7 +22,7 @@ use crate::node::data_dir::TemporaryFolder;
 use crate::node::node_clock::NodeClock;
 use crate::node::services::history::new_record;
 use crate::node::{AUDIT_QUERY_TIMEOUT, stop_signal};
-use tanist_model::answer::response::{OperatorResponse, RequestRefusal};
+use tanist_model::answer::response::{AnswerFound, OperatorResponse, RequestRefusal};
 use tanist_model::audit::export::{
     ExportCheck, ExportHeader, from_line, gap_from_line, verify_export,
 };
@@ -154,7 +154,7 @@ impl Respondent for Export {
         let mut body = body.clone();
         body.fix_times(clock.utc());
 
-        let answer = match &body {
+        let mut answer = match &body {
             RequestBody::AuditList(search) => self.reader.list(search, clock.wall_ms()).await,
             // The records do not have the brokers' session timeout.
             _ => self
@@ -163,6 +163,15 @@ impl Respondent for Export {
                 .await
                 .unwrap_or(OperatorResponse::Refused(RequestRefusal::Unanswered)),
         };
+
+        if let RequestBody::Why { question } = &body
+            && question.partition.is_some()
+            && let OperatorResponse::Explained(explanation) = &mut answer
+            && explanation.found == AnswerFound::No
+        {
+            let advice = "This file does not show who leads now. To ask a node, remove --export.";
+            explanation.lines.push(advice.to_owned());
+        }
 
         Ok(match self.reader.with_missing_records(answer).await {
             OperatorResponse::Incomplete {

@@ -134,6 +134,18 @@ fn export_can_be_replayed_unless_it_was_changed() {
 }
 
 #[test]
+fn export_without_the_leader_says_how_to_ask() {
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_tanist"))
+        .args(["why", "orders-99", "--export"])
+        .arg(recorded().remove(0))
+        .output()
+        .unwrap();
+
+    let answer = String::from_utf8_lossy(&output.stdout);
+    assert!(answer.contains("remove --export"), "{output:?}");
+}
+
+#[test]
 fn export_from_a_pipe_gives_the_same_answers() {
     let run = |script: String| {
         std::process::Command::new("sh")
