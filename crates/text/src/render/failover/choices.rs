@@ -14,7 +14,8 @@ use crate::render::formatting::{TopicNames, count_text, escape, join_and, table,
 use crate::render::{Style, sentences};
 
 /// The columns of [`ChoicesText::rows`].
-pub const CANDIDATES_HEAD: [&str; 5] = ["Broker", "Rack", "Records behind", "Leaders", "Result"];
+pub const CANDIDATES_HEAD: [&str; 5] =
+    ["Broker", "Rack", "Records behind", "Leader count", "Result"];
 
 /// A summary shows this many brokers and reasons. A large broker has hundreds of successors.
 pub(crate) const SUMMARY_LINES_MAX: usize = 8;
