@@ -417,7 +417,8 @@ fn mistakes_of_a_first_compose_file_are_named() {
         assert!(
             checkup.contains(setting)
                 && checkup.contains("a failover cannot help")
-                && !checkup.contains("about "),
+                // The only estimate is Tanist's own cost. No outage gets one.
+                && !checkup.replace("cost an average broker about ", "").contains("about "),
             "{checkup}"
         );
     });
