@@ -90,10 +90,9 @@ fn doctor_says_first_whether_tanist_is_ready() {
 
         A fast failover takes a failed broker out of the ISRs. Writes with acks=all then continue at once, instead of
           waiting 9 s or more for Kafka. It has two risks. First, Kafka does not document the request: other forms of
-          it have halted controllers, and a patch release can change it. Second, if the broker that forwards the
-          request hangs just then, partitions can lose their replica on the failed broker. That is estimated to be
-          rare. If a proxy then resets the connection, all of them can. No acks=all record is lost: Tanist alerts you,
-          and adds the replicas again when their broker is healthy.
+          it have halted controllers, and a patch release can change it. Second, in a rare race, Kafka drops the
+          failed broker from some or all replica lists, instead of only the ISR. Tanist alerts you and adds it back.
+          No acks=all record is lost.
         Tanist does not use it here, because Tanist does not know min.insync.replicas.
 
         What would help
@@ -233,10 +232,9 @@ fn doctor_says_what_happens_without_the_right_to_fail_over() {
 
         A fast failover takes a failed broker out of the ISRs. Writes with acks=all then continue at once, instead of
           waiting 9 s or more for Kafka. It has two risks. First, Kafka does not document the request: other forms of
-          it have halted controllers, and a patch release can change it. Second, if the broker that forwards the
-          request hangs just then, partitions can lose their replica on the failed broker. That is estimated to be
-          rare. If a proxy then resets the connection, all of them can. No acks=all record is lost: Tanist alerts you,
-          and adds the replicas again when their broker is healthy.
+          it have halted controllers, and a patch release can change it. Second, in a rare race, Kafka drops the
+          failed broker from some or all replica lists, instead of only the ISR. Tanist alerts you and adds it back.
+          No acks=all record is lost.
         It is tested on Kafka 4.4, which this broker runs. To send only documented requests:
           tanist change setting act.fast_failover=never
 
