@@ -371,12 +371,10 @@ pub(super) fn awaited_failovers(context: &StepContext<'_>, change: &Change) -> B
     }
 
     let mut failed = just_failed(context);
-    // A minimum of 1 can end the outage, and cannot stop any writes. It does not wait for a broker
+    // A lower minimum can end the outage, and cannot stop any writes. It does not wait for a broker
     // that Kafka has fenced and taken out of all ISRs, if all partitions have a leader.
-    if let ChangeRequest::Setting { name, value, .. } = &change.plan.request
-        && name == MIN_ISR
-        && value.as_deref() == Some("1")
-        && let Some(topology) = context.topology()
+    if let Some(topology) = context.topology()
+        && lowers_min_isr(&change.plan.request, topology)
     {
         failed.retain(|broker| {
             topology.is_active(*broker)
@@ -388,6 +386,29 @@ pub(super) fn awaited_failovers(context: &StepContext<'_>, change: &Change) -> B
     }
 
     failed
+}
+
+/// Stays true after Kafka has taken the new value, so that the change can end.
+fn lowers_min_isr(request: &ChangeRequest, topology: &Topology) -> bool {
+    let ChangeRequest::Setting {
+        topic,
+        name,
+        value: Some(value),
+        ..
+    } = request
+    else {
+        return false;
+    };
+
+    let present = topology
+        .topics
+        .values()
+        .find(|known| known.name == topic.text())
+        .and_then(|known| known.min_isr);
+    match (value.parse::<u16>(), present) {
+        (Ok(requested), Some(present)) => name == MIN_ISR && requested <= present,
+        _ => false,
+    }
 }
 
 /// Returns the brokers whose failover may not be over. Clients that stop writing are too weak a
