@@ -477,7 +477,16 @@ fn response(records: &[&Record]) -> IncidentResponse {
 /// Returns whether a record shows that the broker of its incident leads nothing any more.
 fn shows_leaders_replaced(record: &Record) -> bool {
     let nothing_affected = DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));
-    decision_of(&record.body).is_some_and(|decision| decision.verdict == nothing_affected)
+    let Some(decision) = decision_of(&record.body) else {
+        return false;
+    };
+
+    // A slow follower that has left the ISRs keeps its own partitions, and can still fail as their
+    // leader.
+    let still_leads = decision.finding.as_ref().is_some_and(|finding| {
+        finding.kind == FindingKind::SlowFollower && finding.partitions_led > 0
+    });
+    decision.verdict == nothing_affected && !still_leads
 }
 
 fn decision_of(body: &Body) -> Option<&Decision> {

@@ -92,6 +92,7 @@ impl FirstAnswers {
                     last_elected.retain(|_, leader| *leader != report.broker);
                     chosen.retain(|id, _| last_elected.contains_key(id));
                     history.has_led_nothing = false;
+                    history.has_failed_as_leader = false;
                     history.doubt = None;
                 }
                 Body::Review(review) if is_own(record) && review.is_doubt() => {
@@ -106,6 +107,8 @@ impl FirstAnswers {
                         && let Some(finding) = &decision.finding
                     {
                         history.has_led_nothing |= finding.partitions_led == 0;
+                        history.has_failed_as_leader |=
+                            finding.kind != FindingKind::SlowFollower && finding.partitions_led > 0;
                         history.note_led(report.broker, &decision.snapshot.topology);
                     }
                 }
@@ -165,6 +168,8 @@ struct IncidentHistory<'a> {
     led: BTreeSet<PartitionId>,
     /// Whether the broker was seen without partitions to lead.
     has_led_nothing: bool,
+    /// Whether a finding concerned its leadership. The first one can be about a slow follower.
+    has_failed_as_leader: bool,
     /// The other brokers that have failed meanwhile.
     failed: BTreeMap<IncidentId, BrokerId>,
 
@@ -177,6 +182,10 @@ struct IncidentHistory<'a> {
 }
 
 impl<'a> IncidentHistory<'a> {
+    fn has_failed_only_as_follower(&self, report: &IncidentReport) -> bool {
+        report.kind == FindingKind::SlowFollower && !self.has_failed_as_leader
+    }
+
     fn note_led(&mut self, broker: BrokerId, topology: &Topology) {
         for (id, partition) in &topology.partitions {
             if partition.leader == Some(broker) {
@@ -259,7 +268,7 @@ impl<'a> IncidentHistory<'a> {
         }
 
         if chosen.is_empty() {
-            sentences.push(without_takeover(report, self.has_led_nothing));
+            sentences.push(without_takeover(report, self));
             if self.has_led_nothing && report.partitions_led > 0 {
                 sentences.extend(held_text(report, names));
             }
@@ -324,7 +333,7 @@ impl<'a> IncidentHistory<'a> {
             }
             Some(alerted) => format!("{alerted} They can include acks=all records."),
             None if has_elected => sentences::NO_ACKS_ALL_LOSS.to_owned(),
-            None if report.kind == FindingKind::SlowFollower && !was_replaced => {
+            None if self.has_failed_only_as_follower(report) && !was_replaced => {
                 return format!(
                     "None with acks=all or acks=1, unless {broker} also fails as a leader."
                 );
@@ -395,7 +404,7 @@ fn successors(report: &IncidentReport) -> Vec<&BrokerId> {
     }
 }
 
-fn without_takeover(report: &IncidentReport, has_led_nothing: bool) -> String {
+fn without_takeover(report: &IncidentReport, history: &IncidentHistory<'_>) -> String {
     let broker = report.broker;
     let successors = successors(report);
     if !successors.is_empty() {
@@ -404,11 +413,14 @@ fn without_takeover(report: &IncidentReport, has_led_nothing: bool) -> String {
             "{} took over from {broker}.",
             sentences::few_brokers(successors)
         )
-    } else if report.kind == FindingKind::SlowFollower {
+    } else if history.has_failed_only_as_follower(report) {
         format!("Tanist has changed no leader, because {broker} failed as a follower.")
+    } else if report.kind == FindingKind::SlowFollower {
+        // The report counts only the leaders that the first finding concerned.
+        "Tanist has confirmed no failover.".to_owned()
     } else if report.partitions_led == 0 {
         format!("{broker} led no partitions when Tanist saw the failure.")
-    } else if has_led_nothing {
+    } else if history.has_led_nothing {
         format!(
             "{broker} lost its {} without a confirmed failover by Tanist.",
             count_text(report.partitions_led, "partition")
