@@ -51,7 +51,7 @@ impl Overview {
             (min, max) => format!("Medians of {min} to {max} runs"),
         };
         let mut readme_caption =
-            format!("{figures} with three brokers and six partitions per producer, {origin}.");
+            format!("{figures} on three brokers, {origin}. Each producer has six partitions.");
 
         let has_single_runs = counts.remove(&1);
         let mut caption = match counts.first().zip(counts.last()) {
