@@ -260,7 +260,7 @@ pub(super) mod tests {
 
         let text = Overview::of(&all).unwrap().readme_section();
         assert!(text.contains("| a broker crashes | 2.0 s |"), "{text}");
-        assert!(text.contains("of 3 runs with three brokers"), "{text}");
+        assert!(text.contains("of 3 runs on three brokers"), "{text}");
     }
 
     #[test]
