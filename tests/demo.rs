@@ -156,8 +156,8 @@ async fn first_command_plays_a_failover_and_ends() {
         "b1 is killed",
         "cannot connect to b1",
         // docs/reference/scores.md calculates this example.
-        "BROKER  RACK  RECORDS BEHIND  LEADER COUNT  RESULT",
-        "b3      c     0               1, then 3     chosen",
+        "BROKER  RACK  RECORDS BEHIND  LEADER COUNT       RESULT",
+        "b3      c     0               1 before, 3 after  chosen",
         "b2      b     up to 10",
         "too far behind",
         "orders-0 and orders-4: b3 won, because b2 was up to 10",

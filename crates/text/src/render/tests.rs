@@ -33,9 +33,9 @@ fn why_about_a_leader_shows_votes_and_scores() {
               Result: done and verified (record 7)
             b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR
               New leaders
-                BROKER  RACK  RECORDS BEHIND  LEADER COUNT  RESULT
-                b2      -     0               4, then 5     chosen
-                b3      -     -               4, then 4     it was not in the ISR
+                BROKER  RACK  RECORDS BEHIND  LEADER COUNT       RESULT
+                b2      -     0               4 before, 5 after  chosen
+                b3      -     -               4 before, 4 after  it was not in the ISR
                 orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
                 Scores (the lower one wins, unless it lags): b2 120
             Source: records 5, 7 (tanist audit show NUMBER)
@@ -53,9 +53,9 @@ fn why_about_a_leader_shows_votes_and_scores() {
               Result: done and verified (record 7)
             b3 won, because b2 was up to 1280 records behind
               New leaders
-                BROKER  RACK  RECORDS BEHIND  LEADER COUNT  RESULT
-                b3      -     0               4, then 7     chosen
-                b2      -     up to 1280      4, then 4     too far behind
+                BROKER  RACK  RECORDS BEHIND  LEADER COUNT       RESULT
+                b3      -     0               4 before, 7 after  chosen
+                b2      -     up to 1280      4 before, 4 after  too far behind
                 orders-0..2: b3 won, because b2 was up to 1280 records behind. Kafka alone would choose b2.
                 Scores (the lower one wins, unless it lags): b3 40, b2 120
             Source: records 5, 7 (tanist audit show NUMBER)
@@ -76,9 +76,9 @@ fn why_not_compares_the_broker_with_the_chosen_leader() {
               Result: done and verified (record 7)
             b3 was not eligible, because it was not in the ISR
               New leaders
-                BROKER  RACK  RECORDS BEHIND  LEADER COUNT  RESULT
-                b2      -     0               4, then 5     chosen
-                b3      -     -               4, then 4     it was not in the ISR
+                BROKER  RACK  RECORDS BEHIND  LEADER COUNT       RESULT
+                b2      -     0               4 before, 5 after  chosen
+                b3      -     -               4 before, 4 after  it was not in the ISR
                 orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
                 Scores (the lower one wins, unless it lags): b2 120
             Source: records 5, 7 (tanist audit show NUMBER)
@@ -96,9 +96,9 @@ fn why_not_compares_the_broker_with_the_chosen_leader() {
               Result: done and verified (record 7)
             b3 won, because b2 was up to 1280 records behind
               New leaders
-                BROKER  RACK  RECORDS BEHIND  LEADER COUNT  RESULT
-                b3      -     0               4, then 7     chosen
-                b2      -     up to 1280      4, then 4     too far behind
+                BROKER  RACK  RECORDS BEHIND  LEADER COUNT       RESULT
+                b3      -     0               4 before, 7 after  chosen
+                b2      -     up to 1280      4 before, 4 after  too far behind
                 orders-0..2: b3 won, because b2 was up to 1280 records behind. Kafka alone would choose b2.
                 Scores (the lower one wins, unless it lags): b3 40, b2 120
             Source: records 5, 7 (tanist audit show NUMBER)
@@ -206,9 +206,9 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
                    +61 ms  step 1 answered by Kafka
                   +210 ms  two brokers show the result
                 New leaders
-                  BROKER  RACK  RECORDS BEHIND  LEADER COUNT  RESULT
-                  b3      -     0               4, then 7     chosen
-                  b2      -     up to 1280      4, then 5     chosen
+                  BROKER  RACK  RECORDS BEHIND  LEADER COUNT       RESULT
+                  b3      -     0               4 before, 7 after  chosen
+                  b2      -     up to 1280      4 before, 5 after  chosen
                   orders-0, orders-1 and orders-2: b3 won, because b2 was up to 1280 records behind. Kafka alone would
                     choose b2.
                   orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
@@ -266,9 +266,9 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
                    +61 ms  step 1 answered by Kafka
                   +210 ms  two brokers show the result
                 New leaders
-                  BROKER  RACK  RECORDS BEHIND  LEADER COUNT  RESULT
-                  b3      -     0               4, then 7     chosen
-                  b2      -     up to 1280      4, then 5     chosen
+                  BROKER  RACK  RECORDS BEHIND  LEADER COUNT       RESULT
+                  b3      -     0               4 before, 7 after  chosen
+                  b2      -     up to 1280      4 before, 5 after  chosen
                   orders-0, orders-1 and orders-2: b3 won, because b2 was up to 1280 records behind. Kafka alone would
                     choose b2.
                   orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.

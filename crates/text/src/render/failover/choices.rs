@@ -151,7 +151,7 @@ fn broker_cells(entries: &[(&LeaderChoice, &Candidate)]) -> Option<[String; 4]> 
     };
     let before = usize::try_from(first.partitions_led).unwrap_or_default();
     let gained = partitions_gained(entries);
-    let leaders = format!("{before}, then {}", before + gained);
+    let leaders = format!("{before} before, {} after", before + gained);
 
     let mut lags = Vec::new();
     let mut partitions = 0;

@@ -82,9 +82,9 @@ fn audit_show_contains_the_complete_record() {
             Side effects
               orders-1 could lose 1 acks=1 record, and those since the last reading
             New leaders
-              BROKER  RACK  RECORDS BEHIND  LEADER COUNT  RESULT
-              b3      -     0               4, then 7     chosen
-              b2      -     up to 1280      4, then 5     chosen
+              BROKER  RACK  RECORDS BEHIND  LEADER COUNT       RESULT
+              b3      -     0               4 before, 7 after  chosen
+              b2      -     up to 1280      4 before, 5 after  chosen
               orders-0..2: b3 won, because b2 was up to 1280 records behind. Kafka alone would choose b2.
               orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
             Replica order that failback and `tanist undo` restore
@@ -141,9 +141,9 @@ fn plan_show_contains_the_complete_plan() {
             Side effects
               orders-1 could lose 1 acks=1 record, and those since the last reading
             New leaders
-              BROKER  RACK  RECORDS BEHIND  LEADER COUNT  RESULT
-              b3      -     0               4, then 7     chosen
-              b2      -     up to 1280      4, then 5     chosen
+              BROKER  RACK  RECORDS BEHIND  LEADER COUNT       RESULT
+              b3      -     0               4 before, 7 after  chosen
+              b2      -     up to 1280      4 before, 5 after  chosen
               orders-0..2: b3 won, because b2 was up to 1280 records behind. Kafka alone would choose b2.
               orders-7: b2 was the only eligible replica; b3 was not eligible, because it was not in the ISR.
             Replica order that failback and `tanist undo` restore
