@@ -111,7 +111,7 @@ impl OpenIdConnect {
     }
 
     async fn begin(&self, back_to: String) -> anyhow::Result<SignIn> {
-        let _place = self.free.try_acquire().context(CROWDED)?;
+        let _permit = self.free.try_acquire().context(CROWDED)?;
         let client = self.connect(back_to, &self.http()?).await?;
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let (page, state, nonce) = client
@@ -141,7 +141,7 @@ impl OpenIdConnect {
         code: String,
         secrets: SignInSecrets,
     ) -> anyhow::Result<Person> {
-        let _place = self.free.try_acquire().context(CROWDED)?;
+        let _permit = self.free.try_acquire().context(CROWDED)?;
         let http = self.http()?;
         let client = self.connect(back_to, &http).await?;
         let tokens = client

@@ -71,7 +71,7 @@ async fn receive(
         Ok(Err(refusal)) => OperatorResponse::Refused(refusal),
         Ok(Ok(request)) => match free.try_acquire() {
             Err(_) => OperatorResponse::Refused(RequestRefusal::Busy),
-            Ok(_place) => {
+            Ok(_permit) => {
                 let timeout = request.body.rule().within.saturating_add(ANSWER_MARGIN);
                 let unanswered = OperatorResponse::unanswered(&request.body);
                 tokio::time::timeout(timeout, answer(request))

@@ -202,7 +202,7 @@ where
     R: Fn() -> A + Send + 'static,
     A: Future<Output = Option<Vec<String>>> + Send + 'static,
 {
-    let Ok(place) = free.try_acquire_owned() else {
+    let Ok(permit) = free.try_acquire_owned() else {
         let why = "Too many pages are open. Reload this one to see news.\n";
         return (StatusCode::SERVICE_UNAVAILABLE, why).into_response();
     };
@@ -211,8 +211,8 @@ where
     let mut ticks = interval(pause);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let changes = unfold(
-        (read, ticks, Vec::new(), place),
-        |(read, mut ticks, sent, place): (R, Interval, Vec<String>, _)| async move {
+        (read, ticks, Vec::new(), permit),
+        |(read, mut ticks, sent, permit): (R, Interval, Vec<String>, _)| async move {
             let now = loop {
                 ticks.tick().await;
                 // Until the node answers again, the script says how old the page is.
@@ -232,7 +232,7 @@ where
             }
 
             let event = Event::default().retry(RECONNECT_AFTER).data(message);
-            Some((Ok::<_, Infallible>(event), (read, ticks, now, place)))
+            Some((Ok::<_, Infallible>(event), (read, ticks, now, permit)))
         },
     );
 

@@ -269,7 +269,7 @@ async fn records(
     Extension(visitor): Sender,
     headers: HeaderMap,
 ) -> Response {
-    let Ok(place) = server.free.try_acquire_owned() else {
+    let Ok(permit) = server.free.try_acquire_owned() else {
         return problem(
             StatusCode::SERVICE_UNAVAILABLE,
             "Too many streams are open.",
@@ -291,17 +291,17 @@ async fn records(
 
     // A client that reconnects before the first record continues here.
     let first = Event::default().id(last.0.to_string());
-    let start = (site, last, MissingRecords::default(), place);
+    let start = (site, last, MissingRecords::default(), permit);
     let stream = unfold(
         start,
-        |(site, mut last, mut named, place): (_, _, _, OwnedSemaphorePermit)| async move {
+        |(site, mut last, mut named, permit): (_, _, _, OwnedSemaphorePermit)| async move {
             tokio::time::sleep(RECORDS_INTERVAL).await;
             let list = RequestBody::AuditList(Box::new(AuditSearch {
                 from: Some(RecordIndex(last.0.saturating_add(1))),
                 ..AuditSearch::newest(RECORDS_MAX)
             }));
             let events = new_events(site.ask_once(list, None).await, &mut last, &mut named);
-            Some((iter(events), (site, last, named, place)))
+            Some((iter(events), (site, last, named, permit)))
         },
     );
     let stream = stream.flatten().map(Ok::<Event, Infallible>);

@@ -27,7 +27,7 @@ enum Attack {
     EndlessForm,
     /// Speaks HTTP/2 and opens large windows.
     Http2,
-    /// Occupies a place for handshakes between nodes.
+    /// Occupies a permit for handshakes between nodes.
     SilentNode,
     /// Sends a header byte by byte.
     SlowRequest,
@@ -79,7 +79,7 @@ pub(crate) async fn strangers_cannot_stop_a_failover(testbed: &AutoTestbed) {
         .await;
     }
 
-    // Two restarted nodes need places for their handshakes.
+    // Two restarted nodes need permits for their handshakes.
     for id in [1, 2] {
         testbed.trio.kill_node(id).unwrap();
     }
