@@ -660,7 +660,7 @@ async fn request(
 }
 
 /// Returns the ID of a change, which must wait for one approval.
-fn waiting_id(view: &ChangeView) -> ChangeId {
+pub(crate) fn waiting_id(view: &ChangeView) -> ChangeId {
     let summary = &view.summary;
     assert!(
         matches!(summary.status, ChangeStatus::AwaitingApproval { .. }),
@@ -671,7 +671,7 @@ fn waiting_id(view: &ChangeView) -> ChangeId {
 }
 
 /// Returns the time at which the command was started.
-async fn approve(testbed: &AutoTestbed, id: ChangeId) -> Instant {
+pub(crate) async fn approve(testbed: &AutoTestbed, id: ChangeId) -> Instant {
     let approved_at = clock::now();
     let view = change(testbed, &["approve", &id.to_string()]).await;
     assert_eq!(view.summary.id, Some(id), "the plan was replaced");
@@ -852,7 +852,7 @@ async fn await_answer<T: DeserializeOwned>(
 }
 
 /// Runs a command once, and returns the change that it shows.
-async fn change(testbed: &AutoTestbed, command: &[&str]) -> ChangeView {
+pub(crate) async fn change(testbed: &AutoTestbed, command: &[&str]) -> ChangeView {
     let mut answer = ask(testbed, 1, command).await;
     serde_json::from_value(answer["change"].take())
         .unwrap_or_else(|error| panic!("{command:?}: {error}: {answer}"))

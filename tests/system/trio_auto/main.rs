@@ -213,7 +213,10 @@ const SHAPES: Group = Group {
 
 const TWO_REPLICAS: Group = Group {
     name: "two-replicas",
-    cases: &[case!(shapes::pause_and_crash_leave_two_replicas_a_leader)],
+    cases: &[
+        case!(shapes::pause_and_crash_leave_two_replicas_a_leader),
+        case!(shapes::lower_minimum_ends_the_outage_of_two_replicas),
+    ],
     ..THREE_BROKERS
 };
 

@@ -17,6 +17,7 @@ use tanist_model::failover::ruling::GuardRuling;
 use tokio::task::JoinSet;
 
 use crate::gray::{SEEN_TO_GROW, cut_off_followers, inject, spread_load};
+use crate::last_copy::{approve, change, waiting_id};
 use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, intents, until};
 
 /// Creates a topic, and waits until `count` producers write to it.
@@ -227,6 +228,33 @@ pub(crate) async fn minimum_that_was_just_raised_is_kept(testbed: &AutoTestbed) 
 
     testbed.cluster.heal(&cut).unwrap();
     testbed.undo_all().await;
+    testbed.failed_back(&loaded).await;
+    testbed.end(loaded).await;
+}
+
+/// b1 dies, and its topic needs both replicas. The command in the alert ends the outage sooner than
+/// the 30 s that other changes wait after a failure.
+pub(crate) async fn lower_minimum_ends_the_outage_of_two_replicas(testbed: &AutoTestbed) {
+    let other = BrokerId(2);
+    let plan = TopicPlan {
+        name: "needs-both".to_owned(),
+        replicas: vec![vec![VICTIM, other], vec![other, VICTIM]],
+        settings: vec![("min.insync.replicas".to_owned(), "2".to_owned())],
+    };
+    let loaded = testbed.load_topic_as_planned(plan).await;
+    testbed.await_words(&["risks"], "needs-both").await;
+
+    let (kill, at) = inject(testbed, "kill b1");
+    let command = ["change", "config", "needs-both", "min.insync.replicas=1"];
+    testbed.await_words(&["status"], &command.join(" ")).await;
+    approve(testbed, waiting_id(&change(testbed, &command).await)).await;
+
+    let outage = testbed.serves(&loaded, Acks::All, at).await;
+    println!("needs-both: acks=all worked {outage:.1?} after the kill");
+    assert!(outage < Duration::from_secs(30), "{outage:?}");
+
+    testbed.cluster.heal(&kill).unwrap();
+    testbed.cluster.await_ready(VICTIM).await.unwrap();
     testbed.failed_back(&loaded).await;
     testbed.end(loaded).await;
 }
