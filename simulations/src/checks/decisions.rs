@@ -8,7 +8,7 @@ use tanist_controller::event::PeerReport;
 use tanist_dry_run::replay::{ReplayResult, replay};
 use tanist_failover::policy::{Mode, Policy};
 use tanist_model::audit::record::Record;
-use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId};
+use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId, PartitionId};
 use tanist_model::basics::risk::Risk;
 use tanist_model::basics::time::LogTime;
 use tanist_model::failover::decision::{DecidedAction, Decision};
@@ -579,6 +579,9 @@ fn is_remedy_for_stuck_writes(kind: FindingKind, leader: BrokerId, snapshot: &Sn
     kind == FindingKind::WritesStuck || (kind == FindingKind::FollowersCutOff && overdue_votes >= 2)
 }
 
+/// Returns whether a plan moves only blocked partitions, and idle ones with the same leader and a
+/// common follower. Tanist cannot tell those from partitions whose producers wait behind a blocked
+/// request.
 fn moves_only_blocked_partitions(scene: Scene<'_>, plan: &Plan) -> bool {
     let truth = scene.kafka.truth();
     let blocked: BTreeSet<_> = truth
@@ -586,7 +589,22 @@ fn moves_only_blocked_partitions(scene: Scene<'_>, plan: &Plan) -> bool {
         .map(|outage| outage.partition)
         .collect();
     let moved: BTreeSet<_> = plan.partitions_in_undo().collect();
-    !moved.is_empty() && moved.is_subset(&blocked)
+    let may_wait_behind = |id: PartitionId, stuck: PartitionId| {
+        let leader = truth.leader(stuck);
+        let isr = truth.isr(stuck).unwrap_or_default();
+        let follows_stuck = |member: &BrokerId| Some(*member) != leader && isr.contains(member);
+
+        truth.records_per_s(id) == 0
+            && truth.leader(id) == leader
+            && truth.isr(id).unwrap_or_default().iter().any(follows_stuck)
+    };
+
+    !moved.is_empty()
+        && moved.difference(&blocked).all(|id| {
+            moved
+                .intersection(&blocked)
+                .any(|stuck| may_wait_behind(*id, *stuck))
+        })
 }
 
 /// Counts the valid votes in a snapshot that see this gray failure of a broker, or call it
