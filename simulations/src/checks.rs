@@ -290,7 +290,6 @@ pub(crate) struct FaultHistory {
     pub(crate) counts: BTreeMap<Option<BrokerId>, u32>,
     /// When a fault last started or ended.
     pub(crate) last_changes: BTreeMap<Option<BrokerId>, Timestamp>,
-    pub(crate) last_durations: BTreeMap<Option<BrokerId>, Duration>,
     pub(crate) of_brokers: Vec<BrokerFault>,
     pub(crate) trio_changed_at: Timestamp,
     pub(crate) pause_files: BTreeMap<NodeId, Timestamp>,
@@ -332,18 +331,18 @@ impl FaultHistory {
         })
     }
 
-    /// Returns whether the broker's last fault is over and was too short to count as a failure.
+    /// Returns whether all recent faults of the broker are over and were too short to count.
     pub(crate) fn had_only_blip(&self, broker: BrokerId, now: Timestamp, span: Duration) -> bool {
-        let short = |key| {
-            self.last_durations
-                .get(&key)
-                .is_some_and(|lasted| *lasted <= BLIP_MAX)
-        };
+        let short = self.recent(broker, now, span).all(|fault| {
+            fault
+                .ended_at
+                .is_some_and(|ended_at| ended_at.since(fault.began_at) <= BLIP_MAX)
+        });
         let others = self
             .last_changes
             .get(&None)
             .is_none_or(|at| span <= now.since(*at));
-        !self.is_active(Some(broker)) && !self.is_active(None) && short(Some(broker)) && others
+        !self.is_active(Some(broker)) && !self.is_active(None) && short && others
     }
 
     /// Returns the faults that the broker has, or has had within this time.

@@ -53,7 +53,6 @@ impl World {
             let count = self.fault_history.counts.entry(key).or_default();
             *count = count.saturating_add(1);
             self.fault_history.last_changes.insert(key, self.now);
-            self.fault_history.last_durations.remove(&key);
             self.fault_history
                 .of_brokers
                 .extend(key.map(|broker| BrokerFault {
@@ -87,11 +86,7 @@ impl World {
             if let Some(count) = self.fault_history.active.get_mut(key) {
                 *count = count.saturating_sub(1);
             }
-            let before = self.fault_history.last_changes.insert(*key, self.now);
-            self.fault_history.last_durations.insert(
-                *key,
-                before.map_or(Duration::MAX, |began| self.now.since(began)),
-            );
+            self.fault_history.last_changes.insert(*key, self.now);
         }
 
         for broker in keys.into_iter().flatten() {
