@@ -468,9 +468,13 @@ impl Leader {
     fn reconcile(&mut self, context: &mut StepContext<'_>, digest: PlanDigest) {
         let operation = context.next_operation();
         self.reconciling.insert(operation, digest);
+
+        // A failed broker may never answer, and there may be only one other.
+        let now = context.now.at;
+        let excluded = context.observations.tracker.unhealthy_brokers(now);
         context.effects.push(Effect::ReadBack {
             operation,
-            excluded: BTreeSet::new(),
+            excluded,
             topics: BTreeSet::new(),
         });
     }
@@ -486,7 +490,7 @@ impl Leader {
         };
 
         // A broker that is cut off from the controllers shows old metadata, so the leader repeats
-        // the read-back until two brokers answer (decision 5), if there are two. But no metadata
+        // the read-back until two brokers answer (decision 5), if two are healthy. But no metadata
         // shows a request that a broker still holds. So the outcome lists a fast failover as an
         // open request, and `open_requests.rs` watches its partitions.
         if !result.is_complete() {
