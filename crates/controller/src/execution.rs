@@ -37,10 +37,10 @@ pub(super) const VERIFY_INTERVAL: Duration = Duration::from_millis(100);
 /// When the leader stops reading the result back. Kafka's own failover would have ended by then.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same for a step of a change that got no answer. The broker that had the request may just
-/// have died, and its failover must not wait for long. The change continues from what the metadata
-/// shows.
-const UNANSWERED_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for a change that lacks an answer: to its step, or of the second broker that should
+/// show the result. That broker may just have died, and its failover must not wait for long. The
+/// change continues from what the metadata shows.
+const CHANGE_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The same if Kafka has confirmed all steps, so that the brokers only show them late. On a busy
 /// machine with thousands of partitions, they take more than 5 s. Another plan would then be based
@@ -315,8 +315,8 @@ impl PlanExecution {
         // plan would be based on the same old metadata. But no other plan can run meanwhile
         // (invariant 9), so the shorter timeout applies if another failover is waiting.
         let missing = self.missing_effects(&result.topologies);
-        let is_verified =
-            result.is_complete() && missing.as_ref().is_some_and(MissingEffects::is_complete);
+        let shows_result = missing.as_ref().is_some_and(MissingEffects::is_complete);
+        let is_verified = result.is_complete() && shows_result;
         let is_confirmed = self
             .unverified()
             .all(|outcome| matches!(outcome.status, StepStatus::Done { .. }));
@@ -327,11 +327,12 @@ impl PlanExecution {
             && shows_old_state
             && !self.delays_a_failover
             && !self.has_lost_a_leader(context);
+        let lacks_an_answer = !is_confirmed || (shows_result && !result.is_complete());
 
         let timeout = if is_late {
             LATE_METADATA_TIMEOUT
-        } else if !is_confirmed && matches!(self.plan.origin, Origin::Change { .. }) {
-            UNANSWERED_CHANGE_TIMEOUT
+        } else if lacks_an_answer && matches!(self.plan.origin, Origin::Change { .. }) {
+            CHANGE_ANSWER_TIMEOUT
         } else {
             VERIFY_TIMEOUT
         };
