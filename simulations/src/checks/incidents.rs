@@ -451,7 +451,7 @@ impl Checks {
         let faults = self.incident_fault_count(scene, incident);
         let moved = self.move_counts.entry((incident, partition)).or_default();
         let (count, most) = match plan.origin {
-            Origin::Finding { .. } => {
+            Origin::Finding { kind, .. } => {
                 let successor = plan
                     .steps
                     .iter()
@@ -464,6 +464,12 @@ impl Checks {
                 if let Some((broker, before)) = std::mem::replace(&mut moved.successor, successor)
                     && fault_count(scene, broker) > before
                 {
+                    // If the successor stops copying after the failback, it is elected again,
+                    // because a leader need not fetch. Its fault needs a failback too.
+                    let is_elected_again = successor.is_some_and(|(next, _)| next == broker);
+                    if kind == FindingKind::WritesStuck && is_elected_again {
+                        moved.back = moved.back.saturating_sub(1);
+                    }
                     return Ok(());
                 }
                 (&mut moved.away, MOVES_MAX)
