@@ -152,12 +152,12 @@ fn plan_removal(draft: &PlanBuilder<'_>, load: BrokerLoad) -> Result<Plan, NoPla
     let finding = draft.finding;
     let removal = draft.remove_from_isr()?;
 
-    // After a gray failure, the broker may still lead partitions for which it is the right leader,
-    // or the only one.
-    let needs_leaders = if finding.kind.is_gray() {
-        removal.choices.iter().any(|choice| choice.chosen.is_some())
-    } else {
+    // The broker may still lead partitions for which it is the right leader, or the only one. They
+    // are no reason for another removal, unless the alternative is to unregister their leader.
+    let needs_leaders = if finding.kind == FindingKind::BrokerUnresponsive {
         load.partitions_led > 0
+    } else {
+        removal.choices.iter().any(|choice| choice.chosen.is_some())
     };
     if needs_leaders {
         return Ok(removal);
