@@ -186,7 +186,7 @@ fn ids_with(
 /// Describes partitions that do not work although no broker has an incident.
 ///
 /// If no broker has answered since Tanist started, it does not know their addresses, so there are
-/// no incidents.
+/// no new incidents.
 pub(super) fn cluster_problem(
     situation: Situation<'_>,
     unexplained: &[&UnhealthyPartition],
@@ -243,7 +243,9 @@ pub(super) fn cluster_problem(
 
     // The incidents of a deleted cluster never end, and must not hide that there is a new one.
     let is_other_cluster = error == Some(ProbeError::WrongCluster);
-    if (outages.is_empty() || is_other_cluster)
+    // Incidents page for their partitions, which a node that has never read the metadata lacks.
+    let is_cluster_unknown = snapshot.topology.brokers.is_empty();
+    if (outages.is_empty() || is_other_cluster || is_cluster_unknown)
         && let Some(error) = error
     {
         let level = if error == ProbeError::NoAnswer {
