@@ -431,7 +431,7 @@ fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
         .partition(|broker| broker.kind.is_gray());
 
     match failed.first() {
-        _ if down == brokers_total => format!("all {brokers_total} brokers are down"),
+        _ if down > 0 && down == brokers_total => format!("all {brokers_total} brokers are down"),
         // The sentences of these kinds end with the broker, so they can name several.
         Some(first)
             if matches!(
