@@ -6,11 +6,12 @@ use std::collections::BTreeSet;
 use super::context::{GuardContext, expected_blast_radius_objection};
 use super::{Objections, check_named_brokers, object_to};
 use tanist_model::basics::ids::BrokerId;
-use tanist_model::change::plan::{ChangeStep, ReplicaChange, TopicToCreate};
+use tanist_model::change::plan::{ChangeStep, ReplicaChange, SettingChange, TopicToCreate};
 use tanist_model::change::recovery::PartitionRecovery;
 use tanist_model::failover::plan::{Action, Step};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::kafka::topology::{Partition, PartitionSet};
+use tanist_model::settings::topic::MIN_ISR;
 
 pub(super) fn check_broker_step(
     step: &Step,
@@ -111,7 +112,7 @@ fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &m
     object_to(under_min_isr, Objection::MinIsr, objections);
 }
 
-/// Checks the new replicas of a step before it is committed and again before it is sent.
+/// Checks the new replicas or settings of a step before it is committed and again before it is sent.
 pub(super) fn check_change_step(
     step: &Step,
     context: &GuardContext<'_>,
@@ -135,17 +136,50 @@ pub(super) fn check_change_step(
             }
             return;
         }
+        ChangeStep::ChangeSettings { settings } => {
+            for setting in settings {
+                check_new_min_isr(setting, context, objections);
+            }
+            return;
+        }
         ChangeStep::AddPartitions { replicas, .. }
         | ChangeStep::CreateTopic(TopicToCreate { replicas, .. }) => {
             replicas.iter().flatten().copied().collect()
         }
         ChangeStep::CancelReassignments { .. }
         | ChangeStep::MoveLeaders { .. }
-        | ChangeStep::ChangeSettings { .. }
         | ChangeStep::ChangeTanist { .. } => return,
     };
 
     check_named_brokers(&named, context, objections);
+}
+
+/// Objects to a topic's new minimum ISR if it would stop writes that work now. A replica can leave
+/// the ISR between the approval of a change and its start.
+fn check_new_min_isr(
+    setting: &SettingChange,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
+    if setting.name != MIN_ISR {
+        return;
+    }
+    let wanted: Option<usize> = setting.to.as_ref().and_then(|value| value.parse().ok());
+    let (Some(topic), Some(wanted)) = (setting.owner.topic(), wanted) else {
+        return;
+    };
+
+    let topology = &context.snapshot.topology;
+    let mut stopped = Vec::new();
+    for (id, partition) in topology.partitions_of(topic) {
+        let needed_now = partition.min_isr(topology.topics.get(&topic)).unwrap_or(1);
+        let needed_then = wanted.min(partition.replicas.len());
+        if (needed_now..needed_then).contains(&partition.isr.len()) {
+            stopped.push(id);
+        }
+    }
+
+    object_to(stopped, Objection::MinIsr, objections);
 }
 
 /// An unclean election is allowed only for a partition that has had no leader since its copies
