@@ -940,18 +940,19 @@ fn record_objections(
     stage: ChangeStage,
     objections: &[Objection],
 ) {
-    let is_final = objections.iter().any(|objection| {
-        matches!(
-            objection,
-            Objection::NamesUnregistered(_) | Objection::NamesCordoned(_) | Objection::MinIsr(_)
-        )
+    let refusal = objections.iter().find_map(|objection| match objection {
+        Objection::NamesUnregistered(_) | Objection::NamesCordoned(_) => {
+            Some(StepRefusal::InvalidReplicas)
+        }
+        Objection::MinIsr(_) => Some(StepRefusal::Stale),
+        _ => None,
     });
 
     match stage {
-        ChangeStage::Step(step) if is_final => {
+        ChangeStage::Step(step) if refusal.is_some() => {
             let status = ChangeStatus::Failed {
                 step: step.saturating_add(1),
-                refusal: Some(StepRefusal::InvalidReplicas),
+                refusal,
                 kafka_message: None,
             };
             round.records.write_status(id, status);
