@@ -30,7 +30,7 @@ use tanist_model::failover::observation::{
 };
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::per_replica::PerReplica;
-use tanist_model::kafka::topology::Topology;
+use tanist_model::kafka::topology::{Partition, Topology};
 
 /// A failover waits for a follower for this many of its usual round trips, and for
 /// [`ANSWER_MARGIN`].
@@ -82,6 +82,8 @@ struct FailingLeader {
 struct AskedPartition {
     leader: BrokerId,
     leader_epoch: LeaderEpoch,
+    /// The epoch at the time of the read. There has been no election since.
+    epoch_at_read: LeaderEpoch,
     read: u64,
     ends: BTreeMap<BrokerId, LogEnd>,
 }
@@ -112,7 +114,7 @@ impl FreshLogEnds {
             let partition = snapshot.topology.partitions.get(id);
             self.leaders.contains_key(&asked.leader)
                 && !to_read.contains(&asked.leader)
-                && partition.is_some_and(|known| known.leader_epoch == asked.leader_epoch)
+                && partition.is_some_and(|known| asked.follow_epoch(known))
         });
 
         let unreachable: BTreeSet<BrokerId> = tracker.unreachable_brokers().collect();
@@ -215,6 +217,7 @@ impl FreshLogEnds {
             let asked = AskedPartition {
                 leader,
                 leader_epoch: partition.leader_epoch,
+                epoch_at_read: partition.leader_epoch,
                 read: self.last_read,
                 ends: BTreeMap::new(),
             };
@@ -287,11 +290,35 @@ impl FreshLogEnds {
         let answers = self.answers.get_or_insert_with(|| {
             let mut replicas = Vec::new();
             for (id, asked) in &self.partitions {
-                replicas.extend(asked.ends.iter().map(|(broker, end)| (*id, *broker, *end)));
+                for (broker, end) in &asked.ends {
+                    replicas.push((*id, *broker, asked.in_present_epoch(*end)));
+                }
             }
             replicas.into_iter().collect()
         });
         answers.clone()
+    }
+}
+
+impl AskedPartition {
+    /// Notes the partition's present epoch. Returns `false` if there may have been an election.
+    ///
+    /// Kafka also raises the epoch when it removes a replica, as for a cancelled reassignment. The
+    /// answers still hold then, and a new read could reach the followers before that epoch does.
+    fn follow_epoch(&mut self, partition: &Partition) -> bool {
+        let rise = partition.leader_epoch.0.saturating_sub(self.leader_epoch.0);
+        self.leader_epoch = partition.leader_epoch;
+        rise == 0 || (rise == 1 && partition.leader == Some(self.leader))
+    }
+
+    /// Counts all epochs since the read as the present one. Logs only diverge in an election.
+    fn in_present_epoch(&self, mut end: LogEnd) -> LogEnd {
+        if let Some(epoch) = &mut end.leader_epoch
+            && (self.epoch_at_read..self.leader_epoch).contains(&*epoch)
+        {
+            *epoch = self.leader_epoch;
+        }
+        end
     }
 }
 
