@@ -375,6 +375,11 @@ impl Readings {
                 continue;
             }
 
+            // If no follower is behind, one that does not run explains the wait, under any leader.
+            if !waiting.are_behind && waiting.followers.iter().any(|follower| !runs(*follower)) {
+                continue;
+            }
+
             let remedy = remedies.iter().find(
                 |(StuckRemedy::RemoveFromIsr(follower) | StuckRemedy::Elect(follower))| {
                     runs(*follower)
