@@ -53,8 +53,11 @@ impl<N: Network> StepSender<N> {
                 .await
                 .map_err(change_error),
             ChangeStep::CreateTopic(topic) => {
+                let mut preference = PeerPreference::default();
+                self.find_forwarder(&mut preference, lease).await?;
+
                 let request = Request::CreateTopic(topic.clone());
-                let reply = self.send(request, &PeerPreference::default(), lease).await;
+                let reply = self.send(request, &preference, lease).await;
                 match reply.map_err(change_error)? {
                     Reply::TopicCreated(id) => {
                         let created = new_partitions(id, 0, topic.replicas.len());
@@ -198,6 +201,9 @@ impl<N: Network> StepSender<N> {
             requests.push((vec![broker], NewSettings::from([(owner, values)])));
         }
 
+        if !settings.is_empty() {
+            self.find_forwarder(&mut preference, lease).await?;
+        }
         while !settings.is_empty() {
             let later = match settings.keys().nth(OWNERS_PER_REQUEST_MAX).copied() {
                 Some(owner) => settings.split_off(&owner),
@@ -235,6 +241,7 @@ impl<N: Network> StepSender<N> {
             return Err(ApplyError::Stale(StepRefusal::Stale));
         }
 
+        self.find_forwarder(&mut preference, lease).await?;
         let request = Request::CreatePartitions {
             topic,
             existing,

@@ -569,7 +569,7 @@ impl<N: Network> StepSender<N> {
     /// 12). The list of reassignments takes the same way as a change, so an answer proves that this
     /// way has just worked. It can still break before the change is sent. The step then has no
     /// answer, and the leader reads the result back (decision 5).
-    async fn find_forwarder(
+    pub(super) async fn find_forwarder(
         &self,
         preference: &mut PeerPreference,
         lease: SendLease,
