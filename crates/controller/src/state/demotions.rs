@@ -1,6 +1,6 @@
 //! How changes demote and promote brokers in the replicated state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -120,16 +120,23 @@ impl State {
             }
             ChangeRequest::Promote { brokers } if is_done => self.end_demotions(brokers),
             ChangeRequest::Promote { .. } => {}
-            // A promotion must not take back what somebody has requested since. But a failback that
-            // is still to come would leave the broker at the end for good.
-            _ => {
-                for moved in moved_partitions(&plan) {
-                    if !self.original_orders.contains_key(&moved.partition) {
-                        self.orders_before_demotion.remove(&moved.partition);
-                    }
-                }
-            }
+            _ => self.forget_outdated_orders(&plan),
         }
+    }
+
+    /// Keeps a promotion from taking back what another change has requested.
+    ///
+    /// An order stays if the change wants the same one, as when the broker was demoted during a long
+    /// drain. It also stays for a failback, which would otherwise leave the broker last for good.
+    fn forget_outdated_orders(&mut self, plan: &ChangePlan) {
+        // If a partition is in two steps, the later one counts.
+        let requested: BTreeMap<PartitionId, &Vec<BrokerId>> = moved_partitions(plan)
+            .map(|moved| (moved.partition, &moved.to))
+            .collect();
+
+        self.orders_before_demotion.retain(|id, order| {
+            self.original_orders.contains_key(id) || requested.get(id).is_none_or(|to| *to == order)
+        });
     }
 
     /// Remembers the replica orders from before a demotion, and keeps failbacks from electing a
@@ -178,5 +185,48 @@ fn remember_order(orders: &mut ReplicaOrders, id: PartitionId, order: &[BrokerId
         .is_some_and(|known| has_same_brokers(known, order));
     if !is_known {
         orders.insert(id, order.to_vec());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_model::basics::ids::TopicId;
+    use tanist_model::basics::risk::Risk;
+    use tanist_model::change::plan::{ChangePreview, ChangeStep, ReplicaChange};
+
+    #[test]
+    fn drain_keeps_only_the_remembered_order_that_it_wants() {
+        let order = |brokers: [i32; 2]| brokers.map(BrokerId).to_vec();
+        let [same, different] = [0, 1].map(|number| PartitionId {
+            topic: TopicId([7; 16]),
+            number,
+        });
+        let moved = [same, different].map(|partition| ReplicaChange {
+            partition,
+            from: order([3, 2]),
+            to: order([1, 2]),
+        });
+        let drain = ChangePlan {
+            request: ChangeRequest::Drain {
+                broker: BrokerId(3),
+            },
+            risk: Risk::Costly,
+            steps: vec![ChangeStep::Reassign {
+                partitions: moved.to_vec(),
+            }],
+            finally: None,
+            preview: ChangePreview::default(),
+            warnings: Vec::new(),
+        };
+        let mut state = State::default();
+        state
+            .orders_before_demotion
+            .extend([(same, order([1, 2])), (different, order([2, 1]))]);
+
+        state.forget_outdated_orders(&drain);
+
+        let kept: Vec<_> = state.orders_before_demotion.keys().collect();
+        assert_eq!(kept, [&same]);
     }
 }
