@@ -112,9 +112,10 @@ impl FreshLogEnds {
         self.answers = None;
         self.partitions.retain(|id, asked| {
             let partition = snapshot.topology.partitions.get(id);
+            let is_recent = self.recent_reads.contains_key(&asked.leader);
             self.leaders.contains_key(&asked.leader)
                 && !to_read.contains(&asked.leader)
-                && partition.is_some_and(|known| asked.follow_epoch(known))
+                && partition.is_some_and(|known| asked.follow_epoch(known, is_recent))
         });
 
         let unreachable: BTreeSet<BrokerId> = tracker.unreachable_brokers().collect();
@@ -301,14 +302,25 @@ impl FreshLogEnds {
 }
 
 impl AskedPartition {
-    /// Notes the partition's present epoch. Returns `false` if there may have been an election.
+    /// Notes the partition's present epoch. Returns `false` if its followers must be asked again.
     ///
-    /// Kafka also raises the epoch when it removes a replica, as for a cancelled reassignment. The
-    /// answers still hold then, and a new read could reach the followers before that epoch does.
-    fn follow_epoch(&mut self, partition: &Partition) -> bool {
+    /// Kafka also raises the epoch when it removes a replica, as for a cancelled reassignment. A
+    /// new read could then reach the followers before that epoch does, so recent and complete
+    /// answers are kept. Older ones are not: the regular readings that show whether the logs have
+    /// grown belong to the old epoch.
+    fn follow_epoch(&mut self, partition: &Partition, is_recent: bool) -> bool {
         let rise = partition.leader_epoch.0.saturating_sub(self.leader_epoch.0);
         self.leader_epoch = partition.leader_epoch;
-        rise == 0 || (rise == 1 && partition.leader == Some(self.leader))
+        if rise == 0 {
+            return true;
+        }
+
+        let had_no_election = rise == 1 && partition.leader == Some(self.leader);
+        let is_complete = partition
+            .isr
+            .iter()
+            .all(|member| *member == self.leader || self.ends.contains_key(member));
+        had_no_election && is_recent && is_complete
     }
 
     /// Counts all epochs since the read as the present one. Logs only diverge in an election.
