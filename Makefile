@@ -100,11 +100,11 @@ bench-applications: release ## measures a kill and a hang with eight client libr
 	cargo build --locked --release --workspace
 	$(LAB) $@
 
-bench-lag: simulator ## measures the noise between healthy followers, and failovers beside one that lags (needs root)
+bench-lag: release ## measures the noise between healthy followers, and failovers beside one that lags (needs root)
 	@LLM=off tests/setup/setup.sh demo
 	cargo build --locked --workspace
 	$(TARGET)/debug/tanist-lab bench-noise
-	$(TARGET)/debug/tanist-lab bench-lag --program $(SIMULATOR) --runs 3
+	$(TARGET)/debug/tanist-lab bench-lag --program $(TARGET)/release/tanist --runs 3
 
 bench-sim: release ## measures the simulator (minutes)
 	tests/measurements/bench_sim.py $(TARGET)/release/tanist

@@ -92,13 +92,14 @@ fn checksum(program: &Path) -> Result<String, LabError> {
 
 /// Returns the kind of a build, which its folder shows: `release`, `debug` or `make simulator`.
 fn build_type(program: &Path) -> String {
-    if program.ends_with("simulator/debug/tanist") {
-        return "`make simulator`".to_owned();
-    }
-
     // `make checked` builds this one with debug checks.
     if program.ends_with("checked/release/tanist") {
         return "debug".to_owned();
+    }
+
+    // `make dist` builds this one: a release build with link-time optimisation.
+    if program.ends_with("lto/tanist") {
+        return "release".to_owned();
     }
 
     let folder = program.parent().and_then(|folder| folder.file_name());
