@@ -51,7 +51,7 @@ impl Overview {
             (min, max) => format!("Medians of {min} to {max} runs"),
         };
         let mut readme_caption =
-            format!("{figures} on three brokers, {origin}. Each producer has six partitions.");
+            format!("{figures} on three brokers, {origin}. Each producer uses six partitions.");
 
         let has_single_runs = counts.remove(&1);
         let mut caption = match counts.first().zip(counts.last()) {
