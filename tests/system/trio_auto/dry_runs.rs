@@ -53,6 +53,7 @@ impl Forecast {
         .await;
 
         assert_eq!(exit_code, i32::from(view.expected().stops_writes()));
+        println!("whatif {question}: {:?}", view.decisions);
         println!("whatif {question}: {:?}", view.leaders);
         let mut leaders: BTreeMap<_, _> = topic
             .partitions
