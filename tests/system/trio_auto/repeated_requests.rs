@@ -18,7 +18,7 @@ use tanist_model::failover::snapshot::MissingData;
 
 use crate::lost_host::{elect_preferred_leaders, recommended_settings};
 use crate::replicas::{Replicas, await_no_open_request, await_replicas, replicas};
-use crate::testbed::{AutoTestbed, PATIENCE, VICTIM};
+use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, until};
 
 const TOPIC: &str = "repeats";
 /// The most that fit into one request.
@@ -67,6 +67,7 @@ pub(crate) async fn repeated_failover_costs_no_replica(testbed: &AutoTestbed) {
     let cluster = &testbed.cluster;
     let plan = TopicPlan::led_by(TOPIC, VICTIM, PARTITIONS, &cluster.brokers());
     let before = replicas(&[cluster.create_topic(&plan).await.unwrap()]);
+    await_all_logs(cluster).await;
 
     let mut pauses_with_repeat = BTreeSet::new();
     let mut harmful_rounds = 0;
@@ -108,6 +109,19 @@ pub(crate) async fn repeated_failover_costs_no_replica(testbed: &AutoTestbed) {
         BTreeSet::from([STAYS_ACTIVE, IS_REPLACED]),
         "the trial shows nothing about a pause after which no request was repeated"
     );
+}
+
+/// Brokers list a new topic as in sync seconds before they have created its logs. Tanist elects no
+/// replica without a log, so the first request would cover too few partitions to be counted.
+async fn await_all_logs(cluster: &Cluster) {
+    for broker in cluster.brokers() {
+        let node = cluster.folder().join(format!("node-{}", broker.0));
+        let has_log = |index| node.join(format!("disk/data-1/{TOPIC}-{index}")).exists();
+        until(&format!("{broker} to create its logs"), async || {
+            (0..PARTITIONS).all(has_log).then_some(())
+        })
+        .await;
+    }
 }
 
 /// Waits until the victim leads all partitions, and the trio knows enough for a fast failover.
