@@ -10,7 +10,8 @@ use super::sim_rng::SimRng;
 
 /// Duration of a sync on a healthy disk. 147 us was measured on an idle one; a busy one takes
 /// milliseconds.
-const SYNC_TIME: (Duration, Duration) = (Duration::from_micros(150), Duration::from_millis(2));
+pub(crate) const SYNC_TIME: (Duration, Duration) =
+    (Duration::from_micros(150), Duration::from_millis(2));
 
 /// A way in which the disk of a simulated Tanist node fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,10 +68,10 @@ impl Disk {
         &mut self,
         now: Timestamp,
         persist: Persist,
-        rng: &mut SimRng,
+        sync_time: Duration,
     ) -> WriteCompletion {
         let takes = if persist.must_sync {
-            rng.duration_in(SYNC_TIME)
+            sync_time
         } else {
             Duration::from_micros(50)
         };

@@ -39,9 +39,11 @@ pub mod truth;
 mod unreplicated;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::delays::Delays;
 use super::event_queue::EventQueue;
 use super::sim_rng::SimRng;
 use events::{BrokerTask, ControllerTask, ModelEvent, QuorumEpoch};
@@ -65,7 +67,7 @@ pub struct Kafka {
     settings: Settings,
     now: Timestamp,
     events: EventQueue<ModelEvent>,
-    rng: SimRng,
+    delays: Delays,
     /// Tanist does not influence who wins, so a world has the same active controllers with and
     /// without it.
     controller_election_rng: SimRng,
@@ -110,7 +112,6 @@ pub struct Kafka {
     connections: BTreeMap<Socket, Connection>,
     open_sockets: BTreeMap<ConnectionId, Socket>,
     last_socket: u64,
-    consumers: net::SeparateSockets,
     network_paths: BTreeMap<NetworkPath, PathState>,
     /// Events that were due while their process was stopped. They happen when the process
     /// continues.
@@ -296,11 +297,6 @@ impl Kafka {
         self.events.push(at.max(self.now), event);
     }
 
-    fn schedule_after(&mut self, range: timing::Range, event: ModelEvent) {
-        let at = self.random_time(range);
-        self.schedule_at(at, event);
-    }
-
     fn schedule_broker_task(&mut self, at: Timestamp, id: BrokerId, task: BrokerTask) {
         if let Some(incarnation) = self.brokers.get(&id).map(|broker| broker.incarnation) {
             self.schedule_at(at, ModelEvent::BrokerTask(id, incarnation, task));
@@ -314,9 +310,9 @@ impl Kafka {
         );
     }
 
-    fn random_time(&mut self, range: timing::Range) -> Timestamp {
-        let span = self.rng.duration_in(range);
-        self.now.plus(span)
+    /// Returns a time within `range` from now. `subject` says who takes this time, and for what.
+    fn random_time(&self, subject: impl Hash, range: timing::Range) -> Timestamp {
+        self.now.plus(self.delays.draw(self.now, subject, range))
     }
 
     /// Returns a partition, even a deleted one. Brokers that do not know about the deletion still

@@ -33,6 +33,7 @@ pub mod claims;
 pub mod clock;
 pub mod cluster_watcher;
 mod consumers;
+mod delays;
 pub mod demo;
 pub mod disk;
 mod event_queue;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tanist_model::basics::ids::NodeId;
 use tanist_model::basics::time::Timestamp;
 
+use super::delays::Delays;
 use super::sim_rng::SimRng;
 
 const FRAME_DELAY: (Duration, Duration) = (Duration::from_micros(150), Duration::from_micros(700));
@@ -34,29 +35,34 @@ pub enum Cut {
 
 #[derive(Debug)]
 pub(crate) struct Net {
-    rng: SimRng,
+    seed: u64,
+    /// Decides which frames a faulty link loses, repeats or delays, for each kind of frame.
+    fault_rngs: BTreeMap<(NodeId, NodeId, &'static str), SimRng>,
     faults: BTreeMap<(NodeId, NodeId), LinkFault>,
     /// When the last frame of each link arrives. A healthy link keeps the order of frames.
     last_arrivals: BTreeMap<(NodeId, NodeId), Timestamp>,
 }
 
 impl Net {
-    pub(crate) fn new(rng: SimRng) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self {
-            rng,
+            seed,
+            fault_rngs: BTreeMap::new(),
             faults: BTreeMap::new(),
             last_arrivals: BTreeMap::new(),
         }
     }
 
-    /// Returns when a frame arrives: never, once or twice.
+    /// Returns when a frame of this kind arrives: never, once or twice.
     pub(crate) fn send(
         &mut self,
         now: Timestamp,
         from: NodeId,
         to: NodeId,
+        kind: &'static str,
     ) -> [Option<Timestamp>; 2] {
-        let takes = self.rng.duration_in(FRAME_DELAY);
+        let subject = (from, to, kind);
+        let takes = Delays::new(self.seed).draw(now, subject, FRAME_DELAY);
         let newest = self.last_arrivals.entry((from, to)).or_default();
         let Some(fault) = self.faults.get(&(from, to)) else {
             // At least a microsecond after the last frame, to keep the order.
@@ -65,20 +71,22 @@ impl Net {
             return [Some(at), None];
         };
 
-        if fault.cut == Cut::Yes || self.rng.true_with_permille(u64::from(fault.loss_permille)) {
+        let rng = self
+            .fault_rngs
+            .entry(subject)
+            .or_insert_with(|| SimRng::for_purpose(self.seed, &format!("{from} {to} {kind}")));
+        if fault.cut == Cut::Yes || rng.true_with_permille(u64::from(fault.loss_permille)) {
             return [None, None];
         }
 
         let mut late = || {
             now.plus(takes)
-                .plus(self.rng.duration_in((Duration::ZERO, fault.delay_max)))
+                .plus(rng.duration_in((Duration::ZERO, fault.delay_max)))
         };
         let first = late();
         let second = late();
         *newest = (*newest).max(first);
-        let twice = self
-            .rng
-            .true_with_permille(u64::from(fault.duplicate_permille));
+        let twice = rng.true_with_permille(u64::from(fault.duplicate_permille));
         [Some(first), twice.then_some(second)]
     }
 

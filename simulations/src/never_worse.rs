@@ -20,8 +20,8 @@ use tanist_model::basics::time::Timestamp;
 /// metadata late, their delay is added.
 const LEADER_CHANGE_PAUSE: Duration = Duration::from_secs(1);
 
-/// Smaller differences are not clear. The two runs draw other random numbers, so a broker is fenced
-/// or started some seconds sooner or later.
+/// Smaller differences are not clear. Once the two runs differ, so do their random delays, and a
+/// broker is fenced or started some seconds sooner or later.
 pub const CLEAR_DIFFERENCE: Duration = Duration::from_secs(5);
 
 /// The guard lets a plan lose this many acks=1 records of a topic.

@@ -43,7 +43,7 @@ pub(crate) enum ProcessInput {
     Checkpoint,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, strum::IntoStaticStr)]
 pub(crate) enum Frame {
     Raft(Box<RaftPeerMessage>),
     /// Any other message, such as a report.

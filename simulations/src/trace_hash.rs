@@ -2,6 +2,7 @@
 //! process and build.
 
 use std::fmt;
+use std::hash::Hasher;
 
 /// A 128-bit hash of a run's events, which shows whether two runs were the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +41,21 @@ impl TraceHash {
             }
             self.fold(u64::from_le_bytes(word));
         }
+    }
+}
+
+/// Unlike the hasher of the standard library, this one does not change with the version of Rust.
+impl Hasher for TraceHash {
+    fn write(&mut self, bytes: &[u8]) {
+        self.fold_bytes(bytes);
+    }
+
+    fn write_u64(&mut self, word: u64) {
+        self.fold(word);
+    }
+
+    fn finish(&self) -> u64 {
+        self.low
     }
 }
 

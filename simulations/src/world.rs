@@ -26,6 +26,7 @@ use super::checks::{Checks, DetectionStats, FaultHistory, Scene, Violation};
 use super::clock::WALL_START_MS;
 use super::cluster_watcher::{ClusterChange, ClusterWatcher};
 use super::consumers::Consumers;
+use super::delays::Delays;
 use super::event_queue::EventQueue;
 use super::inbox::{AlertMessage, Inbox};
 use super::injected_bug::{InjectedBug, adjust_kafka_plan};
@@ -108,6 +109,7 @@ pub struct World {
     machines: BTreeMap<NodeId, Machine>,
     setup: NodeSetup,
     net: Net,
+    delays: Delays,
     rngs: WorldRngs,
     checks: Checks,
     fault_history: FaultHistory,
@@ -218,7 +220,8 @@ impl World {
                 .into_iter()
                 .collect(),
             setup,
-            net: Net::new(SimRng::for_purpose(plan.seed, "links")),
+            net: Net::new(plan.seed),
+            delays: Delays::new(plan.seed),
             rngs: WorldRngs {
                 seeds: SimRng::for_purpose(plan.seed, "seeds"),
                 disks: SimRng::for_purpose(plan.seed, "disks"),

@@ -19,7 +19,7 @@ pub use tanist_model::kafka::topology::OngoingReassignment;
 use tanist_model::kafka::topology::{BrokerState, Topology};
 
 /// A request to one broker. [`Self::is_change`] tells which ones can change the cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum Request {
     Ping,
     /// Reads all brokers and topics, with the eligible leader replicas. It is slower than

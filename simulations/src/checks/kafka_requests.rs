@@ -456,7 +456,6 @@ mod tests {
     use crate::kafka::protocol::{ElectionKind, ReplicationFactorChange};
     use crate::kafka::spec::{ClusterSpec, Version};
     use crate::net::Net;
-    use crate::sim_rng::SimRng;
     use tanist_failover::policy::Policy;
     use tanist_model::basics::ids::{Digest, LeaderEpoch, RecordIndex, Term, TopicId};
     use tanist_model::basics::risk::Risk;
@@ -540,7 +539,7 @@ mod tests {
                 machines: &BTreeMap::new(),
                 kafka: &self.kafka,
                 consumers: &Consumers::default(),
-                net: &Net::new(SimRng::new(1)),
+                net: &Net::new(1),
                 policy: &Policy::default(),
                 fault_history: &self.troubles,
                 inbox: &Inbox::default(),

@@ -82,9 +82,9 @@ impl Kafka {
         };
 
         let answered = match records {
-            None => self.random_time(timing::QUORUM_WORK),
+            None => self.random_time_for(forwarded.socket, timing::QUORUM_WORK),
             Some(records) => self
-                .random_time(timing::ADMIN_ANSWER)
+                .random_time_for(forwarded.socket, timing::ADMIN_ANSWER)
                 .plus(scale(timing::ADMIN_PER_RECORD, records)),
         };
         let epoch = self.quorum_epoch;

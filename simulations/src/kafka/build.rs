@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::events::{BrokerTask, ControllerTask, QuorumEpoch};
 use super::log::Log;
-use super::net::SeparateSockets;
 use super::partition_change::PartitionState;
 use super::protocol::ReplicaAssignment;
 use super::spec::{BrokerSpec, ClusterSpec, TopicSpec, Traffic};
@@ -17,6 +16,7 @@ use super::state::{
 };
 use super::throttle::Quotas;
 use super::{Kafka, timing};
+use crate::delays::Delays;
 use crate::event_queue::EventQueue;
 use crate::sim_rng::SimRng;
 use tanist_model::basics::ids::{BrokerEpoch, BrokerId, PartitionId, TopicId};
@@ -47,7 +47,7 @@ impl Kafka {
             settings: spec.settings,
             now: spec.start,
             events: EventQueue::default(),
-            rng: SimRng::for_purpose(seed, "kafka"),
+            delays: Delays::new(seed),
             controller_election_rng: SimRng::for_purpose(seed, "controller elections"),
             deliveries: Vec::new(),
             last_call: 0,
@@ -84,15 +84,15 @@ impl Kafka {
             connections: BTreeMap::new(),
             open_sockets: BTreeMap::new(),
             last_socket: 0,
-            consumers: SeparateSockets::for_consumers(seed),
             network_paths: BTreeMap::new(),
             postponed: BTreeMap::new(),
             availability_version: 0,
         };
 
-        spec.brokers
-            .iter()
-            .for_each(|broker| kafka.add_initial_broker(broker));
+        let mut phases = SimRng::for_purpose(seed, "kafka");
+        for broker in &spec.brokers {
+            kafka.add_initial_broker(broker, &mut phases);
+        }
         spec.topics
             .iter()
             .for_each(|topic| kafka.add_initial_topic(topic));
@@ -106,7 +106,7 @@ impl Kafka {
         kafka
     }
 
-    fn add_initial_broker(&mut self, spec: &BrokerSpec) {
+    fn add_initial_broker(&mut self, spec: &BrokerSpec, phases: &mut SimRng) {
         self.metadata_log_end = self.metadata_log_end.saturating_add(2);
         self.last_incarnation = self.last_incarnation.saturating_add(1);
         let incarnation = IncarnationId(self.last_incarnation);
@@ -158,17 +158,16 @@ impl Kafka {
         };
 
         self.brokers.insert(spec.id, broker);
+
         // Brokers send heartbeats and check followers at different times, so start each at a random
         // time.
-        let first_heartbeat =
-            self.random_time((std::time::Duration::ZERO, self.settings.heartbeat_interval));
-        self.schedule_broker_task(first_heartbeat, spec.id, BrokerTask::SendHeartbeat);
-        self.schedule_first_lag_check(spec.id);
-    }
-
-    pub(super) fn schedule_first_lag_check(&mut self, id: BrokerId) {
-        let check = self.random_time((std::time::Duration::ZERO, self.lag_check_interval()));
-        self.schedule_broker_task(check, id, BrokerTask::CheckFollowerLag);
+        for (task, interval) in [
+            (BrokerTask::SendHeartbeat, self.settings.heartbeat_interval),
+            (BrokerTask::CheckFollowerLag, self.lag_check_interval()),
+        ] {
+            let phase = phases.duration_in((Duration::ZERO, interval));
+            self.schedule_broker_task(self.now.plus(phase), spec.id, task);
+        }
     }
 
     fn add_initial_topic(&mut self, spec: &TopicSpec) {

@@ -40,7 +40,7 @@ impl Kafka {
                 self.set_disk(id, DiskState::Blocked)
             }
             (FaultTarget::Broker(id), FaultKind::DiskStall) => {
-                let shows = self.random_time(timing::STALL_BLOCKS_WRITES);
+                let shows = self.random_time((id, "disk"), timing::STALL_BLOCKS_WRITES);
                 if let Some(broker) = self
                     .brokers
                     .get_mut(&id)
@@ -199,7 +199,9 @@ impl Kafka {
             Shutdown::Clean => Duration::ZERO,
             Shutdown::Unclean => scale(timing::RECOVERY_PER_PARTITION, broker.hosted.len()),
         };
-        let registers = self.random_time(timing::BROKER_START).plus(recovery);
+        let registers = self
+            .random_time((id, "start"), timing::BROKER_START)
+            .plus(recovery);
         self.schedule_broker_task(registers, id, BrokerTask::Register(0));
     }
 
@@ -216,7 +218,7 @@ impl Kafka {
             (_, BrokerPhase::Starting | BrokerPhase::CatchingUp) => self.finish_shutdown(id),
             (_, BrokerPhase::Serving) => {
                 broker.phase = BrokerPhase::ShuttingDown;
-                let asks = self.random_time(timing::HEARTBEAT);
+                let asks = self.random_time((id, "heartbeat"), timing::HEARTBEAT);
                 self.schedule_broker_task(asks, id, BrokerTask::RequestShutdown);
             }
         }
@@ -255,14 +257,16 @@ impl Kafka {
         self.send_overdue_requests(id, timing::RESUME_DELAY);
     }
 
-    /// Schedules the events that were due while the process was stopped, in their original order.
+    /// Schedules the events that were due while the process was stopped. Its threads continue in any
+    /// order.
     fn resume_postponed(&mut self, endpoint: Endpoint) {
+        let mut tasks = 0_u64;
         for event in self.postponed.remove(&endpoint).unwrap_or_default() {
-            let at = match &event {
-                ModelEvent::AnswerReady(socket, _) => {
-                    self.random_time_for(*socket, timing::RESUME_DELAY)
-                }
-                _ => self.random_time(timing::RESUME_DELAY),
+            let at = if let ModelEvent::AnswerReady(socket, _) = &event {
+                self.random_time_for(*socket, timing::RESUME_DELAY)
+            } else {
+                tasks += 1;
+                self.random_time((endpoint, tasks), timing::RESUME_DELAY)
             };
             self.schedule_at(at, event);
         }
@@ -379,10 +383,8 @@ impl Kafka {
             incarnation,
             following_since: None,
         };
-        self.schedule_after(
-            timing::CONTROLLER_START,
-            ModelEvent::ControllerStarted(id, incarnation),
-        );
+        let started = self.random_time((id, "start"), timing::CONTROLLER_START);
+        self.schedule_at(started, ModelEvent::ControllerStarted(id, incarnation));
     }
 
     pub(super) fn stop_controller(&mut self, id: ControllerId) {

@@ -78,7 +78,9 @@ impl Kafka {
         for (id, (indexes, missing)) in beginning {
             let micros =
                 missing.saturating_mul(timing::MICROS_PER_S) / timing::CATCH_UP_RECORDS_PER_S;
-            let done = self.random_time(range).plus(Duration::from_micros(micros));
+            let done = self
+                .random_time((id, "fetch"), range)
+                .plus(Duration::from_micros(micros));
             for index in indexes {
                 if let Some(replica) = self.replica_mut(index, id) {
                     replica.fetch_state = FetchState::CatchingUp(done);

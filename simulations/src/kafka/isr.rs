@@ -64,7 +64,7 @@ impl Kafka {
     }
 
     pub(super) fn schedule_isr_changes(&mut self, leader: BrokerId) {
-        let at = self.random_time(timing::ISR_CHANGE_REQUEST);
+        let at = self.random_time((leader, "ISR"), timing::ISR_CHANGE_REQUEST);
         self.schedule_broker_task(at, leader, BrokerTask::SendIsrChanges);
     }
 

@@ -13,7 +13,6 @@ use super::state::{
     Broker, BrokerPhase, Connectivity, MetadataBatch, PartitionIndex, ProcessState, RemovedReplica,
 };
 use super::{Kafka, scale, timing};
-use crate::sim_rng::SimRng;
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::kafka::topology::{self, BrokerState, Registration, Topology};
@@ -170,7 +169,7 @@ impl Kafka {
     }
 
     fn schedule_apply(&mut self, id: BrokerId, batch: &MetadataBatch) {
-        let read = self.random_time(self.version.metadata_delay());
+        let read = self.random_time((id, "metadata"), self.version.metadata_delay());
         let mut elected = 0_usize;
         let mut others = 0_usize;
         for (index, state) in &batch.changes {
@@ -274,7 +273,7 @@ impl Kafka {
                 broker.reading_metadata_since = None;
             }
             (None, true) => {
-                let since = self.random_time(range);
+                let since = self.random_time((id, "metadata"), range);
                 let Some(broker) = self.brokers.get_mut(&id) else {
                     return;
                 };
@@ -308,12 +307,12 @@ impl Kafka {
             }
         };
 
-        // Derive the delay from record and broker, so that repeated calls return the same position.
-        let lag = |end: u64| {
-            SimRng::new(end.rotate_left(17) ^ u64::from(id.0.unsigned_abs()))
-                .duration_in(timing::METADATA_DELAY)
+        let known = |(at, end): &(Timestamp, u64)| {
+            let lag = self
+                .delays
+                .draw(*at, (id, "metadata"), timing::METADATA_DELAY);
+            (at.plus(lag).max(since), *end)
         };
-        let known = |(at, end): &(Timestamp, u64)| (at.plus(lag(*end)).max(since), *end);
         let newest = self
             .metadata_log_growth
             .iter()

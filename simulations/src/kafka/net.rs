@@ -10,13 +10,12 @@ use std::collections::VecDeque;
 use super::events::ModelEvent;
 use super::fault::{Direction, Listener};
 use super::protocol::{
-    Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint, Request,
+    Answer, CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint, Request,
 };
 use super::state::{
     Connection, ConnectionState, Connectivity, NetworkPath, PathState, ProcessState, Socket,
 };
 use super::{Kafka, timing};
-use crate::sim_rng::SimRng;
 use tanist_model::basics::time::Timestamp;
 
 impl Connectivity {
@@ -35,42 +34,16 @@ impl Connectivity {
     }
 }
 
-const FIRST_CONSUMER_SOCKET: u64 = 1 << 63;
-
-/// The connections of consumers have random numbers and socket numbers of their own, so that they
-/// do not change the rest of a run.
-#[derive(Debug)]
-pub(super) struct SeparateSockets {
-    rng: SimRng,
-    last_socket: u64,
-}
-
-impl SeparateSockets {
-    pub(super) fn for_consumers(seed: u64) -> Self {
-        Self {
-            rng: SimRng::for_purpose(seed, "kafka's readers"),
-            last_socket: FIRST_CONSUMER_SOCKET,
-        }
-    }
-}
-
 impl Kafka {
-    pub(super) fn new_socket(&mut self, connection: ConnectionId) -> Socket {
-        let last = match connection.client {
-            Client::Consumer(_) => &mut self.consumers.last_socket,
-            Client::Node(_) | Client::Application(_) | Client::Operator(_) => &mut self.last_socket,
-        };
-        *last = last.saturating_add(1);
-        Socket(*last)
-    }
-
-    /// Returns a random time within `range` from now.
-    pub(super) fn random_time_for(&mut self, socket: Socket, range: timing::Range) -> Timestamp {
-        if socket.0 < FIRST_CONSUMER_SOCKET {
-            self.random_time(range)
-        } else {
-            self.now.plus(self.consumers.rng.duration_in(range))
-        }
+    /// Returns a time within `range` from now. It depends on the link of a connection, and on the
+    /// kind of request that its server works on.
+    pub(super) fn random_time_for(&self, socket: Socket, range: timing::Range) -> Timestamp {
+        let subject = self.connections.get(&socket).map(|connection| {
+            let serving = connection.serving.as_ref();
+            let kind = serving.map(|(_, request)| request.kind());
+            (connection.id.client, connection.id.endpoint, kind)
+        });
+        self.random_time(subject, range)
     }
 
     pub(super) fn path_state(&self, connection_id: ConnectionId) -> PathState {
@@ -93,7 +66,8 @@ impl Kafka {
         call: CallId,
         state: ConnectionState,
     ) -> Socket {
-        let socket = self.new_socket(connection_id);
+        self.last_socket = self.last_socket.saturating_add(1);
+        let socket = Socket(self.last_socket);
         let connection = Connection {
             id: connection_id,
             opened_by: call,
@@ -126,8 +100,9 @@ impl Kafka {
         let socket = open.unwrap_or_else(|| {
             self.create_connection(connection_id, call, ConnectionState::ConnectingForRequest)
         });
+        let subject = (connection_id.client, connection_id.endpoint, request.kind());
         let earliest = self
-            .random_time_for(socket, timing::ONE_WAY)
+            .random_time(subject, timing::ONE_WAY)
             .plus(self.path_state(connection_id).delay);
         let Some(connection) = self.connections.get_mut(&socket) else {
             return call;
@@ -514,6 +489,15 @@ pub(super) fn network_path(connection_id: ConnectionId) -> NetworkPath {
 }
 
 impl ClusterRequest {
+    /// Returns the name of the variant. Its number would change the delays whenever somebody adds
+    /// a variant.
+    pub(super) fn kind(&self) -> &'static str {
+        match self {
+            Self::Shared(request) => request.into(),
+            other => other.into(),
+        }
+    }
+
     /// Returns whether the request needs a right on the topic instead of one on the cluster.
     pub(super) fn needs_topic_rights(&self) -> bool {
         matches!(

@@ -24,18 +24,17 @@ use tanist_model::failover::observation::LogEnd;
 
 /// The sender of a request. Each Tanist node has its own listener on the brokers; all others share
 /// the clients' listener.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Client {
     Node(NodeId),
     Application(u32),
     Operator(u32),
-    /// A client that only reads. It draws its own random numbers, so that adding one does not
-    /// change the rest of the run.
+    /// A client that only reads.
     Consumer(u32),
 }
 
 /// The broker or controller to which a client connects.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Endpoint {
     Broker(BrokerId),
     Controller(ControllerId),
@@ -90,7 +89,7 @@ pub enum ReplicaAssignment {
 
 /// Any request to the simulated cluster. As in Kafka, not every server accepts each of them: a
 /// controller closes the connection on `Produce`, and a standby controller answers `NotController`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, strum::IntoStaticStr)]
 pub enum ClusterRequest {
     /// A request of the production code, or the same request from another tool.
     Shared(Request),

@@ -41,7 +41,7 @@ impl Kafka {
             return;
         }
         if !std::mem::replace(&mut self.election_scheduled, true) {
-            let at = self.random_time(election).plus(delay);
+            let at = self.random_time("election", election).plus(delay);
             self.schedule_at(at, ModelEvent::ElectController);
         }
     }
@@ -118,11 +118,11 @@ impl Kafka {
         let heartbeat_overdue = std::mem::take(&mut broker.heartbeat_overdue);
         let has_isr_changes = !broker.pending_isr_changes.is_empty();
         if heartbeat_overdue {
-            let at = self.random_time(range);
+            let at = self.random_time((id, "heartbeat"), range);
             self.schedule_broker_task(at, id, BrokerTask::SendHeartbeat);
         }
         if has_isr_changes {
-            let at = self.random_time(range);
+            let at = self.random_time((id, "ISR"), range);
             self.schedule_broker_task(at, id, BrokerTask::SendIsrChanges);
         }
     }

@@ -95,7 +95,7 @@ impl Kafka {
         }
 
         self.update_metadata_reading(id, timing::RESUME_DELAY);
-        let at = self.random_time(timing::METADATA_LOAD);
+        let at = self.random_time((id, "start"), timing::METADATA_LOAD);
         self.schedule_broker_task(at, id, BrokerTask::FinishStartup);
     }
 
@@ -173,9 +173,11 @@ impl Kafka {
         }
 
         self.update_fetching(&own, timing::FIRST_FETCH);
-        let first_heartbeat = self.random_time(timing::HEARTBEAT);
+        let first_heartbeat = self.random_time((id, "heartbeat"), timing::HEARTBEAT);
         self.schedule_broker_task(first_heartbeat, id, BrokerTask::SendHeartbeat);
-        self.schedule_first_lag_check(id);
+        let interval = (std::time::Duration::ZERO, self.lag_check_interval());
+        let first_lag_check = self.random_time((id, "lag check"), interval);
+        self.schedule_broker_task(first_lag_check, id, BrokerTask::CheckFollowerLag);
     }
 
     pub(super) fn send_heartbeat(&mut self, id: BrokerId) {
@@ -264,7 +266,7 @@ impl Kafka {
         }
 
         self.append_changes(changes, 1);
-        let shown = self.random_time(timing::ISR_EXPANSION);
+        let shown = self.random_time((id, "fetch"), timing::ISR_EXPANSION);
         self.schedule_broker_task(shown, id, BrokerTask::AnnounceCaughtUp);
     }
 
@@ -406,7 +408,7 @@ impl Kafka {
         }
 
         self.append_changes(Vec::new(), 1);
-        let exit = self.random_time(timing::PROCESS_EXIT);
+        let exit = self.random_time((id, "exit"), timing::PROCESS_EXIT);
         self.schedule_broker_task(exit, id, BrokerTask::Exit);
     }
 }

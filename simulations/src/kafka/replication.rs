@@ -87,7 +87,7 @@ impl Kafka {
             return;
         };
         if !std::mem::replace(&mut leading.replication_scheduled, true) {
-            let at = self.random_time(timing::REPLICATE);
+            let at = self.random_time((leader, index.0), timing::REPLICATE);
             self.schedule_broker_task(at, leader, BrokerTask::ReplicateRecords(index));
         }
     }

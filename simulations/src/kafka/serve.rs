@@ -268,10 +268,8 @@ impl Kafka {
             request,
             deadline: self.now.plus(timing::FORWARD_TIMEOUT),
         };
-        self.schedule_after(
-            timing::TO_CONTROLLER,
-            ModelEvent::RequestForwarded(Box::new(forwarded)),
-        );
+        let arrives = self.random_time_for(socket, timing::TO_CONTROLLER);
+        self.schedule_at(arrives, ModelEvent::RequestForwarded(Box::new(forwarded)));
     }
 
     fn cluster_answer(&self, view: &Topology) -> Answer {

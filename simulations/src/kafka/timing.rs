@@ -103,8 +103,7 @@ pub(super) const IDLE_FETCH_BYTES_PER_S: u64 = 200;
 /// (BENCHMARKS.md at commit 6fc9f8e1).
 pub const REPLICATE: Range = millis(1, 4);
 /// How long before its death a leader still acknowledges `acks=1` records that no follower fetches
-/// in time. It is the middle of [`REPLICATE`] and a constant, because an additional random number
-/// would change the rest of the run.
+/// in time. It is the middle of [`REPLICATE`].
 pub(super) const UNREPLICATED_BEFORE_KILL: Duration = Duration::from_micros(2_500);
 /// From a leader's decision to change the ISR to the controller's record. Estimate.
 pub const ISR_CHANGE_REQUEST: Range = millis(5, 25);

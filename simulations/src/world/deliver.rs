@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::checks::Violation;
-use crate::disk::WriteCompletion;
+use crate::disk::{SYNC_TIME, WriteCompletion};
 use crate::kafka::protocol::Client;
 use crate::node::RunState;
 use crate::process_io::{CheckEvent, Frame, ProcessContext, ProcessInput, ProcessOutput};
@@ -216,7 +216,7 @@ impl World {
             return;
         }
 
-        let [first, second] = self.net.send(self.now, from, to);
+        let [first, second] = self.net.send(self.now, from, to, (&frame).into());
         if let Some(at) = second {
             self.schedule_input(to, at, ProcessInput::Frame(from, frame.clone()));
         }
@@ -233,7 +233,8 @@ impl World {
             return;
         };
 
-        match machine.disk.write(now, persist, &mut self.rngs.disks) {
+        let sync_time = self.delays.draw(now, (node, "sync"), SYNC_TIME);
+        match machine.disk.write(now, persist, sync_time) {
             WriteCompletion::At(at) => {
                 let took = if synced {
                     at.since(now)
