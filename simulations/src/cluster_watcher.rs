@@ -27,6 +27,16 @@ pub enum ClusterChange {
     BrokerStateChanged(BrokerId, Option<BrokerState>),
 }
 
+impl ClusterChange {
+    /// Returns the broker that has joined or left ISRs, or `None` for any other change.
+    pub(crate) fn isr_member(&self) -> Option<BrokerId> {
+        match self {
+            Self::LeftIsr(broker, _) | Self::JoinedIsr(broker, _) => Some(*broker),
+            _ => None,
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct PartitionState {
     leader: Option<BrokerId>,

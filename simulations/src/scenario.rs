@@ -8,6 +8,7 @@ mod parse_commands;
 mod placement;
 mod play;
 mod settings;
+mod story;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -19,6 +20,8 @@ use std::time::Duration;
 use crate::checks::Violation;
 use crate::trace_hash::TraceHash;
 use crate::world::Statistics;
+use play::or_nothing_happens;
+use story::Story;
 use tanist_model::basics::time::Timestamp;
 
 pub use command::{ChangeAction, Command, Expectation, ExternalChange, NodeAction, OperatorAction};
@@ -33,7 +36,10 @@ pub(crate) use command::{Moment, Span};
 /// A played scenario: its text with the new output, and what has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScenarioResult {
+    /// For the file, without details such as milliseconds.
     pub text: String,
+    /// The same with all details, for the terminal.
+    pub exact_text: String,
     /// Failed commands and expectations, each with its line, and an unexpected violation.
     pub failures: Vec<String>,
     pub violation: Option<Violation>,
@@ -62,21 +68,16 @@ pub fn replay_measured(text: &str) -> Result<(ScenarioResult, Option<RecordedRun
 }
 
 fn play_script(script: &parse::Script, player: &mut Player) -> ScenarioResult {
-    let mut played = String::new();
+    let mut story = Story::new(&script.blocks);
+    let mut text = String::new();
+    let mut exact_text = String::new();
     let mut failures = Vec::new();
     let mut expected = false;
     for block in &script.blocks {
         let before = player.failures().len();
-        played.push_str(&format!(
-            "{}{}\n{}\n",
-            block.comments,
-            block.text,
-            parse::ANSWER_SEPARATOR
-        ));
-        for line in player.play(&block.command) {
-            played.push_str(&line);
-            played.push('\n');
-        }
+        let output = player.output_of(&block.command);
+        text.push_str(&block_text(block, story.lines(&output, player.timeline())));
+        exact_text.push_str(&block_text(block, player.timeline().lines(&output)));
 
         let messages = player.failures().get(before..).unwrap_or_default();
         failures.extend(
@@ -87,7 +88,8 @@ fn play_script(script: &parse::Script, player: &mut Player) -> ScenarioResult {
         expected |= matches!(block.command, Command::Expect(Expectation::Violation(_)));
     }
 
-    played.push_str(&script.trailing_text);
+    text.push_str(&script.trailing_text);
+    exact_text.push_str(&script.trailing_text);
     player.check_gains();
     if let (Some(violation), false) = (player.violation(), expected) {
         failures.push(violation.to_string());
@@ -102,13 +104,24 @@ fn play_script(script: &parse::Script, player: &mut Player) -> ScenarioResult {
         None => (Duration::ZERO, TraceHash::default(), Statistics::default()),
     };
     ScenarioResult {
-        text: played,
+        text,
+        exact_text,
         failures,
         violation: player.violation().cloned(),
         span,
         trace,
         statistics,
     }
+}
+
+fn block_text(block: &parse::Block, output: Vec<String>) -> String {
+    format!(
+        "{}{}\n{}\n{}\n",
+        block.comments,
+        block.text,
+        parse::ANSWER_SEPARATOR,
+        or_nothing_happens(output).join("\n")
+    )
 }
 
 /// Parses the commands of a scenario.

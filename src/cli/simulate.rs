@@ -104,7 +104,7 @@ fn scenario(
             if let Some(compared) = course.and_then(RecordedRun::compare) {
                 writeln!(to, "{}", outage_summary::text(&compared))?;
             }
-            write!(to, "{}", played.text)?;
+            write!(to, "{}", played.exact_text)?;
         }
         (ScenarioOutput::WithSummary | ScenarioOutput::TimelineOnly, OutputFormat::Json) => {
             scenario_json(
@@ -315,7 +315,7 @@ fn print_random_timeline(
     }
 
     let played = replay(&plan.full_scenario())?;
-    write!(to, "{}", played.text)?;
+    write!(to, "{}", played.exact_text)?;
     Ok(if played.failures.is_empty() {
         ExitStatus::Yes
     } else {

@@ -33,7 +33,7 @@ const MOMENTS: [&str; 4] = [
     // It is healthy, and its failback waits.
     "heal FIRST b1\nrun 25s\nSECOND b1",
     // It leads again, and its incident is closed.
-    "heal FIRST b1\nrun 15s\nundo inc-4 by alice\nrun 3s\nSECOND b1",
+    "heal FIRST b1\nrun 15s\nundo inc-A by alice\nrun 3s\nSECOND b1",
 ];
 
 /// The second fault must get a finding of its own. All partitions must accept writes before Kafka

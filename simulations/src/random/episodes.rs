@@ -500,9 +500,10 @@ fn operator_action(rng: &mut SimRng, plan: &RandomWorld, at: Duration, lasts: Du
                 |least| Command::ExternalChange(ExternalChange::MinIsr(topic.choice(), least));
             pair(min_isr(rng.number_in(1..=3)), min_isr(usual))
         }
-        7 => once(person(OperatorAction::Undo(IncidentId(
-            rng.below(UNDO_INCIDENT_MAX).saturating_add(1),
-        )))),
+        7 => {
+            let incident = IncidentId(rng.below(UNDO_INCIDENT_MAX).saturating_add(1));
+            once(person(OperatorAction::Undo(incident.to_string())))
+        }
         // Usually nothing waits for approval.
         8 => once(person(if rng.true_with_permille(500) {
             OperatorAction::Approve

@@ -9,9 +9,8 @@ use crate::kafka::protocol::ElectionKind;
 use crate::kafka::spec::Traffic;
 use crate::net::{Cut, LinkFault};
 use tanist_controller::event::PauseFile;
-use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId};
+use tanist_model::basics::ids::{BrokerId, NodeId};
 use tanist_model::change::request::BalanceGoal;
-use tanist_model::operator::request::RequestBody;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_model::settings::mode::Mode;
 
@@ -48,20 +47,13 @@ pub enum Command {
         via: NodeId,
         action: OperatorAction,
     },
-    /// Asks the Tanist nodes a question.
-    Ask(Question),
+    /// Asks the Tanist nodes a question: a command such as `tanist status`, without its first word.
+    Ask(String),
     /// Another tool or person changes Kafka.
     ExternalChange(ExternalChange),
     Expect(Expectation),
     /// All plans and incidents must end within this time.
     Converge(Duration),
-}
-
-/// A command such as `tanist status`, without its first word.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Question {
-    pub text: String,
-    pub request: RequestBody,
 }
 
 /// A fault of one Tanist node, or the end of one.
@@ -93,8 +85,8 @@ pub enum OperatorAction {
     Resume,
     BeginMaintenance(BrokerId, Duration),
     EndMaintenance(BrokerId),
-    /// Restores the replica orders that an incident has changed.
-    Undo(IncidentId),
+    /// Restores the replica orders that an incident has changed: `inc-A` or `inc-4`.
+    Undo(String),
     Change(ChangeAction),
 }
 
@@ -238,7 +230,7 @@ impl fmt::Display for Command {
 
                 write!(f, " by {by} via {via}")
             }
-            Self::Ask(question) => write!(f, "ask {}", question.text),
+            Self::Ask(question) => write!(f, "ask {question}"),
             Self::ExternalChange(ExternalChange::Reassign(partition, brokers)) => {
                 let list: Vec<String> = brokers.iter().map(ToString::to_string).collect();
                 write!(f, "reassign {partition} to {}", list.join(","))

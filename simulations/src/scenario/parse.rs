@@ -13,12 +13,13 @@ use tanist_model::basics::input::TopicName;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_text::render::formatting::join_commas;
 
-use super::command::{Command, Expectation, ExternalChange, Question, Span};
+use super::command::{Command, Expectation, ExternalChange, Span};
 use super::parse_commands::{
     EXPECTATIONS, first_mismatch, parse_duration, parse_invariant, parse_link, parse_node_action,
     parse_node_setting, parse_operator_action, parse_question,
 };
 use super::settings::WorldSettings;
+use super::timeline::incident_letter;
 use super::topic::{PARTITIONS_MAX, PartitionName, TopicChoice, TopicSettings, set_traffic_key};
 use super::validator::Validator;
 
@@ -227,13 +228,15 @@ impl CommandParser {
                 }
             }
             "ask" => {
-                let question = |request| Question {
-                    text: rest.join(" "),
-                    request,
-                };
-                let request = parse_question(&rest)
-                    .ok_or_else(|| parse_error(at, verb, "`ask status`, for example"));
-                Command::Ask(question(request?))
+                // Only the run shows which ID an incident gets.
+                let words: Vec<&str> = rest
+                    .iter()
+                    .map(|word| incident_letter(word).map_or(*word, |_| "inc-1"))
+                    .collect();
+                if parse_question(&words).is_none() {
+                    return Err(parse_error(at, verb, "`ask status`, for example"));
+                }
+                Command::Ask(rest.join(" "))
             }
             "heal" => Command::Heal(self.fault(at, &rest.join(" "))?),
             _ => Command::Inflict(self.fault(at, line.trim())?),

@@ -7,7 +7,7 @@ use crate::checks::INVARIANTS;
 use crate::disk::DiskFault;
 use crate::net::{Cut, LinkFault};
 use tanist_controller::event::PauseFile;
-use tanist_model::basics::ids::NodeId;
+use tanist_model::basics::ids::{IncidentId, NodeId};
 use tanist_model::change::request::{BalanceGoal, ChangeCommand};
 use tanist_model::change::restart::Interruption;
 use tanist_model::operator::chat::{Focus, Meaning};
@@ -20,6 +20,7 @@ use tanist_text::chat::{Context, Names, understand};
 
 use super::command::{ChangeAction, Command, NodeAction, OperatorAction};
 use super::parse::{CommandParser, ScenarioError, parse_error};
+use super::timeline::incident_letter;
 
 /// Examples of all conditions for `expect`.
 pub(super) const EXPECTATIONS: [&str; 15] = [
@@ -324,15 +325,15 @@ pub(super) fn parse_operator_action(
             let (action, rest) = parse_change(parser, at, rest)?;
             (OperatorAction::Change(action), rest)
         }
-        (_, [incident, rest @ ..]) => (
-            OperatorAction::Undo(
-                incident
-                    .parse()
-                    .map_err(|_| parse_error(at, incident, "an incident such as inc-4"))?,
-            ),
-            rest,
-        ),
-        (_, []) => return Err(parse_error(at, "", "an incident such as inc-4")),
+        (_, [incident, rest @ ..])
+            if incident_letter(incident).is_some() || incident.parse::<IncidentId>().is_ok() =>
+        {
+            (OperatorAction::Undo((*incident).to_owned()), rest)
+        }
+        (_, other) => {
+            let word = other.first().unwrap_or(&"");
+            return Err(parse_error(at, word, "an incident such as inc-A or inc-4"));
+        }
     };
 
     match rest {

@@ -31,8 +31,9 @@ use tanist_text::render::{ReadFrom, Style, add_leadership, answer, why};
 use super::command::{
     ChangeAction, Command, Expectation, ExternalChange, Moment, NodeAction, OperatorAction, Span,
 };
+use super::parse_commands::parse_question;
 use super::settings::WorldSettings;
-use super::timeline::Timeline;
+use super::timeline::{CommandOutput, Timeline, incident_letter};
 use super::topic::{PartitionName, TopicChoice};
 
 /// How often `must converge` checks whether all incidents have ended.
@@ -46,6 +47,8 @@ const MOMENT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// How long to wait for the effect of a request before the next command.
 const REQUEST_TIME: Duration = Duration::from_millis(200);
+
+const NO_SUCH_INCIDENT: &str = "Tanist has not opened this incident";
 
 /// Plays commands one by one on a simulated world, and collects their failures.
 #[derive(Default)]
@@ -189,6 +192,16 @@ impl Player {
 
     /// Plays one command and returns the lines of its output. A `world` command starts a new world.
     pub fn play(&mut self, command: &Command) -> Vec<String> {
+        let output = self.output_of(command);
+        or_nothing_happens(self.timeline.lines(&output))
+    }
+
+    pub(super) fn timeline(&self) -> &Timeline {
+        &self.timeline
+    }
+
+    /// Like [`Self::play`], but does not word the events.
+    pub(super) fn output_of(&mut self, command: &Command) -> CommandOutput {
         if let Command::World(setting) = command {
             let mut world = self.start_world(setting);
             world.add_cluster_changes_to_timeline();
@@ -198,29 +211,26 @@ impl Player {
             self.record_command(command, &mut world);
             self.world = Some(world);
             let cluster = setting.describe_cluster();
-            return vec![format!("{cluster}, all in sync; three nodes start")];
+            return CommandOutput::only_answer(format!(
+                "{cluster}, all in sync; three nodes start"
+            ));
         }
 
         if self.violation.is_some()
             && !matches!(command, Command::Expect(Expectation::Violation(_)))
         {
-            return vec!["not run: an invariant has been violated".to_owned()];
+            return CommandOutput::only_answer("not run: an invariant has been violated");
         }
 
         let Some(mut world) = self.world.take() else {
-            return vec!["there is no world yet: start with `world`".to_owned()];
+            return CommandOutput::only_answer("there is no world yet: start with `world`");
         };
 
         let answer = self.execute_and_check(&mut world, command);
         self.record_command(command, &mut world);
-        let mut lines = self.timeline_lines(&mut world);
+        let output = self.take_output(&mut world, answer);
         self.world = Some(world);
-        lines.extend(answer);
-        if lines.is_empty() {
-            lines.push("nothing happens".to_owned());
-        }
-
-        lines
+        output
     }
 
     /// Lets time pass and returns the new output. Does nothing without a world or after a
@@ -230,10 +240,9 @@ impl Player {
             return Vec::new();
         };
         let answer = self.execute(&mut world, &Command::Run(span));
-        let mut lines = self.timeline_lines(&mut world);
+        let output = self.take_output(&mut world, answer);
         self.world = Some(world);
-        lines.extend(answer);
-        lines
+        self.timeline.lines(&output)
     }
 
     /// Turns off the reports of a check. Must be called before the world is created.
@@ -252,22 +261,26 @@ impl Player {
         world
     }
 
-    fn timeline_lines(&mut self, world: &mut World) -> Vec<String> {
-        let start = self.start;
+    fn take_events(&mut self, world: &mut World) -> Vec<(Timestamp, TimelineEvent)> {
         let events = world.take_timeline();
-        self.records
-            .extend(events.iter().filter_map(|(_, event)| match event {
-                TimelineEvent::RecordCommitted(index, record) => {
-                    Some((*index, record.as_ref().clone()))
-                }
-                _ => None,
-            }));
-
-        let since_start = |at: Timestamp| Timestamp(at.0.saturating_sub(start.0));
+        for (_, event) in &events {
+            if let TimelineEvent::RecordCommitted(_, record) = event {
+                self.timeline.note(record);
+            }
+        }
         events
-            .iter()
-            .filter_map(|(at, event)| self.timeline.format_event(since_start(*at), event))
-            .collect()
+    }
+
+    fn take_output(&mut self, world: &mut World, answer: Option<String>) -> CommandOutput {
+        let mut events = Vec::new();
+        for (at, event) in self.take_events(world) {
+            if let TimelineEvent::RecordCommitted(index, record) = &event {
+                self.records.push((*index, record.as_ref().clone()));
+            }
+            events.push((at.since(self.start), event));
+        }
+
+        CommandOutput { events, answer }
     }
 
     /// Plays a command and returns the events. After `must converge`, an open plan or incident is a
@@ -292,7 +305,7 @@ impl Player {
             self.violation = Some(unfinished);
         }
 
-        let events = world.take_timeline();
+        let events = self.take_events(&mut world);
         self.world = Some(world);
         events
     }
@@ -390,7 +403,10 @@ impl Player {
                 Some(format!("the link from {from} to {to} has changed"))
             }
             Command::Operator { by, via, action } => self.operator_action(world, by, *via, action),
-            Command::Ask(question) => Some(self.ask(world, &question.request)),
+            Command::Ask(question) => Some(match self.request_for(question) {
+                Some(request) => self.ask(world, &request),
+                None => self.note_failure(NO_SUCH_INCIDENT.to_owned()),
+            }),
             Command::ExternalChange(what) => self.external_change(world, what),
             Command::Expect(what) => self.check_expectation(world, what),
             Command::Converge(span) => self.converge(world, *span),
@@ -491,8 +507,9 @@ impl Player {
             OperatorAction::EndMaintenance(broker) => RequestBody::EndMaintenance {
                 brokers: [*broker].into(),
             },
-            OperatorAction::Undo(incident) => RequestBody::Undo {
-                incident: *incident,
+            OperatorAction::Undo(name) => match self.timeline.find_incident(name) {
+                Some(incident) => RequestBody::Undo { incident },
+                None => return Some(self.note_failure(NO_SUCH_INCIDENT.to_owned())),
             },
             OperatorAction::Change(action) => match change_command(world, action, reason) {
                 Some(command) => RequestBody::Change(command),
@@ -515,6 +532,18 @@ impl Player {
 
         world.send_operator_request(via, by, body);
         self.note_violation(world.run_for(REQUEST_TIME))
+    }
+
+    /// Returns the request for a question, or `None` if it names an incident that does not exist.
+    fn request_for(&self, question: &str) -> Option<RequestBody> {
+        let mut words = Vec::new();
+        for word in question.split_whitespace() {
+            words.push(match incident_letter(word) {
+                Some(_) => self.timeline.find_incident(word)?.to_string(),
+                None => word.to_owned(),
+            });
+        }
+        parse_question(&words.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
     /// Answers a question as the command line does.
@@ -683,6 +712,14 @@ impl Player {
         );
         Some(self.note_failure(format!("not ended within {}s: {reason}", within.as_secs())))
     }
+}
+
+/// Gives a command without output a line, because a blank one would end its block in the file.
+pub(super) fn or_nothing_happens(mut lines: Vec<String>) -> Vec<String> {
+    if lines.is_empty() {
+        lines.push("nothing happens".to_owned());
+    }
+    lines
 }
 
 /// Replaces the traffic of a topic, or of all topics for `None`, and returns the output.

@@ -515,6 +515,30 @@ fn second_run_of_a_scenario_writes_the_same_output() {
 }
 
 #[test]
+fn file_keeps_the_story_and_the_terminal_all_details() {
+    let played = replay("world partitions=1\nrun 6s\nkill b1\nrun 1s\nask why inc-A").unwrap();
+    for kept in ["   6s finding   inc-A b1 BrokerCrashed\n", "\ninc-A, since"] {
+        assert!(played.text.contains(kept), "{}", played.text);
+    }
+    for detail in ["inc-4", "leads term 2", "(n1 ", "   6.0"] {
+        assert!(played.exact_text.contains(detail), "{}", played.exact_text);
+        assert!(!played.text.contains(detail), "{}", played.text);
+    }
+}
+
+#[test]
+fn file_says_who_leads_if_the_scenario_names_a_node() {
+    let played = replay("world\nrun 3s\ncrash n1").unwrap();
+    assert!(played.text.contains("leads term 2"), "{}", played.text);
+}
+
+#[test]
+fn command_about_an_incident_that_does_not_exist_fails() {
+    let played = replay("world\nask why inc-A\nundo inc-B by alice").unwrap();
+    assert_eq!(played.failures.len(), 2, "{}", played.text);
+}
+
+#[test]
 fn start_after_a_slow_shutdown_is_no_false_alarm() {
     let lines = [
         "world seed=1 brokers=4",

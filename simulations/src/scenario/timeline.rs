@@ -1,7 +1,8 @@
 //! Formats the events of a simulation as timeline lines: time, kind and a short text. The audit
 //! records hold the details.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::cluster_watcher::ClusterChange;
 use crate::inbox::AlertMessage;
@@ -12,7 +13,6 @@ use tanist_kafka::NewSettings;
 use tanist_model::audit::change::ChangeRecord;
 use tanist_model::audit::record::{Body, Record, Withdrawal};
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, PartitionId, TopicId};
-use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::SettingOwner;
 use tanist_model::failover::decision::{DecidedAction, Decision};
 use tanist_model::failover::finding::{Ballot, Finding};
@@ -32,12 +32,31 @@ use super::settings::WorldSettings;
 /// Longer values, such as lists of replicas, are left out.
 const SETTING_CHARS_MAX: usize = 40;
 
+/// What has happened while one command ran.
+#[derive(Debug, Default)]
+pub(super) struct CommandOutput {
+    /// Each with its time since the start of the world.
+    pub(super) events: Vec<(Duration, TimelineEvent)>,
+    pub(super) answer: Option<String>,
+}
+
+impl CommandOutput {
+    pub(super) fn only_answer(answer: impl Into<String>) -> Self {
+        Self {
+            events: Vec::new(),
+            answer: Some(answer.into()),
+        }
+    }
+}
+
 /// What the lines of a timeline need to know besides their event.
 #[derive(Debug, Default)]
 pub(super) struct Timeline {
+    /// The incidents so far, oldest first.
+    incidents: Vec<IncidentId>,
     /// The changes that people have requested so far. Their records have the same kind of ID as
     /// those of incidents.
-    changes: BTreeSet<IncidentId>,
+    changes: Vec<IncidentId>,
     /// The topics at the start, so that a deleted one keeps its name.
     topics: BTreeMap<TopicId, String>,
     /// Names partitions as the commands of the scenario do.
@@ -59,21 +78,55 @@ impl Timeline {
         };
 
         Self {
-            changes: BTreeSet::new(),
+            incidents: Vec::new(),
+            changes: Vec::new(),
             topics,
             names,
         }
     }
 
-    /// Returns the line for an event, or `None` if the timeline does not show it.
-    pub(super) fn format_event(&mut self, at: Timestamp, event: &TimelineEvent) -> Option<String> {
-        if let TimelineEvent::RecordCommitted(_, record) = event
-            && let (Body::Change(_), Some(id)) = (&record.body, record.incident)
-        {
-            self.changes.insert(id);
+    /// Notes the incident or the change that a record begins, if it does.
+    pub(super) fn note(&mut self, record: &Record) {
+        let Some(id) = record.incident else { return };
+        match record.body {
+            Body::IncidentOpened(_) => self.incidents.push(id),
+            Body::Change(_) if !self.changes.contains(&id) => self.changes.push(id),
+            _ => {}
         }
+    }
 
-        let (kind, text) = match event {
+    /// Returns `A` for the first incident and the first change, `B` for the second ones, and `AA`
+    /// after `Z`. Unlike the ID, this does not depend on how many records Tanist has written.
+    pub(super) fn letter_of(&self, id: IncidentId) -> Option<String> {
+        let place_in = |ids: &[IncidentId]| ids.iter().position(|known| *known == id);
+        let place = place_in(&self.changes).or(place_in(&self.incidents))?;
+
+        let letter = ('A'..='Z').cycle().nth(place)?;
+        Some(letter.to_string().repeat(place / 26 + 1))
+    }
+
+    /// Returns the incident that a command names, as `inc-A` or as `inc-4`.
+    pub(super) fn find_incident(&self, name: &str) -> Option<IncidentId> {
+        let Some(letter) = incident_letter(name) else {
+            return name.parse().ok();
+        };
+        let mut incidents = self.incidents.iter().copied();
+        incidents.find(|id| self.letter_of(*id).as_deref() == Some(letter))
+    }
+
+    /// Returns the exact lines of an output.
+    pub(super) fn lines(&self, output: &CommandOutput) -> Vec<String> {
+        let events = output.events.iter().filter_map(|(at, event)| {
+            let (kind, text) = self.describe(event)?;
+            let (seconds, ms) = (at.as_secs(), at.subsec_millis());
+            Some(format!("{seconds:>4}.{ms:03}s {kind:<9} {text}"))
+        });
+        events.chain(output.answer.clone()).collect()
+    }
+
+    /// Returns the kind and the text of an event, or `None` if the timeline does not show it.
+    pub(super) fn describe(&self, event: &TimelineEvent) -> Option<(&'static str, String)> {
+        Some(match event {
             TimelineEvent::RecordCommitted(_, record) => {
                 record_text(record, &self.changes, &self.names)?
             }
@@ -97,20 +150,20 @@ impl Timeline {
             TimelineEvent::ClusterChanged(change) => ("kafka", change_text(change, &self.names)),
             TimelineEvent::Alert(message) => alert_text(message)?,
             TimelineEvent::Warning(..) => return None,
-        };
-
-        let ms = at.0 / 1000;
-        Some(format!(
-            "{:>4}.{:03}s {kind:<9} {text}",
-            ms / 1000,
-            ms % 1000
-        ))
+        })
     }
+}
+
+/// Returns the `A` of `inc-A`, or `None` for any other word.
+pub(super) fn incident_letter(word: &str) -> Option<&str> {
+    let letter = word.strip_prefix("inc-")?;
+    let is_letter = !letter.is_empty() && letter.bytes().all(|byte| byte.is_ascii_uppercase());
+    is_letter.then_some(letter)
 }
 
 fn record_text(
     record: &Record,
-    changes: &BTreeSet<IncidentId>,
+    changes: &[IncidentId],
     names: &TopicNames,
 ) -> Option<(&'static str, String)> {
     let name = |id| {
@@ -467,6 +520,14 @@ fn request_text(
         }
         Request::UnregisterBroker(broker) => format!("unregister {broker}"),
         Request::AlterSettings(settings) => settings_text(settings, topics),
+        Request::CreatePartitions {
+            topic, replicas, ..
+        } => {
+            let partitions = count_text(replicas.len(), "partition");
+            let topic = topics.get(topic).map_or("a topic", String::as_str);
+            let lists: Vec<String> = replicas.iter().map(brokers_text).collect();
+            format!("add {partitions} to {topic}, on {}", join_and(lists))
+        }
         other => format!("{other:?}"),
     }
 }
