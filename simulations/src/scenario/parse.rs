@@ -388,6 +388,7 @@ impl CommandParser {
     }
 
     fn fault(&self, at: usize, text: &str) -> Result<Fault, ScenarioError> {
+        let text = self.with_brokers_for_racks(at, text)?;
         let fault: Fault = text.parse().map_err(|FaultParseError { word, expected }| {
             // Every unknown command is parsed as a fault.
             let commands =
@@ -418,6 +419,40 @@ impl CommandParser {
             .iter()
             .try_for_each(|target| self.exists(at, *target))?;
         Ok(fault)
+    }
+
+    /// Replaces each `rack:a` among the targets of a fault by the brokers of this rack.
+    fn with_brokers_for_racks(&self, at: usize, fault: &str) -> Result<String, ScenarioError> {
+        let mut words: Vec<String> = fault.split_whitespace().map(str::to_owned).collect();
+        let (Some(world), Some(targets)) = (&self.settings, words.get_mut(1)) else {
+            return Ok(fault.to_owned());
+        };
+
+        let mut replaced = Vec::new();
+        for target in targets.split(',') {
+            let Some(rack) = target.strip_prefix("rack:") else {
+                replaced.push(target.to_owned());
+                continue;
+            };
+
+            let racks = world.brokers_by_rack();
+            let Some(brokers) = racks.get(rack) else {
+                let known = if racks.is_empty() {
+                    "it has none".to_owned()
+                } else {
+                    join_commas(racks.keys().map(|rack| format!("rack:{rack}")))
+                };
+                return Err(parse_error(
+                    at,
+                    target,
+                    format!("a rack of this world: {known}"),
+                ));
+            };
+            replaced.extend(brokers.iter().map(ToString::to_string));
+        }
+
+        *targets = replaced.join(",");
+        Ok(words.join(" "))
     }
 
     fn exists(&self, at: usize, target: FaultTarget) -> Result<(), ScenarioError> {

@@ -2,7 +2,7 @@
 //! `seed=7 brokers=4 partitions=6 replication=3 mode=auto`. Everything else has the defaults of
 //! Kafka and Tanist.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -125,14 +125,8 @@ impl WorldSettings {
         all
     }
 
-    /// Translates the settings into a Kafka cluster, and a policy for Tanist.
-    pub fn world_setup(&self) -> WorldSetup {
+    fn cluster_without_topics(&self) -> ClusterSpec {
         let mut kafka = ClusterSpec::usual(self.version, self.brokers);
-        let topics = self.topics_with_repetitions();
-        for topic in &topics {
-            kafka = kafka.with_topic(&topic.name, topic.partitions, topic.replication);
-        }
-
         kafka.settings = self.kafka_settings();
         if self.combined {
             kafka = kafka.with_combined_nodes();
@@ -140,6 +134,26 @@ impl WorldSettings {
 
         for (broker, rack) in kafka.brokers.iter_mut().zip(self.racks.iter().cycle()) {
             broker.rack.clone_from(rack);
+        }
+        kafka
+    }
+
+    pub(super) fn brokers_by_rack(&self) -> BTreeMap<String, Vec<BrokerId>> {
+        let mut racks: BTreeMap<String, Vec<BrokerId>> = BTreeMap::new();
+        for broker in self.cluster_without_topics().brokers {
+            if let Some(rack) = broker.rack {
+                racks.entry(rack.0).or_default().push(broker.id);
+            }
+        }
+        racks
+    }
+
+    /// Translates the settings into a Kafka cluster, and a policy for Tanist.
+    pub fn world_setup(&self) -> WorldSetup {
+        let mut kafka = self.cluster_without_topics();
+        let topics = self.topics_with_repetitions();
+        for topic in &topics {
+            kafka = kafka.with_topic(&topic.name, topic.partitions, topic.replication);
         }
 
         let mut placement = Placement::new(&kafka.brokers, self.leader);

@@ -761,3 +761,25 @@ fn nothing_lost_names_the_lost_acks_one_records() {
         .collect();
     assert_eq!(answers, ["yes", "yes, except for 5 acks=1 records"]);
 }
+
+#[test]
+fn rack_stands_for_its_brokers() {
+    for (world, fault, meant) in [
+        ("world brokers=4", "kill rack:a", "kill b1,b4"),
+        ("world racks=x,x,y", "hang rack:y,k101", "hang b3,k101"),
+        ("world racks=x,x,y", "lag rack:x 2s", "lag b1,b2 2s"),
+    ] {
+        let commands = |fault| commands_of(&format!("{world}\n{fault}\nheal {fault}")).unwrap();
+        assert_eq!(commands(fault), commands(meant));
+    }
+
+    let expected = "line 3: \"rack:d\": expected a rack of this world:";
+    assert_eq!(
+        answer("kill rack:d"),
+        format!("{expected} rack:a, rack:b, rack:c")
+    );
+    assert_eq!(
+        answer_in("world racks=none", "kill rack:d"),
+        format!("{expected} it has none")
+    );
+}
