@@ -176,6 +176,12 @@ pub enum Expectation {
     AlertLevel(Option<AlertLevel>),
     /// How many alerts people have received so far. Updates do not count.
     AlertCount(usize),
+    /// Tanist has not opened an incident so far.
+    NoIncident,
+    /// Tanist's last answer to a question or a request contains this text.
+    AnswerSays(String),
+    /// There is such an answer, and it does not contain this text.
+    AnswerLacks(String),
     /// This invariant was violated, because of the injected bug.
     Violation(String),
 }
@@ -302,6 +308,9 @@ impl fmt::Display for Expectation {
             Self::AlertLevel(Some(AlertLevel::Page)) => f.write_str("a page"),
             Self::AlertCount(1) => f.write_str("1 alert"),
             Self::AlertCount(count) => write!(f, "{count} alerts"),
+            Self::NoIncident => f.write_str("no incident"),
+            Self::AnswerSays(text) => write!(f, "answer says \"{text}\""),
+            Self::AnswerLacks(text) => write!(f, "answer lacks \"{text}\""),
             Self::Violation(number) => write!(f, "violation {number}"),
         }
     }

@@ -16,7 +16,7 @@ use tanist_text::render::formatting::join_commas;
 use super::command::{Command, Expectation, ExternalChange, Span};
 use super::parse_commands::{
     EXPECTATIONS, first_mismatch, parse_duration, parse_invariant, parse_link, parse_node_action,
-    parse_node_setting, parse_operator_action, parse_question,
+    parse_node_setting, parse_operator_action, parse_question, parse_quoted,
 };
 use super::settings::WorldSettings;
 use super::timeline::incident_letter;
@@ -619,6 +619,9 @@ impl CommandParser {
             ["a", "ticket"] => Expectation::AlertLevel(Some(AlertLevel::Ticket)),
             ["only", "information"] => Expectation::AlertLevel(Some(AlertLevel::Information)),
             ["no", "alert"] => Expectation::AlertLevel(None),
+            ["no", "incident"] => Expectation::NoIncident,
+            ["answer", "says", text @ ..] => Expectation::AnswerSays(parse_quoted(at, text)?),
+            ["answer", "lacks", text @ ..] => Expectation::AnswerLacks(parse_quoted(at, text)?),
             [count, "alert" | "alerts"] => Expectation::AlertCount(
                 count
                     .parse()

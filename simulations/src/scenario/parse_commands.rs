@@ -23,7 +23,7 @@ use super::parse::{CommandParser, ScenarioError, parse_error};
 use super::timeline::incident_letter;
 
 /// Examples of all conditions for `expect`.
-pub(super) const EXPECTATIONS: [&str; 15] = [
+pub(super) const EXPECTATIONS: [&str; 18] = [
     "b1 leads nothing",
     "p0 led by b2",
     "p0 blocked",
@@ -38,6 +38,9 @@ pub(super) const EXPECTATIONS: [&str; 15] = [
     "only information",
     "no alert",
     "1 alert",
+    "no incident",
+    "answer says \"TEXT\"",
+    "answer lacks \"TEXT\"",
     "violation S2",
 ];
 
@@ -80,6 +83,19 @@ pub(super) fn parse_invariant(at: usize, word: &str) -> Result<String, ScenarioE
         word,
         format!("the number of an invariant: {}", known.join(", ")),
     ))
+}
+
+/// Returns the words between the quotes, with single spaces.
+pub(super) fn parse_quoted(at: usize, words: &[&str]) -> Result<String, ScenarioError> {
+    let quoted = words.join(" ");
+    let inside = quoted
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'));
+
+    match inside.map(str::trim) {
+        Some("") | None => Err(parse_error(at, &quoted, "a text in double quotes")),
+        Some(text) => Ok(text.to_owned()),
+    }
 }
 
 pub(super) fn parse_duration(at: usize, word: &str) -> Result<Duration, ScenarioError> {

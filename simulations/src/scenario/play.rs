@@ -67,6 +67,8 @@ pub struct Player {
     timeline: Timeline,
     /// For questions about the past.
     records: Vec<(RecordIndex, Record)>,
+    /// `None` before the first question or request, and if the last one got no answer.
+    last_answer: Option<OperatorResponse>,
 }
 
 impl Player {
@@ -403,10 +405,17 @@ impl Player {
                 Some(format!("the link from {from} to {to} has changed"))
             }
             Command::Operator { by, via, action } => self.operator_action(world, by, *via, action),
-            Command::Ask(question) => Some(match self.request_for(question) {
-                Some(request) => self.ask(world, &request),
-                None => self.note_failure(NO_SUCH_INCIDENT.to_owned()),
-            }),
+            Command::Ask(question) => {
+                let Some(request) = self.request_for(question) else {
+                    return Some(self.note_failure(NO_SUCH_INCIDENT.to_owned()));
+                };
+                self.last_answer = self.ask(world, &request);
+                Some(
+                    self.last_answer
+                        .as_ref()
+                        .map_or_else(|| "no answer".to_owned(), shown),
+                )
+            }
             Command::ExternalChange(what) => self.external_change(world, what),
             Command::Expect(what) => self.check_expectation(world, what),
             Command::Converge(span) => self.converge(world, *span),
@@ -530,8 +539,10 @@ impl Player {
             }
         };
 
-        world.send_operator_request(via, by, body);
-        self.note_violation(world.run_for(REQUEST_TIME))
+        let ticket = world.send_operator_request(via, by, body);
+        let ran = world.run_for(REQUEST_TIME);
+        self.last_answer = world.take_answer(ticket);
+        self.note_violation(ran)
     }
 
     /// Returns the request for a question, or `None` if it names an incident that does not exist.
@@ -546,8 +557,8 @@ impl Player {
         parse_question(&words.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
-    /// Answers a question as the command line does.
-    fn ask(&mut self, world: &mut World, request: &RequestBody) -> String {
+    /// Answers a question as the command line does. Returns `None` if no node answers in time.
+    fn ask(&mut self, world: &mut World, request: &RequestBody) -> Option<OperatorResponse> {
         if let RequestBody::Why { question } = request {
             let monitor = world.leader().and_then(|leader| world.monitor(leader));
             let topology = monitor
@@ -583,15 +594,21 @@ impl Player {
                 );
             }
 
-            return shown(&OperatorResponse::Explained(explanation));
+            return Some(OperatorResponse::Explained(explanation));
         }
 
         let leader = world.leader().unwrap_or(NodeId(1));
         let ticket = world.send_operator_request(leader, "olga", request.clone());
         self.violation = self.violation.take().or(world.run_for(REQUEST_TIME).err());
-        world
-            .take_answer(ticket)
-            .map_or_else(|| "no answer".to_owned(), |answer| shown(&answer))
+        world.take_answer(ticket)
+    }
+
+    /// Returns whether the last answer contains a text, wherever its lines break. `None` if there
+    /// is no answer.
+    fn last_answer_says(&self, text: &str) -> Option<bool> {
+        let said = answer(self.last_answer.as_ref()?, Style::plain(u16::MAX));
+        let words: Vec<&str> = said.split_whitespace().collect();
+        Some(words.join(" ").contains(text))
     }
 
     fn external_change(&mut self, world: &mut World, what: &ExternalChange) -> Option<String> {
@@ -662,6 +679,9 @@ impl Player {
             Expectation::HasLeader => world.leader().is_some(),
             Expectation::AlertLevel(level) => world.alert_level() == *level,
             Expectation::AlertCount(count) => world.alert_count() == *count,
+            Expectation::NoIncident => !self.timeline.has_incidents(),
+            Expectation::AnswerSays(text) => self.last_answer_says(text) == Some(true),
+            Expectation::AnswerLacks(text) => self.last_answer_says(text) == Some(false),
             Expectation::Violation(number) => self
                 .violation
                 .as_ref()

@@ -470,6 +470,8 @@ fn printed_commands_can_be_parsed() {
         "change approve by alice via n1",
         "reassign p3 to b2,b1",
         "expect p0 led by b2",
+        "expect no incident",
+        "expect answer lacks \"b1 has crashed\"",
         "must converge within 10m",
     ];
 
@@ -782,4 +784,41 @@ fn rack_stands_for_its_brokers() {
         answer_in("world racks=none", "kill rack:d"),
         format!("{expected} it has none")
     );
+}
+
+/// Returns the answers to the conditions of a scenario, such as `yes no`.
+fn conditions(commands: &str) -> String {
+    let mut player = Player::default();
+    let mut answers = Vec::new();
+    for command in commands_of(&commands.replace("; ", "\n")).unwrap() {
+        let output = player.play(&command).concat();
+        if let Command::Expect(_) = command {
+            answers.push(if output == "yes" { "yes" } else { "no" });
+        }
+    }
+    answers.join(" ")
+}
+
+#[test]
+fn conditions_read_the_last_answer() {
+    let both = r#"expect answer says "b1 has crashed"; expect answer lacks "b1 has crashed""#;
+    let commands = format!(
+        "world; run 6s; {both}; ask status; {both}; kill b1; run 1s; {both}; ask why b1; {both}; \
+         pause by alice; {both}"
+    );
+    assert_eq!(conditions(&commands), "no no no yes no yes yes no no yes");
+}
+
+#[test]
+fn text_of_a_condition_needs_quotes() {
+    for command in ["expect answer says b1", "expect answer lacks \"\""] {
+        assert!(answer(command).ends_with("expected a text in double quotes"));
+    }
+}
+
+#[test]
+fn change_is_no_incident_but_a_crash_is() {
+    let commands = "world; run 6s; change partitions 7 by alice; expect no incident; kill b1; \
+                    run 1s; expect no incident";
+    assert_eq!(conditions(commands), "yes no");
 }

@@ -95,6 +95,10 @@ impl Timeline {
         }
     }
 
+    pub(super) fn has_incidents(&self) -> bool {
+        !self.incidents.is_empty()
+    }
+
     /// Returns `A` for the first incident and the first change, `B` for the second ones, and `AA`
     /// after `Z`. Unlike the ID, this does not depend on how many records Tanist has written.
     pub(super) fn letter_of(&self, id: IncidentId) -> Option<String> {
