@@ -257,7 +257,8 @@ impl Demo {
             ["status"] => DemoReply::Lines(self.status()),
             ["heal", what] => self.heal(what),
             [
-                "world" | "topic" | "traffic" | "run" | "until" | "expect" | "must",
+                "world" | "topic" | "create-topic" | "traffic" | "run" | "until" | "expect"
+                | "must",
                 ..,
             ] => {
                 DemoReply::Invalid("this command is only for scenario files; type help".to_owned())

@@ -17,7 +17,7 @@ use tanist_controller::Now;
 use tanist_failover::policy::{Mode, Policy};
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::record::Record;
-use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId, RecordIndex, Term};
+use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId, RecordIndex, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_monitor::SharedMonitor;
@@ -202,11 +202,6 @@ impl World {
         } else {
             Consumers::default()
         };
-        let truth = kafka.truth();
-        let initial_orders = truth
-            .partitions()
-            .filter_map(|id| Some((id, truth.replicas(id)?.to_vec())))
-            .collect();
 
         let mut world = Self {
             now: plan.kafka.start,
@@ -242,7 +237,7 @@ impl World {
             operator_requests: 0,
             other_terminals: BTreeSet::new(),
             external_clients: 0,
-            initial_orders,
+            initial_orders: BTreeMap::new(),
             cluster_watcher: None,
             outage_meter: None,
             operator: plan
@@ -251,6 +246,7 @@ impl World {
             muted: None,
         };
 
+        world.note_initial_orders(&plan.kafka.topics.iter().map(|topic| topic.id).collect());
         for id in voters {
             // A new disk can always be read.
             let _ = world.start(id);
@@ -258,6 +254,15 @@ impl World {
 
         world.statistics.restarts = 0;
         world
+    }
+
+    /// Notes the replica orders of new topics, which Tanist must restore after a failure (L5).
+    pub(crate) fn note_initial_orders(&mut self, topics: &BTreeSet<TopicId>) {
+        let truth = self.kafka.truth();
+        for id in truth.partitions().filter(|id| topics.contains(&id.topic)) {
+            let order = truth.replicas(id).unwrap_or_default();
+            self.initial_orders.insert(id, order.to_vec());
+        }
     }
 
     /// Lets time pass.

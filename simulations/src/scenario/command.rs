@@ -15,7 +15,7 @@ use tanist_model::settings::alert_level::AlertLevel;
 use tanist_model::settings::mode::Mode;
 
 use super::settings::WorldSettings;
-use super::topic::{PartitionName, TopicChoice, write_traffic};
+use super::topic::{PartitionName, TopicChoice, TopicSettings, write_traffic};
 
 /// What a scenario can wait for, to start a fault in the middle of a plan. A fixed time would miss
 /// that moment as soon as Tanist becomes a little faster or slower.
@@ -147,6 +147,8 @@ impl fmt::Display for ChangeAction {
 pub enum ExternalChange {
     Reassign(PartitionName, Vec<BrokerId>),
     Elect(ElectionKind),
+    /// Kafka places the replicas, and clients then begin to write.
+    Create(TopicSettings),
     Delete(TopicChoice),
     /// Limits replication of all topics per broker, in bytes per second. `None` removes the limit.
     Throttle(Option<u64>),
@@ -246,6 +248,19 @@ impl fmt::Display for Command {
             }
             Self::ExternalChange(ExternalChange::Elect(ElectionKind::Unclean)) => {
                 f.write_str("elect all unclean")
+            }
+            Self::ExternalChange(ExternalChange::Create(topic)) => {
+                write!(f, "create-topic {}", topic.name)?;
+                topic.write_layout(f)?;
+
+                // Without its rates, the topic would get those of the `world` command.
+                let rate = topic.traffic.rate;
+                write!(
+                    f,
+                    " writes={} writes-one={}",
+                    rate.acks_all_per_s, rate.acks_one_per_s
+                )?;
+                write_traffic(f, topic.traffic, topic.traffic)
             }
             Self::ExternalChange(ExternalChange::Delete(topic)) => write!(f, "delete-topic{topic}"),
             Self::ExternalChange(ExternalChange::Throttle(Some(per_s))) => {

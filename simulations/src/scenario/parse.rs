@@ -161,6 +161,54 @@ fn check_replication(at: usize, topic: &TopicSettings, brokers: u16) -> Result<(
     Err(parse_error(at, &word, expected))
 }
 
+/// Parses the name and the keys of a topic. Those of `world` are the defaults.
+fn parse_topic(
+    at: usize,
+    verb: &str,
+    words: &[&str],
+    world: &WorldSettings,
+) -> Result<TopicSettings, ScenarioError> {
+    let (name, keys) = words.split_first().unwrap_or((&"", &[]));
+    if name.parse::<TopicName>().is_err() {
+        let expected = format!("the name of a topic, as in `{verb} orders partitions=12`");
+        return Err(parse_error(at, name, expected));
+    }
+
+    let mut topic = TopicSettings {
+        name: (*name).to_owned(),
+        ..world.default_topic.clone()
+    };
+    parse_keys(at, keys, |key, value| topic.set(key, value))?;
+    check_replication(at, &topic, world.brokers)?;
+    Ok(topic)
+}
+
+/// Adds a named topic, unless the world would become too large.
+fn add_topic(
+    at: usize,
+    world: &mut WorldSettings,
+    topic: TopicSettings,
+) -> Result<(), ScenarioError> {
+    if world.named_topics.len() >= TOPICS_MAX {
+        let expected = format!("at most {TOPICS_MAX} topics");
+        return Err(parse_error(at, &topic.name, expected));
+    }
+
+    let earlier: u32 = world
+        .named_topics
+        .iter()
+        .map(|known| known.partitions * known.count)
+        .sum();
+    if topic.partitions.saturating_mul(topic.count) > PARTITIONS_MAX - earlier {
+        let word = format!("partitions={}", topic.partitions);
+        let expected = format!("at most {PARTITIONS_MAX} partitions in all topics together");
+        return Err(parse_error(at, &word, expected));
+    }
+
+    world.named_topics.push(topic);
+    Ok(())
+}
+
 /// Returns the `key=value` with this key, or an empty string if there is none.
 fn word_with_key<'a>(words: &[&'a str], key: &str) -> &'a str {
     let found = words
@@ -198,6 +246,7 @@ impl CommandParser {
         let command = match verb {
             "world" => self.world(at, &rest)?,
             "topic" => self.topic_line(at, &rest)?,
+            "create-topic" => self.create_topic(at, &rest)?,
             "traffic" => self.traffic(at, &rest)?,
             "run" | "until" => self.time(at, verb, &rest)?,
             "crash"
@@ -285,42 +334,32 @@ impl CommandParser {
             return Err(parse_error(at, "topic", expected));
         };
 
-        let (name, keys) = rest.split_first().unwrap_or((&"", &[]));
-        if name.parse::<TopicName>().is_err() {
-            let expected = "the name of a topic, as in `topic orders partitions=12`";
-            return Err(parse_error(at, name, expected));
-        }
-        if world.named_topics.iter().any(|known| known.name == *name) {
-            return Err(parse_error(at, name, "each topic only once"));
-        }
-        if world.named_topics.len() >= TOPICS_MAX {
-            return Err(parse_error(
-                at,
-                name,
-                format!("at most {TOPICS_MAX} topics"),
-            ));
-        }
-
-        let mut topic = TopicSettings {
-            name: (*name).to_owned(),
-            ..world.default_topic.clone()
-        };
-        parse_keys(at, keys, |key, value| topic.set(key, value))?;
-        check_replication(at, &topic, world.brokers)?;
-
-        let earlier: u32 = world
+        let topic = parse_topic(at, "topic", rest, world)?;
+        if world
             .named_topics
             .iter()
-            .map(|known| known.partitions * known.count)
-            .sum();
-        if topic.partitions.saturating_mul(topic.count) > PARTITIONS_MAX - earlier {
-            let word = format!("partitions={}", topic.partitions);
-            let expected = format!("at most {PARTITIONS_MAX} partitions in all topics together");
-            return Err(parse_error(at, &word, expected));
+            .any(|known| known.name == topic.name)
+        {
+            return Err(parse_error(at, &topic.name, "each topic only once"));
         }
 
-        world.named_topics.push(topic);
+        add_topic(at, world, topic)?;
         Ok(Command::World(Box::new(world.clone())))
+    }
+
+    fn create_topic(&mut self, at: usize, rest: &[&str]) -> Result<Command, ScenarioError> {
+        let Some(world) = &mut self.settings else {
+            return Err(parse_error(at, "create-topic", "`world` first"));
+        };
+
+        let topic = parse_topic(at, "create-topic", rest, world)?;
+
+        // From here on, commands name partitions with their topic, as after `topic` lines.
+        world.named_topics = world.topics().to_vec();
+        world.named_topics.retain(|known| known.name != topic.name);
+        add_topic(at, world, topic.clone())?;
+
+        Ok(Command::ExternalChange(ExternalChange::Create(topic)))
     }
 
     fn traffic(&self, at: usize, rest: &[&str]) -> Result<Command, ScenarioError> {

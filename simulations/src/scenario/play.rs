@@ -1,13 +1,14 @@
 //! Plays commands on a simulated world and returns their output.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::checks::Violation;
 use crate::clock::TRUE_RATE;
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{
-    Acks, ClusterRequest, Reassignment, ReplicaSelection, ReplicationFactorChange, Request,
-    ThrottleRates, ThrottledReplicas,
+    Acks, ClusterRequest, NewTopic, Reassignment, ReplicaAssignment, ReplicaSelection,
+    ReplicationFactorChange, Request, ThrottleRates, ThrottledReplicas,
 };
 use crate::kafka::spec::Traffic;
 use crate::never_worse::Difference;
@@ -34,7 +35,7 @@ use super::command::{
 use super::parse_commands::parse_question;
 use super::settings::WorldSettings;
 use super::timeline::{CommandOutput, Timeline, incident_letter};
-use super::topic::{PartitionName, TopicChoice};
+use super::topic::{PartitionName, TopicChoice, TopicSettings};
 
 /// How often `must converge` checks whether all incidents have ended.
 const CONVERGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -48,6 +49,10 @@ const MOMENT_TIMEOUT: Duration = Duration::from_mins(10);
 /// How long to wait for the effect of a request before the next command.
 const REQUEST_TIME: Duration = Duration::from_millis(200);
 
+/// The active controller has executed a request after this time, and no node can have reacted yet.
+const EXECUTION_TIME: Duration = Duration::from_millis(10);
+
+const NO_CONTROLLER: &str = "no controller is active";
 const NO_SUCH_INCIDENT: &str = "Tanist has not opened this incident";
 
 /// Plays commands one by one on a simulated world, and collects their failures.
@@ -637,6 +642,7 @@ impl Player {
                     .into(),
                 ]
             }
+            ExternalChange::Create(topic) => return self.create_topic(world, topic),
             ExternalChange::Delete(topic) => {
                 vec![ClusterRequest::DeleteTopic(topic_id(world, topic))]
             }
@@ -649,11 +655,58 @@ impl Player {
         };
 
         let Some(active) = world.kafka().truth().active_controller() else {
-            return Some(self.note_failure("no controller is active".to_owned()));
+            return Some(self.note_failure(NO_CONTROLLER.to_owned()));
         };
 
         world.send_external_requests(active, requests);
         self.note_violation(world.run_for(REQUEST_TIME))
+    }
+
+    fn create_topic(&mut self, world: &mut World, topic: &TopicSettings) -> Option<String> {
+        let Some(active) = world.kafka().truth().active_controller() else {
+            return Some(self.note_failure(NO_CONTROLLER.to_owned()));
+        };
+
+        let repeated = topic.repetitions().map(|repeated| repeated.name);
+        let names: BTreeSet<String> = repeated.chain([topic.name.clone()]).collect();
+        for name in &names {
+            let request = ClusterRequest::CreateTopic(NewTopic {
+                name: name.clone(),
+                assignment: ReplicaAssignment::RoundRobin {
+                    partitions: topic.partitions,
+                    factor: topic.replication,
+                },
+                min_isr: topic.min_isr,
+            });
+            world.send_external_requests(active, vec![request]);
+        }
+        if let Some(violation) = self.note_violation(world.run_for(EXECUTION_TIME)) {
+            return Some(violation);
+        }
+
+        let created: BTreeMap<TopicId, String> = world
+            .kafka()
+            .truth()
+            .topics()
+            .filter(|(_, name)| names.contains(*name))
+            .map(|(id, name)| (id, name.to_owned()))
+            .collect();
+        if created.len() < names.len() {
+            return Some(self.note_failure(format!(
+                "Kafka has not created {}: it needs a working controller, and enough brokers",
+                topic.name
+            )));
+        }
+
+        world.note_initial_orders(&created.keys().copied().collect());
+        for id in created.keys() {
+            world.set_traffic(*id, topic.traffic);
+        }
+        self.timeline.add_topics(created);
+
+        let ran = world.run_for(REQUEST_TIME.saturating_sub(EXECUTION_TIME));
+        self.note_violation(ran)
+            .or(Some(format!("Kafka has created {}", topic.describe())))
     }
 
     fn check_expectation(&mut self, world: &World, what: &Expectation) -> Option<String> {

@@ -117,10 +117,7 @@ impl WorldSettings {
     fn topics_with_repetitions(&self) -> Vec<TopicSettings> {
         let mut all = self.topics().to_vec();
         for topic in self.topics() {
-            all.extend((2..=topic.count).map(|number| TopicSettings {
-                name: format!("{}.{number}", topic.name),
-                ..topic.clone()
-            }));
+            all.extend(topic.repetitions());
         }
         all
     }
@@ -216,13 +213,7 @@ impl WorldSettings {
         let partitions = if self.named_topics.is_empty() {
             format!("{} partitions", self.default_topic.partitions)
         } else {
-            join_and(self.named_topics.iter().map(|topic| {
-                let partitions = count_text(topic.partitions, "partition");
-                match topic.count {
-                    1 => format!("{partitions} of {}", topic.name),
-                    count => format!("{partitions} in each of {count} topics like {}", topic.name),
-                }
-            }))
+            join_and(self.named_topics.iter().map(TopicSettings::describe))
         };
 
         format!("{} brokers {racks}, {partitions}", self.brokers)

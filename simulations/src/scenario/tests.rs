@@ -629,6 +629,8 @@ fn printed_commands_with_topics_can_be_parsed() {
         "traffic orders writes-one=500 busy=1 bursts=200ms/10s",
         "traffic stop",
         "delete-topic orders",
+        "create-topic orders partitions=9 replication=2 writes=0 writes-one=5 busy=1",
+        "expect orders-8 led by b1",
         "delete-topic web-clicks",
     ];
 
@@ -686,6 +688,8 @@ fn mistakes_with_topics_are_explained() {
             "bursts=2s/2s",
             "the length",
         ),
+        ("create-topic orders", 5, "orders", "a new name, or `delete"),
+        ("create-topic", 5, "", "the name of a topic"),
         ("min-isr 1", 5, "1", topics),
         ("delete-topic", 5, "", topics),
         ("change replicas 2 by alice", 5, "2", topics),

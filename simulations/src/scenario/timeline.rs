@@ -57,7 +57,7 @@ pub(super) struct Timeline {
     /// The changes that people have requested so far. Their records have the same kind of ID as
     /// those of incidents.
     changes: Vec<IncidentId>,
-    /// The topics at the start, so that a deleted one keeps its name.
+    /// All topics so far, so that a deleted one keeps its name.
     topics: BTreeMap<TopicId, String>,
     /// Names partitions as the commands of the scenario do.
     names: TopicNames,
@@ -83,6 +83,13 @@ impl Timeline {
             topics,
             names,
         }
+    }
+
+    /// Notes topics that were created during the run. From then on, partitions are named with their
+    /// topic.
+    pub(super) fn add_topics(&mut self, created: BTreeMap<TopicId, String>) {
+        self.topics.extend(created);
+        self.names = TopicNames::from_map(&self.topics);
     }
 
     /// Notes the incident or the change that a record begins, if it does.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::kafka::spec::{Bursts, Traffic};
 use tanist_model::basics::input::TopicName;
+use tanist_text::render::formatting::count_text;
 
 use super::command::Span;
 use super::settings::within;
@@ -58,6 +59,23 @@ impl TopicSettings {
         self.name
             .parse()
             .map_or(TopicChoice::Only, TopicChoice::Named)
+    }
+
+    /// Describes the topic, as in `6 partitions of orders`.
+    pub(super) fn describe(&self) -> String {
+        let partitions = count_text(self.partitions, "partition");
+        match self.count {
+            1 => format!("{partitions} of {}", self.name),
+            count => format!("{partitions} in each of {count} topics like {}", self.name),
+        }
+    }
+
+    /// Returns the topics that `count` adds to this one, such as `logs.2`.
+    pub(super) fn repetitions(&self) -> impl Iterator<Item = Self> {
+        (2..=self.count).map(|number| Self {
+            name: format!("{}.{number}", self.name),
+            ..self.clone()
+        })
     }
 
     /// Parses one `key=value`. Errors: what was expected instead.

@@ -135,6 +135,20 @@ impl Validator {
             | ExternalChange::Unregister(_) => Ok(()),
             ExternalChange::Reassign(partition, _) => self.check_topic(at, line, &partition.topic),
             ExternalChange::MinIsr(topic, _) => self.check_topic(at, line, topic),
+            ExternalChange::Create(topic) => {
+                self.topics
+                    .retain(|known| known.name != topic.name || known.deleted_at_line.is_none());
+                if self.topics.iter().any(|known| known.name == topic.name) {
+                    let expected = format!("a new name, or `delete-topic {}` first", topic.name);
+                    return Err(parse_error(at, &topic.name, expected));
+                }
+
+                self.topics.push(TopicState {
+                    name: topic.name.clone(),
+                    deleted_at_line: None,
+                });
+                Ok(())
+            }
             ExternalChange::Delete(topic) => {
                 self.check_topic(at, line, topic)?;
                 if let Some(state) = self
