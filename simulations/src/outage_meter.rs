@@ -4,10 +4,11 @@
 //! It reads the true state of the simulated cluster between events, so it does not influence the
 //! simulation.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 
 use super::kafka::Kafka;
@@ -45,6 +46,22 @@ pub struct Outage {
     pub ongoing: u64,
 }
 
+impl Outage {
+    fn add_partition(&mut self, span: Duration, is_ongoing: bool) {
+        self.partitions += 1;
+        self.longest = self.longest.max(span);
+        self.total = self.total.saturating_add(span);
+        self.ongoing += u64::from(is_ongoing);
+    }
+}
+
+/// The outages of one topic, as in [`OutageSummary`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct TopicOutages {
+    pub leaderless: Outage,
+    pub acks_all_unavailable: Outage,
+}
+
 #[derive(Debug, Clone)]
 pub(crate) struct OutageMeter {
     resolution: Duration,
@@ -56,6 +73,8 @@ pub(crate) struct OutageMeter {
     acks_all_unavailable: OutageTimes,
     history: PartitionHistory,
     producers: Producers,
+    /// Includes the topics that were deleted.
+    topic_names: BTreeMap<TopicId, String>,
     /// Whether any partition has had several writes a second.
     has_busy_partitions: bool,
     refusals: Refusals,
@@ -116,6 +135,7 @@ impl OutageMeter {
             acks_all_unavailable: refusing,
             history: PartitionHistory::new(),
             producers: Producers::new(),
+            topic_names: BTreeMap::new(),
             has_busy_partitions: false,
             refusals: Refusals::new(),
             outages: Vec::new(),
@@ -146,6 +166,29 @@ impl OutageMeter {
             lost_acks_one_records: truth.lost_unreplicated(),
             resolution: self.resolution,
         }
+    }
+
+    /// Returns the outages of each topic, by its name. A topic that was created again counts as one.
+    pub(crate) fn by_topic(&self, kafka: &Kafka, now: Timestamp) -> BTreeMap<String, TopicOutages> {
+        let mut last = self.clone();
+        last.sample(kafka, now);
+        let leaderless = last.leaderless.spans(now);
+        let refusing = last.acks_all_unavailable.spans(now);
+
+        let mut topics: BTreeMap<String, TopicOutages> = BTreeMap::new();
+        for id in last.history.keys() {
+            let name = last.topic_names.get(&id.topic).cloned().unwrap_or_default();
+            let topic = topics.entry(name).or_default();
+            if let Some(span) = leaderless.get(id) {
+                let is_ongoing = last.leaderless.since.contains_key(id);
+                topic.leaderless.add_partition(*span, is_ongoing);
+            }
+            if let Some(span) = refusing.get(id) {
+                let is_ongoing = last.acks_all_unavailable.since.contains_key(id);
+                topic.acks_all_unavailable.add_partition(*span, is_ongoing);
+            }
+        }
+        topics
     }
 
     /// Returns when to take the next sample: after a change in the cluster, or when an outage ends
@@ -244,7 +287,11 @@ impl OutageMeter {
     ) {
         let truth = kafka.truth();
         for id in truth.partitions() {
-            self.history.entry(id).or_default();
+            if let Entry::Vacant(new) = self.history.entry(id) {
+                new.insert(Vec::new());
+                let name = truth.topic_name(id.topic).unwrap_or_default();
+                self.topic_names.insert(id.topic, name.to_owned());
+            }
             self.has_busy_partitions = self.has_busy_partitions || truth.is_busy(id);
 
             let rate = truth.write_rate(id);
@@ -327,31 +374,27 @@ impl OutageTimes {
         }
     }
 
-    fn outage(&self, now: Timestamp) -> Outage {
+    /// Returns for how long each affected partition has been unavailable in all.
+    fn spans(&self, now: Timestamp) -> BTreeMap<PartitionId, Duration> {
         let mut spans = self.durations.clone();
         for (id, since) in &self.since {
             add(&mut spans, *id, now.since(*since));
         }
+        spans
+    }
 
-        Outage {
-            partitions: count(spans.len()),
-            longest: spans.values().copied().max().unwrap_or_default(),
-            total: spans
-                .values()
-                .copied()
-                .fold(Duration::ZERO, Duration::saturating_add),
-            ongoing: count(self.since.len()),
+    fn outage(&self, now: Timestamp) -> Outage {
+        let mut outage = Outage::default();
+        for (id, span) in self.spans(now) {
+            outage.add_partition(span, self.since.contains_key(&id));
         }
+        outage
     }
 }
 
 fn add(spans: &mut BTreeMap<PartitionId, Duration>, id: PartitionId, more: Duration) {
     let span = spans.entry(id).or_default();
     *span = span.saturating_add(more);
-}
-
-fn count(number: usize) -> u64 {
-    u64::try_from(number).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -363,7 +406,6 @@ mod tests {
         ThrottledReplicas,
     };
     use crate::kafka::spec::{ClusterSpec, Version, WriteRate};
-    use tanist_model::basics::ids::TopicId;
 
     fn set(numbers: &[i32]) -> BTreeSet<PartitionId> {
         numbers

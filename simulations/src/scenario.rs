@@ -25,7 +25,7 @@ use story::Story;
 use tanist_model::basics::time::Timestamp;
 
 pub use command::{ChangeAction, Command, Expectation, ExternalChange, NodeAction, OperatorAction};
-pub use comparison::{Comparison, RecordedRun};
+pub use comparison::{Comparison, RecordedRun, TopicComparison};
 pub use parse::{CommandParser, ScenarioError};
 pub use play::Player;
 pub use settings::WorldSettings;

@@ -35,7 +35,7 @@ use super::kafka::protocol::Request;
 use super::kafka::spec::ClusterSpec;
 use super::net::Net;
 use super::node::{Machine, NodeSetup};
-use super::outage_meter::{OutageMeter, OutageSummary};
+use super::outage_meter::{OutageMeter, OutageSummary, TopicOutages};
 use super::process_io::{ProcessInput, ProcessOutput};
 use super::reviewer::{OpenReview, SimulatedReviewer};
 use super::sim_rng::SimRng;
@@ -459,6 +459,11 @@ impl World {
     /// Returns the measured outages, or `None` if [`Self::measure_outages`] was not called.
     pub fn outage_summary(&self) -> Option<OutageSummary> {
         Some(self.outage_meter.as_ref()?.summary(&self.kafka, self.now))
+    }
+
+    /// Like [`Self::outage_summary`], for each topic.
+    pub(crate) fn outages_by_topic(&self) -> Option<BTreeMap<String, TopicOutages>> {
+        Some(self.outage_meter.as_ref()?.by_topic(&self.kafka, self.now))
     }
 
     /// Returns the simulated time. The clocks of the nodes can differ from it.

@@ -65,6 +65,11 @@ impl Truth<'_> {
             .map(|(id, topic)| (*id, topic.name.as_str()))
     }
 
+    /// Returns the name of a topic, or `None` if it does not exist.
+    pub(crate) fn topic_name(&self, id: TopicId) -> Option<&str> {
+        Some(&self.kafka.catalogue.topics.get(&id)?.name)
+    }
+
     /// Returns the partitions of all topics, ordered by ID.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionId> {
         self.kafka.catalogue.partitions.keys().copied()

@@ -5,9 +5,9 @@
 use crate::claims::RunDetails;
 use crate::kafka::spec::{Traffic, WriteRate};
 use crate::never_worse::Difference;
-use crate::outage_meter::OutageSummary;
+use crate::outage_meter::{OutageSummary, TopicOutages};
 
-use super::command::Command;
+use super::command::{Command, ExternalChange};
 use super::play::Player;
 use super::settings::WorldSettings;
 
@@ -29,10 +29,20 @@ pub struct Comparison {
     pub with_tanist: OutageSummary,
     /// The same scenario without Tanist.
     pub kafka_alone: OutageSummary,
+    /// In the order of their names.
+    pub topics: Vec<TopicComparison>,
     /// The comparison that `expect never worse` makes.
     pub difference: Difference,
     /// Of the run with Tanist.
     pub details: RunDetails,
+}
+
+/// The outages of one topic with Tanist, and with Kafka alone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicComparison {
+    pub name: String,
+    pub with_tanist: TopicOutages,
+    pub kafka_alone: TopicOutages,
 }
 
 impl RecordedRun {
@@ -50,7 +60,17 @@ impl RecordedRun {
         let world = self.player.world()?;
         let second_run = self.replay_kafka_alone();
         let alone = second_run.world()?;
+
+        let topics_alone = alone.outages_by_topic()?;
+        let topics = world.outages_by_topic()?.into_iter();
+        let topics = topics.map(|(name, with_tanist)| TopicComparison {
+            with_tanist,
+            kafka_alone: topics_alone.get(&name).copied().unwrap_or_default(),
+            name,
+        });
+
         Some(Comparison {
+            topics: topics.collect(),
             write_rate_max: self.write_rate_max(),
             operator_requests: world.operator_requests(),
             with_tanist: world.outage_summary()?,
@@ -69,6 +89,7 @@ impl RecordedRun {
             .iter()
             .filter_map(|(command, _)| match command {
                 Command::Traffic(_, traffic) => Some(*traffic),
+                Command::ExternalChange(ExternalChange::Create(topic)) => Some(topic.traffic),
                 _ => None,
             });
 
@@ -173,6 +194,29 @@ mod tests {
                 "{topics}"
             );
         }
+    }
+
+    #[test]
+    fn each_topic_has_its_own_outages() {
+        // b1 has the only replica of b-0, and none of c-0.
+        let text = "world\ntopic a partitions=3\ntopic b partitions=1 replication=1\n\
+                    topic c partitions=1 replication=1\nrun 6s\nkill b1\nrun 12s\ndelete-topic a";
+        let topics = recorded(text).compare().expect("a world").topics;
+
+        let found = topics.iter().map(|topic| {
+            let [with, alone] = [topic.with_tanist, topic.kafka_alone].map(|run| run.leaderless);
+            let is_shorter = with.longest < alone.longest;
+            (
+                topic.name.as_str(),
+                with.partitions,
+                with.ongoing,
+                is_shorter,
+            )
+        });
+        assert_eq!(
+            found.collect::<Vec<_>>(),
+            [("a", 1, 0, true), ("b", 1, 1, false), ("c", 0, 0, false)]
+        );
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The summary above the timeline of a simulation: how long partitions refused writes with Tanist
 //! and with Kafka alone, and what was lost.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use comfy_table::presets::NOTHING;
@@ -10,9 +11,12 @@ use serde_json::{Value, json};
 use tanist_failover::policy::Mode;
 use tanist_sim::kafka::spec::WriteRate;
 use tanist_sim::never_worse::{CLEAR_DIFFERENCE, Verdict};
-use tanist_sim::outage_meter::{Outage, OutageSummary};
-use tanist_sim::scenario::Comparison;
+use tanist_sim::outage_meter::{Outage, OutageSummary, TopicOutages};
+use tanist_sim::scenario::{Comparison, TopicComparison};
 use tanist_text::render::formatting::count_text;
+
+/// A world can have thousands of topics. JSON has all of them.
+const TOPIC_ROWS_MAX: usize = 50;
 
 /// Name, value with Tanist, value with Kafka alone.
 type SummaryRow = [String; 3];
@@ -22,7 +26,6 @@ pub(super) fn text(compared: &Comparison) -> String {
     let with = &compared.with_tanist;
     let alone = &compared.kafka_alone;
     let mut table = Table::new();
-    table.load_style(NOTHING).force_no_tty();
     table.set_header(["", "with Tanist", "Kafka alone"]);
     table.add_rows(outage_rows(
         "partitions without a leader",
@@ -45,20 +48,73 @@ pub(super) fn text(compared: &Comparison) -> String {
             alone.lost_acks_one_records,
         ));
     }
-    for column in table.column_iter_mut().skip(1) {
-        column.set_cell_alignment(CellAlignment::Right);
-    }
 
     let mut text = format!("{}\n{}\n\n", verdict(compared), result(compared));
-    for line in table.lines() {
-        text.push_str(line.strip_prefix(' ').unwrap_or(&line).trim_end());
+    if compared.topics.len() > 1 {
+        text.push_str(&topics_text(&compared.topics));
         text.push('\n');
     }
+    text.push_str(&table_text(table));
     for note in notes(compared) {
         text.push_str(&note);
         text.push('\n');
     }
 
+    text
+}
+
+/// Returns the lines of a table whose columns have numbers, except for the first one.
+fn table_text(mut table: Table) -> String {
+    table.load_style(NOTHING).force_no_tty();
+    for column in table.column_iter_mut().skip(1) {
+        column.set_cell_alignment(CellAlignment::Right);
+    }
+
+    let mut text = String::new();
+    for line in table.lines() {
+        text.push_str(line.strip_prefix(' ').unwrap_or(&line).trim_end());
+        text.push('\n');
+    }
+    text
+}
+
+/// Returns a line for each topic. Those that are still out come first, and then the longest
+/// outages.
+fn topics_text(topics: &[TopicComparison]) -> String {
+    let mut worst_first: Vec<&TopicComparison> = topics.iter().collect();
+    worst_first.sort_by_key(|topic| {
+        let refused = topic.with_tanist.acks_all_unavailable;
+        Reverse((refused.ongoing > 0, refused.longest))
+    });
+
+    let mut table = Table::new();
+    table.set_header([
+        "with Tanist (Kafka alone)",
+        "without a leader",
+        "without acks=all writes",
+        "partitions still out",
+    ]);
+    for topic in worst_first.into_iter().take(TOPIC_ROWS_MAX) {
+        let both = |cell: fn(&TopicOutages) -> String| {
+            format!(
+                "{} ({})",
+                cell(&topic.with_tanist),
+                cell(&topic.kafka_alone)
+            )
+        };
+        table.add_row([
+            topic.name.clone(),
+            both(|run| seconds(run.leaderless.longest)),
+            both(|run| seconds(run.acks_all_unavailable.longest)),
+            both(|run| grouped(run.acks_all_unavailable.ongoing)),
+        ]);
+    }
+
+    let mut text = table_text(table);
+    if topics.len() > TOPIC_ROWS_MAX {
+        let more = count_text(topics.len() - TOPIC_ROWS_MAX, "more topic");
+        text.push_str(&format!("and {more}, which `-o json` lists\n"));
+    }
     text
 }
 
@@ -263,6 +319,7 @@ pub(super) fn json(compared: &Comparison) -> Value {
         "writes_per_s": writes,
         "with_tanist": summary_json(with, writes),
         "kafka_alone": summary_json(alone, writes),
+        "topics": compared.topics.iter().map(topic_json).collect::<Vec<_>>(),
         "true_outages_ms": compared.details.true_outages,
         "recorded_outages_ms": compared.details.recorded_outages,
         "still_out": compared.details.still_out,
@@ -277,18 +334,33 @@ pub(super) fn json(compared: &Comparison) -> Value {
     })
 }
 
-fn summary_json(summary: &OutageSummary, writes: u32) -> Value {
-    let spans = |outage: &Outage| {
+fn topic_json(topic: &TopicComparison) -> Value {
+    let run_json = |run: &TopicOutages| {
         json!({
-            "partitions": outage.partitions,
-            "longest_ms": millis(outage.longest),
-            "together_ms": millis(outage.total),
-            "lasting": outage.ongoing,
+            "without_leader": outage_json(&run.leaderless),
+            "without_acks_all": outage_json(&run.acks_all_unavailable),
         })
     };
     json!({
-        "without_leader": spans(&summary.leaderless),
-        "without_acks_all": spans(&summary.acks_all_unavailable),
+        "name": topic.name,
+        "with_tanist": run_json(&topic.with_tanist),
+        "kafka_alone": run_json(&topic.kafka_alone),
+    })
+}
+
+fn outage_json(outage: &Outage) -> Value {
+    json!({
+        "partitions": outage.partitions,
+        "longest_ms": millis(outage.longest),
+        "together_ms": millis(outage.total),
+        "lasting": outage.ongoing,
+    })
+}
+
+fn summary_json(summary: &OutageSummary, writes: u32) -> Value {
+    json!({
+        "without_leader": outage_json(&summary.leaderless),
+        "without_acks_all": outage_json(&summary.acks_all_unavailable),
         "acknowledged_records": (writes != 0).then_some(summary.acknowledged_records),
         "lost_records": (writes != 0).then_some(summary.lost_records),
         "lost_acks_one_records": summary.lost_acks_one_records,
@@ -379,6 +451,7 @@ mod tests {
                 more_lost_acks_all: -7,
                 ..Difference::default()
             },
+            topics: Vec::new(),
             details: Default::default(),
         }
     }
@@ -418,6 +491,44 @@ mod tests {
         ];
 
         assert_eq!(words(&text), expected, "{text}");
+    }
+
+    #[test]
+    fn topic_that_is_still_out_comes_first() {
+        let topic = |name: &str, longest_ms, lasting| {
+            let run = |longest_ms| TopicOutages {
+                leaderless: outage_of(1, longest_ms, longest_ms, lasting),
+                acks_all_unavailable: outage_of(2, longest_ms + 200, longest_ms, lasting),
+            };
+            TopicComparison {
+                name: name.to_owned(),
+                with_tanist: run(longest_ms),
+                kafka_alone: run(9_000),
+            }
+        };
+        let compared = Comparison {
+            topics: vec![
+                topic("clicks", 50, 0),
+                topic("logs", 9_500, 0),
+                topic("orders", 9_000, 1),
+            ],
+            ..compared(20, 0)
+        };
+
+        assert_eq!(
+            words(&text(&compared))[3..7],
+            [
+                "with Tanist (Kafka alone) without a leader without acks=all writes partitions \
+                 still out",
+                "orders 9.000 s (9.000 s) 9.200 s (9.200 s) 1 (1)",
+                "logs 9.500 s (9.000 s) 9.700 s (9.200 s) 0 (0)",
+                "clicks 0.050 s (9.000 s) 0.250 s (9.200 s) 0 (0)",
+            ]
+        );
+        assert_eq!(
+            json(&compared)["topics"][2]["with_tanist"]["without_leader"]["lasting"],
+            1
+        );
     }
 
     #[test]
