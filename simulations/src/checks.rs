@@ -10,6 +10,7 @@ mod changes;
 mod chosen_leaders;
 mod decisions;
 mod detection;
+mod enforcement;
 mod execution;
 mod expected_findings;
 mod fast_failover;
@@ -46,6 +47,8 @@ use super::node::Machine;
 use super::process_io::CheckEvent;
 pub use detection::DetectionStats;
 use detection::DetectionTracker;
+pub(crate) use enforcement::Enforcement;
+pub use enforcement::{RATED_CHECKS, RatedFailures};
 pub(crate) use expected_findings::{FindingDeadline, finding_deadlines, gray_deadlines};
 pub(crate) use incidents::needs_unclean_election;
 
@@ -252,8 +255,7 @@ pub(crate) struct Scene<'a> {
     pub(crate) policy: &'a Policy,
     pub(crate) fault_history: &'a FaultHistory,
     pub(crate) inbox: &'a Inbox,
-    /// A check that does not report violations in this run.
-    pub(crate) muted: Option<&'a str>,
+    pub(crate) enforcement: &'a Enforcement,
 }
 
 impl<'a> Scene<'a> {
@@ -545,17 +547,16 @@ impl Checks {
 const BLIP_MAX: Duration = Duration::from_millis(8);
 
 impl Scene<'_> {
-    /// Reports a violation unless the check is muted.
-    pub(super) fn fail(
+    /// Reports a failed check.
+    ///
+    /// Errors: the violation, if it ends the run.
+    pub(crate) fn fail(
         self,
         number: &'static str,
         node: Option<NodeId>,
         description: String,
     ) -> Result<(), Violation> {
-        if self.muted == Some(number) {
-            return Ok(());
-        }
-        Err(Violation {
+        self.enforcement.report(Violation {
             invariant: number,
             at: self.now,
             node,
@@ -563,8 +564,17 @@ impl Scene<'_> {
         })
     }
 
-    /// Like [`Scene::fail`], for checks at the end of a simulation.
+    /// Like [`Scene::fail`], for checks at the end of a simulation. What has not ended long after
+    /// the last fault is not just late, so it never counts as a rate.
     pub(crate) fn violation(self, number: &'static str, description: String) -> Option<Violation> {
-        self.fail(number, None, description).err()
+        if self.enforcement.is_muted(number) {
+            return None;
+        }
+        Some(Violation {
+            invariant: number,
+            at: self.now,
+            node: None,
+            description,
+        })
     }
 }

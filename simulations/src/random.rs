@@ -22,7 +22,7 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::decision::DecidedAction;
 use tanist_model::failover::outcome::OutcomeStatus;
 
-use super::checks::{DetectionStats, Violation};
+use super::checks::{DetectionStats, RatedFailures, Violation};
 use super::injected_bug::InjectedBug;
 use super::kafka::spec::Version;
 use super::outage_meter::OutageSummary;
@@ -50,9 +50,8 @@ pub struct RandomWorld {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RandomRun {
     pub violation: Option<Violation>,
-    /// The first outage whose length Tanist has misreported (check S17). Faults overlap here, so that
-    /// is a rate, and no violation.
-    pub misreport: Option<String>,
+    /// Empty with an injected bug, which any check must be able to report.
+    pub rated_failures: RatedFailures,
     pub span: Duration,
     pub trace: TraceHash,
     pub statistics: Statistics,
@@ -159,7 +158,7 @@ impl RandomWorld {
         let commands = self.commands(episodes);
         let mut player = Player::with_measurement();
         if self.bug == InjectedBug::None {
-            player.tolerate_misreports();
+            player.count_rates();
         }
 
         let mut run = RandomRun::default();
@@ -194,12 +193,12 @@ impl RandomWorld {
             run.trace = world.trace();
             run.statistics = world.statistics();
             run.detection = world.detection_stats();
+            run.rated_failures = world.enforcement.rated_failures();
             run.outages = world.outage_summary();
             run.check_counts.clone_from(world.check_counts());
         }
 
         run.violation = player.violation().cloned();
-        run.misreport = player.misreport().map(str::to_owned);
         run
     }
 

@@ -22,7 +22,7 @@ use tanist_model::basics::time::Timestamp;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_monitor::SharedMonitor;
 
-use super::checks::{Checks, DetectionStats, FaultHistory, Scene, Violation};
+use super::checks::{Checks, DetectionStats, Enforcement, FaultHistory, Scene, Violation};
 use super::clock::WALL_START_MS;
 use super::cluster_watcher::{ClusterChange, ClusterWatcher};
 use super::consumers::Consumers;
@@ -55,7 +55,7 @@ macro_rules! scene {
             policy: &$world.setup.policy,
             fault_history: &$world.fault_history,
             inbox: &$world.inbox,
-            muted: $world.muted.as_deref(),
+            enforcement: &$world.enforcement,
         }
     };
 }
@@ -134,7 +134,7 @@ pub struct World {
     /// Only set if outages are measured.
     outage_meter: Option<OutageMeter>,
     operator: Option<SimulatedOperator>,
-    muted: Option<String>,
+    pub(crate) enforcement: Enforcement,
 }
 
 /// An input for one incarnation of a process. `None` tells a slow process to take its next waiting
@@ -243,7 +243,7 @@ impl World {
             operator: plan
                 .operator_interval
                 .map(|every| SimulatedOperator::new(every, plan.kafka.start)),
-            muted: None,
+            enforcement: Enforcement::default(),
         };
 
         world.note_initial_orders(&plan.kafka.topics.iter().map(|topic| topic.id).collect());
@@ -372,10 +372,11 @@ impl World {
         }
     }
 
-    /// Turns off the reports of a check, to find out whether another check reports the same
-    /// problem.
-    pub fn mute(&mut self, number: &str) {
-        self.muted = Some(number.to_owned());
+    /// Reports a check that has failed outside of the world, such as a comparison with another run.
+    ///
+    /// Errors: the violation, if it ends the run.
+    pub(crate) fn fail(&self, number: &'static str, description: String) -> Result<(), Violation> {
+        scene!(self).fail(number, None, description)
     }
 
     /// Adds changes of the simulated cluster to the timeline from now on.

@@ -18,6 +18,7 @@ use crate::demo::run_demo;
 use tanist_sim::bug_scan::{
     BugScan, DetectedBug, Reproducer, Scenarios, Uniqueness, parse_page, render_page,
 };
+use tanist_sim::checks::RATED_CHECKS;
 use tanist_sim::injected_bug::InjectedBug;
 use tanist_sim::random::{RandomRun, RandomWorld, shrink};
 use tanist_sim::scenario::{
@@ -433,8 +434,8 @@ fn table(ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyhow::Result<
         "needless elections: {}",
         ran.detection.needless_elections
     )?;
-    if let Some(misreport) = &ran.misreport {
-        writeln!(to, "misreported outage: {misreport}")?;
+    for failure in ran.rated_failures.values() {
+        writeln!(to, "counts as a rate: {failure}")?;
     }
 
     let steps = ran.statistics.node_steps;
@@ -465,6 +466,10 @@ fn detection_counts(ran: &RandomRun) -> [(&'static str, u64); 4] {
 }
 
 fn json(seed: u64, ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyhow::Result<()> {
+    let rated_checks = BTreeMap::from(RATED_CHECKS.map(|number| {
+        let first_failure = ran.rated_failures.get(number);
+        (number, first_failure.map(ToString::to_string))
+    }));
     let value = serde_json::json!({
         "version": 1,
         "kind": "simulation",
@@ -480,7 +485,7 @@ fn json(seed: u64, ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyho
         "needless_elections": ran.detection.needless_elections,
         "refused_partition_s": ran.outages.map(|all| all.acks_all_unavailable.total.as_secs()),
         "lost_acks_one_records": ran.outages.map(|all| all.lost_acks_one_records),
-        "misreport": ran.misreport,
+        "rated_checks": rated_checks,
         "unavoidable_losses": ran.statistics.unavoidable_losses,
         "probes": ran.check_counts,
         "violation": ran.violation.as_ref().map(ToString::to_string),

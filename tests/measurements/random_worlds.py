@@ -18,11 +18,20 @@ import subprocess
 import sys
 import time
 
+
+def fails(check):
+    return lambda run: int(run["rated_checks"][check] is not None)
+
+
 # What each rate counts in one world.
 RATES = {
     "false alarms": lambda run: run["found"]["wrong"],
     "needless elections": lambda run: run["needless_elections"],
-    "worlds with a misreported outage": lambda run: int(run["misreport"] is not None),
+    "worlds with a misreported outage (S17)": fails("S17"),
+    "worlds with a slow election of the trio (L1)": fails("L1"),
+    "worlds with a plan that stays open too long (L4)": fails("L4"),
+    "worlds with a partition that moves too often (L6)": fails("L6"),
+    "worlds with a late page (L10)": fails("L10"),
     "seconds in which a partition refused writes": lambda run: run["refused_partition_s"],
     "lost acks=1 records": lambda run: run["lost_acks_one_records"],
 }

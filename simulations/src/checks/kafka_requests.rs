@@ -543,7 +543,7 @@ mod tests {
                 policy: &Policy::default(),
                 fault_history: &self.troubles,
                 inbox: &Inbox::default(),
-                muted: None,
+                enforcement: &crate::checks::Enforcement::default(),
             };
 
             let sent = SentRequest {

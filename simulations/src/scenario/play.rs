@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::checks::Violation;
+use crate::checks::{Enforcement, Violation};
 use crate::clock::TRUE_RATE;
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{
@@ -62,11 +62,8 @@ pub struct Player {
     start: Timestamp,
     violation: Option<Violation>,
     failures: Vec<String>,
-    muted: Option<String>,
-    /// Whether the run goes on after check S17 has failed.
-    tolerates_misreports: bool,
-    /// The first failure of that check, if it was tolerated.
-    misreport: Option<String>,
+    /// For the next world.
+    enforcement: Enforcement,
     /// Commands and when they ended. Only recorded if outages are measured.
     history: Option<Vec<(Command, Timestamp)>>,
     timeline: Timeline,
@@ -85,13 +82,10 @@ impl Player {
         }
     }
 
-    /// Lets the run go on if Tanist misreports an outage, so that all other checks see all of it.
-    pub(crate) fn tolerate_misreports(&mut self) {
-        self.tolerates_misreports = true;
-    }
-
-    pub(crate) fn misreport(&self) -> Option<&str> {
-        self.misreport.as_deref()
+    /// Lets the run go on after a check has failed that counts as a rate, so that all other checks
+    /// see all of it. Must be called before the world is created.
+    pub(crate) fn count_rates(&mut self) {
+        self.enforcement.counts_rates = true;
     }
 
     /// Returns a player after the same faults without Tanist. Each command takes as long as in the
@@ -113,17 +107,10 @@ impl Player {
             return Some(self.note_failure("outages are not measured in this run".to_owned()));
         };
 
-        match Difference::between(with_tanist, kafka_alone).harm() {
-            Some(description) if self.muted.as_deref() != Some("S16") => {
-                self.note_violation(Err(Violation {
-                    invariant: "S16",
-                    at: world.now(),
-                    node: None,
-                    description,
-                }))
-            }
-            _ => self.compare_gains(world, &alone).or(Some("yes".to_owned())),
-        }
+        let harm = Difference::between(with_tanist, kafka_alone).harm();
+        harm.and_then(|description| self.note_violation(world.fail("S16", description)))
+            .or_else(|| self.compare_gains(world, &alone))
+            .or(Some("yes".to_owned()))
     }
 
     /// Compares the gains that Tanist claims with a run of Kafka alone, if there are any.
@@ -161,20 +148,10 @@ impl Player {
     }
 
     fn note_wrong_claim(&mut self, world: &World, description: String) -> Option<String> {
-        if self.violation.is_some() || self.muted.as_deref() == Some("S17") {
+        if self.violation.is_some() {
             return None;
         }
-        if self.tolerates_misreports {
-            self.misreport.get_or_insert(description);
-            return None;
-        }
-
-        self.note_violation(Err(Violation {
-            invariant: "S17",
-            at: world.now(),
-            node: None,
-            description,
-        }))
+        self.note_violation(world.fail("S17", description))
     }
 
     /// Returns the commands and when they ended. Empty unless outages are measured.
@@ -254,14 +231,12 @@ impl Player {
 
     /// Turns off the reports of a check. Must be called before the world is created.
     pub fn mute(&mut self, number: &str) {
-        self.muted = Some(number.to_owned());
+        self.enforcement.muted = Some(number.to_owned());
     }
 
     fn start_world(&self, setting: &WorldSettings) -> World {
         let mut world = World::new(&setting.world_setup());
-        if let Some(number) = &self.muted {
-            world.mute(number);
-        }
+        world.enforcement = self.enforcement.clone();
         if self.history.is_some() {
             world.measure_outages();
         }
