@@ -33,8 +33,6 @@ const FAILBACKS_MAX: u32 = 1;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct MoveCounts {
-    /// The leader that the last failover chose, and how many faults it had had by then.
-    successor: Option<(BrokerId, u32)>,
     away: u32,
     back: u32,
     was_taken_back: bool,
@@ -354,29 +352,8 @@ impl Checks {
             .max(scene.kafka.truth().metadata_delay_max());
         self.metadata_delay_of_open_intents = late;
 
-        // If no broker works, none can show a result, and no failover could follow the plan.
-        let truth = scene.kafka.truth();
-        let mut brokers = truth.registrations().into_keys();
-        let any_works = brokers.any(|broker| truth.is_operational(broker));
-
         let open_max = |digest: &PlanDigest| match self.plans.get(digest) {
-            Some((
-                _,
-                plan @ Plan {
-                    origin: Origin::Change { .. },
-                    ..
-                },
-            )) if any_works => {
-                // Elections are read back from brokers, also over a slow connection.
-                let elects = plan
-                    .steps
-                    .iter()
-                    .any(|step| !step.action.moves().is_empty());
-                let late = if elects {
-                    late.max(scene.kafka.truth().round_trip_delay_max())
-                } else {
-                    late
-                };
+            Some((_, plan)) if matches!(plan.origin, Origin::Change { .. }) => {
                 CHANGE_INTENT_OPEN_MAX.saturating_add(3 * late)
             }
             _ => INTENT_OPEN_MAX,
@@ -451,29 +428,7 @@ impl Checks {
         let faults = self.incident_fault_count(scene, incident);
         let moved = self.move_counts.entry((incident, partition)).or_default();
         let (count, most) = match plan.origin {
-            Origin::Finding { kind, .. } => {
-                let successor = plan
-                    .steps
-                    .iter()
-                    .flat_map(|step| step.action.moves())
-                    .find(|planned| planned.partitions.contains(&partition))
-                    .map(|planned| (planned.new_leader, fault_count(scene, planned.new_leader)));
-
-                // If the successor fails too, Kafka can elect the first broker again, for example
-                // because only clients cannot reach it. That new fault needs one more move.
-                if let Some((broker, before)) = std::mem::replace(&mut moved.successor, successor)
-                    && fault_count(scene, broker) > before
-                {
-                    // If the successor stops copying after the failback, it is elected again,
-                    // because a leader need not fetch. Its fault needs a failback too.
-                    let is_elected_again = successor.is_some_and(|(next, _)| next == broker);
-                    if kind == FindingKind::WritesStuck && is_elected_again {
-                        moved.back = moved.back.saturating_sub(1);
-                    }
-                    return Ok(());
-                }
-                (&mut moved.away, MOVES_MAX)
-            }
+            Origin::Finding { .. } => (&mut moved.away, MOVES_MAX),
             Origin::Failback { .. } => (&mut moved.back, FAILBACKS_MAX),
             Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => {
                 moved.was_taken_back = true;

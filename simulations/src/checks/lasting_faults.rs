@@ -251,19 +251,12 @@ fn is_paged(scene: Scene<'_>, id: PartitionId) -> bool {
         .registrations()
         .keys()
         .any(|broker| truth.is_operational(*broker));
-    // If all brokers run but none hears from the controller, none can tell Tanist that the
-    // partition has lost its leader. The page about the controller names the cause.
-    let is_leader_loss_hidden = truth.leader(id).is_none()
-        && truth.registrations().keys().all(|broker| {
-            truth.is_operational(*broker) && truth.reading_metadata_for(*broker).is_none()
-        });
 
     let mut pages = scene.inbox.active().filter(|alert| alert.is_ongoing_page());
     pages.any(|page| {
         let mut words = page.title.split(|c: char| !c.is_alphanumeric());
         page.is_about_partitions
             || (are_all_down && page.title == "no Kafka broker answers")
-            || (is_leader_loss_hidden && page.key == "kafka-controllers")
             || words.any(|word| names.iter().any(|name| name == word))
     })
 }
