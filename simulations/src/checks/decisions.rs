@@ -8,7 +8,7 @@ use tanist_controller::event::PeerReport;
 use tanist_dry_run::replay::{ReplayResult, replay};
 use tanist_failover::policy::{Mode, Policy};
 use tanist_model::audit::record::Record;
-use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId, PartitionId};
+use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId, PartitionId, Rack};
 use tanist_model::basics::risk::Risk;
 use tanist_model::basics::time::LogTime;
 use tanist_model::failover::decision::{DecidedAction, Decision};
@@ -424,8 +424,6 @@ impl Checks {
             .truth()
             .registered_count()
             .max(snapshot.topology.brokers.len());
-        let share =
-            all.saturating_mul(usize::try_from(scene.policy.guard.blast_radius.0).unwrap_or(0));
         let ids = snapshot
             .topology
             .brokers
@@ -459,25 +457,12 @@ impl Checks {
                     >= 2
         };
 
-        let unreachable: Vec<_> = ids
+        let unreachable: Vec<Option<&Rack>> = ids
             .filter(|id| failure_votes(scene, snapshot, **id, None) >= 2 && !gone(id))
+            .map(|id| snapshot.topology.brokers.get(id)?.rack.as_ref())
             .collect();
-        let rack = |id: &&BrokerId| {
-            snapshot
-                .topology
-                .brokers
-                .get(id)
-                .map(|known| known.rack.clone())
-        };
 
-        let racks: BTreeSet<_> = unreachable.iter().map(rack).collect();
-        // A whole rack may have slightly more brokers than the share allows.
-        let limit = if racks.len() == 1 {
-            share.div_ceil(1000)
-        } else {
-            share / 1000
-        };
-        if limit.max(1) < unreachable.len() {
+        if !is_within_blast_radius(&unreachable, all, scene.policy.guard.blast_radius.0) {
             return scene.fail(
                 "5",
                 Some(node),
@@ -566,6 +551,25 @@ impl Checks {
     }
 }
 
+/// Returns whether Tanist may act while brokers with these racks are unreachable, out of `all`.
+fn is_within_blast_radius(unreachable: &[Option<&Rack>], all: usize, share_permille: u32) -> bool {
+    let racks: BTreeSet<&Rack> = unreachable.iter().copied().flatten().collect();
+    if racks.len() > 1 {
+        return false;
+    }
+
+    let count = unreachable.len();
+    let share = all.saturating_mul(usize::try_from(share_permille).unwrap_or(0));
+    // A whole rack may have slightly more brokers than the share allows, but never a majority.
+    let is_small_rack = !unreachable.contains(&None) && count <= all / 2;
+    let limit = if is_small_rack {
+        share.div_ceil(1000)
+    } else {
+        share / 1000
+    };
+    count <= limit.max(1)
+}
+
 /// Returns whether Tanist replaces a leader because its writes have waited until the deadline. If
 /// the nodes had doubts about a diagnosis before, the finding still has that name.
 fn is_remedy_for_stuck_writes(kind: FindingKind, leader: BrokerId, snapshot: &Snapshot) -> bool {
@@ -636,4 +640,35 @@ fn failure_votes(
 
 fn has_verdict(answer: &review::ReviewAnswer, verdict: review::ReviewVerdict) -> bool {
     matches!(answer, review::ReviewAnswer::Valid(said) if said.verdict == verdict)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blast_radius_is_one_rack_and_never_a_majority() {
+        let share = Policy::default().guard.blast_radius.0;
+        // Each letter is the rack of an unreachable broker, and `-` is no rack.
+        for (unreachable, all, is_allowed) in [
+            ("a", 2, true),
+            ("aa", 3, false),
+            ("--", 3, false),
+            ("aa", 4, true),
+            ("--", 4, false),
+            ("--", 6, true),
+            ("ab", 6, false),
+            ("aaa", 8, true),
+            ("aaaa", 8, false),
+        ] {
+            let rack = |letter: char| (letter != '-').then(|| Rack(letter.to_string()));
+            let racks: Vec<Option<Rack>> = unreachable.chars().map(rack).collect();
+            let racks: Vec<Option<&Rack>> = racks.iter().map(Option::as_ref).collect();
+            assert_eq!(
+                is_within_blast_radius(&racks, all, share),
+                is_allowed,
+                "{unreachable} of {all}"
+            );
+        }
+    }
 }
