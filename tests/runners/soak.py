@@ -29,7 +29,7 @@ DOCUMENTS = r".*\.md$|benches/results/|docs/images/"
 # The lab needs some seconds to unfreeze and unmount its disks. SIGKILL would leave them frozen.
 CLEANUP_SECONDS_MAX = 15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-PASSED, FAILED, NOT_RUN, SKIPPED = "passed", "failed", "not run", "skipped on this machine"
+PASSED, FLAKY, FAILED, NOT_RUN, SKIPPED = "passed", "flaky", "failed", "not run", "skipped on this machine"
 
 # `cases` matches the start of SUITE/CASE. `builds` has targets of the Makefile, or "tests" for Cargo's test programs.
 Part = collections.namedtuple("Part", "cases builds reads", defaults=[["tests"], None])
@@ -59,9 +59,11 @@ PARTS = {
 # Only test programs have a `folder`. Any other command is one case, which its exit code decides.
 Suite = collections.namedtuple("Suite", "name command cases folder part", defaults=[["all"], None, None])
 
+Try = collections.namedtuple("Try", "verdict seconds log")
+
 
 class Results:
-    """The newest result of each case for one state of the code."""
+    """Every try of each case, for one state of the code. No verdict and no log of a try is ever replaced."""
 
     def __init__(self, states):
         self.states = states
@@ -69,21 +71,41 @@ class Results:
     def folder(self, suite):
         return TARGET / "soak" / self.states[suite.part] / suite.name
 
-    def path(self, suite, case, ending):
-        return self.folder(suite) / f"{case}.{ending}"
+    def path(self, suite, case, number, ending):
+        return self.folder(suite) / f"{case}.{number}.{ending}"
+
+    def tries(self, suite, case):
+        """Returns the tries that have ended, oldest first."""
+        tries = []
+        while (path := self.path(suite, case, len(tries) + 1, "json")).exists():
+            tries.append(Try(*json.loads(path.read_text()), log=path.with_suffix(".log")))
+        return tries
+
+    def running(self, suite, case, ending):
+        """Returns a file of the try that has no verdict yet."""
+        return self.path(suite, case, len(self.tries(suite, case)) + 1, ending)
 
     def read(self, suite, case):
-        """Returns the verdict and the seconds. A half-written file counts as no result."""
-        try:
-            return json.loads(self.path(suite, case, "json").read_text())
-        except (FileNotFoundError, ValueError):
-            return NOT_RUN, 0
+        """Sums up the tries of a case: the verdict of all, the seconds of the last one, and the log of the first failure."""
+        tries = self.tries(suite, case)
+        if not tries:
+            return Try(NOT_RUN, 0, None)
+
+        last = tries[-1]
+        failures = [earlier for earlier in tries if earlier.verdict == FAILED]
+        if not failures:
+            return last
+        return Try(FLAKY if last.verdict == PASSED else FAILED, last.seconds, failures[0].log)
 
     def write(self, suite, case, verdict, began):
         seconds = time.monotonic() - began
-        self.path(suite, case, "json").write_text(json.dumps([verdict, seconds]))
+        # Ctrl-C must not leave half a verdict.
+        unfinished = self.running(suite, case, "tmp")
+        unfinished.write_text(json.dumps([verdict, seconds]))
+        unfinished.rename(unfinished.with_suffix(".json"))
+
         if verdict != PASSED or seconds >= 1:
-            print(f"  {verdict}: {case} ({seconds:.0f} s)")
+            print(f"  {self.read(suite, case).verdict}: {case} ({seconds:.0f} s)")
 
 
 @contextlib.contextmanager
@@ -181,7 +203,7 @@ def build(parts):
 
 def run_command(suite, case, results):
     began = time.monotonic()
-    with results.path(suite, case, "log").open("wb") as log:
+    with results.running(suite, case, "log").open("wb") as log:
         with started(suite.command, stdout=log, stderr=log) as process:
             results.write(suite, case, FAILED if process.wait() else PASSED, began)
 
@@ -230,7 +252,7 @@ def run_program(suite, waiting, results, deadline):
             while waiting and (following := beginning_of(waiting[0], output)):
                 finished = output[: following.start()]
                 is_failure_explained |= finished.rstrip().endswith(b"FAILED")
-                results.path(suite, case, "log").write_bytes(finished)
+                results.running(suite, case, "log").write_bytes(finished)
                 results.write(suite, case, verdict_of(finished), began)
                 if time.monotonic() >= deadline:
                     return
@@ -238,7 +260,7 @@ def run_program(suite, waiting, results, deadline):
                 case = waiting.pop(0)
                 began = time.monotonic()
                 output = output[following.start() :]
-            results.path(suite, case, "log").write_bytes(output)
+            results.running(suite, case, "log").write_bytes(output)
 
         # The last case also fails if the program crashes, or fails while it stops its cluster.
         verdict = verdict_of(output.rpartition(b"\ntest result: ")[0].split(b"\nfailures:\n")[0])
@@ -253,7 +275,7 @@ def run(suites, results, only, deadline):
     for verdicts in ([NOT_RUN], [FAILED, SKIPPED]):
         for suite in suites:
             cases = [case for case in suite.cases if only.search(f"{suite.name}/{case}")]
-            cases = [case for case in cases if results.read(suite, case)[0] in verdicts]
+            cases = [case for case in cases if results.read(suite, case).verdict in verdicts]
             batches.append((suite, cases))
 
     for suite, waiting in batches:
@@ -267,21 +289,21 @@ def run(suites, results, only, deadline):
 
 
 def summarise(parts, suites, results):
-    """Prints the results of all runs of this code, and returns whether every case has passed."""
-    rows = [(suite, case, *results.read(suite, case)) for suite in suites for case in suite.cases]
-    columns = (PASSED, FAILED, NOT_RUN, SKIPPED)
+    """Prints the results of all runs of this code, and returns how many cases have each verdict."""
+    rows = [(suite.part, results.read(suite, case)) for suite in suites for case in suite.cases]
+    columns = (PASSED, FLAKY, FAILED, NOT_RUN, SKIPPED)
 
     print(f"\n{'':20}", *columns, "minutes", sep="  ")
     for name in [*parts, "total"]:
-        own = [result for suite, _, *result in rows if name in (suite.part, "total")]
-        counts = collections.Counter(verdict for verdict, _ in own)
+        own = [result for part, result in rows if name in (part, "total")]
+        counts = collections.Counter(result.verdict for result in own)
         cells = [f"{counts[column]:{len(column)}}" for column in columns]
-        print(f"{name:20}", *cells, f"{sum(seconds for _, seconds in own) / 60:7.1f}", sep="  ")
+        print(f"{name:20}", *cells, f"{sum(result.seconds for result in own) / 60:7.1f}", sep="  ")
 
-    for suite, case, verdict, seconds in rows:
-        if verdict in (FAILED, SKIPPED):
-            print(f"{verdict} after {seconds:.0f} s: {results.path(suite, case, 'log')}")
-    return all(verdict == PASSED for _, _, verdict, _ in rows)
+    for _, result in rows:
+        if result.verdict in (FLAKY, FAILED, SKIPPED):
+            print(f"{result.verdict}: {result.log}")
+    return collections.Counter(result.verdict for _, result in rows)
 
 
 def main():
@@ -311,11 +333,13 @@ def main():
     with contextlib.suppress(KeyboardInterrupt):
         run(suites, results, options.only, time.monotonic() + 60 * options.budget)
 
-    has_passed = summarise(parts, suites, results)
+    counts = summarise(parts, suites, results)
     if outdated := [part for part, state in code_states(parts).items() if state != states[part]]:
         print(f"Files have changed since the build. Run these parts again for the new code: {', '.join(outdated)}.")
-    if not has_passed:
+    if counts[FAILED] or counts[NOT_RUN] or counts[SKIPPED]:
         sys.exit("Not every case has passed. Repeat the command to continue.")
+    if counts[FLAKY]:
+        sys.exit("Some cases have passed only at a later try. Read their first logs, and mend the test or the product.")
 
 
 if __name__ == "__main__":
