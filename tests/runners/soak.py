@@ -34,18 +34,20 @@ PASSED, FLAKY, FAILED, NOT_RUN, SKIPPED = "passed", "flaky", "failed", "not run"
 # `cases` matches the start of SUITE/CASE. `builds` has targets of the Makefile, or "tests" for Cargo's test programs.
 Part = collections.namedtuple("Part", "cases builds reads", defaults=[["tests"], None])
 
-# A case belongs to the first part that matches it, and the last part matches all. Split a part that takes over an hour.
+# The parts run in this order, the simulated ones first. A case belongs to the first part that matches it, and otherwise to `rest`.
+# Split a part that takes over an hour.
 PARTS = {
+    "scenarios": Part("scenarios/", builds=["simulator"]),
+    "matrix": Part("matrix/", builds=["checked"]),
+    "worlds": Part("worlds/", builds=["checked"]),
+    "bugs": Part("test/logic/injected_bugs::", reads="docs/internals/injected-bugs.md"),
     "documents": Part(
         "test/logic/documents::|test/adapters/first_hour::|test/demo/first_command_|lib/tanist/server::metrics::"
         "|lib/tanist_lab/(bench|demo)::|test/lab/differential::fitted::",
         reads=DOCUMENTS,
     ),
-    "scenarios": Part("scenarios/", builds=["simulator"]),
-    "matrix": Part("matrix/", builds=["checked"]),
-    "worlds": Part("worlds/", builds=["checked"]),
-    "bugs": Part("test/logic/injected_bugs::", reads="docs/internals/injected-bugs.md"),
     "logic": Part("test/logic/"),
+    "rest": Part(None),
     "failovers": Part("test/trio_auto/(attacks|faults|gray|limits|replicas|restarts|rolling)::"),
     "races": Part("test/trio_auto/late_requests::"),
     "outages": Part("test/trio_auto/(drain|dry_runs|last_copy|lost_host|racks|releases|repeated_requests)::"),
@@ -53,7 +55,6 @@ PARTS = {
     "people": Part("test/trio_people/"),
     "kafka": Part("test/(kafka|lab)/"),
     "model": Part("test/real_model/"),
-    "rest": Part(""),
 }
 
 # Only test programs have a `folder`. Any other command is one case, which its exit code decides.
@@ -152,7 +153,8 @@ def code_states(parts):
 
 
 def part_of(suite, case):
-    return next(name for name, part in PARTS.items() if re.match(part.cases, f"{suite.name}/{case}"))
+    matching = (name for name, part in PARTS.items() if part.cases and re.match(part.cases, f"{suite.name}/{case}"))
+    return next(matching, "rest")
 
 
 def list_cases(program, *options):
@@ -175,7 +177,7 @@ def build_test_programs():
 
 
 def build(parts):
-    """Builds what these parts need, and returns their suites. Commands that read the sources come first."""
+    """Builds what these parts need, and returns their suites in the order of the parts."""
     builds = {name for part in parts for name in PARTS[part].builds}
     for target in sorted(builds - {"tests"}):
         output_of([*MAKE, target])
@@ -192,8 +194,8 @@ def build(parts):
     ]
 
     selected = []
-    for suite in suites:
-        for part in parts:
+    for part in parts:
+        for suite in suites:
             if cases := [case for case in suite.cases if part_of(suite, case) == part]:
                 selected.append(suite._replace(cases=cases, part=part))
     if empty := set(parts) - {suite.part for suite in selected}:
