@@ -43,7 +43,7 @@ check: setup lint scenarios ## adds the lints, all scenarios, 100 random worlds,
 	tests/measurements/fault_matrix.py $(SIMULATOR) --only '^calm:'
 	@tests/runners/run.sh check
 
-soak: setup ## runs every case on real clusters, 1,000 random worlds and all injected bugs; takes hours, and continues where it stopped (PART=name BUDGET=minutes ONLY=regex)
+soak: setup ## runs every case on real clusters, the random worlds and all injected bugs; takes hours, and continues where it stopped (PART=name BUDGET=minutes ONLY=regex)
 	@exec tests/runners/soak.py $(if $(PART),--part=$(PART)) $(if $(BUDGET),--budget=$(BUDGET)) --only='$(value ONLY)'
 
 demo: ## starts a real Kafka cluster and Tanist, and kills a leader (KEEP=1 keeps them running, SECURE=1 uses TLS and SCRAM, LLM=off asks no model)
@@ -68,9 +68,9 @@ scenarios: simulator ## plays all scenarios and compares the output with the fil
 checked:
 	CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --release --target-dir $(TARGET)/checked $(ASSERT)
 
-simulate: scenarios checked ## plays all scenarios, random worlds (SEEDS=1000 MINUTES=10) and the fault matrix, and writes BENCHMARKS.md
-	tests/measurements/random_worlds.py $(TARGET)/checked/release/tanist --worlds $(or $(SEEDS),1000) --minutes $(or $(MINUTES),10)
-	tests/measurements/random_ratio.py $(TARGET)/checked/release/tanist 100 $(or $(MINUTES),10)
+simulate: scenarios checked ## plays all scenarios, the soak's random worlds and the fault matrix, and writes BENCHMARKS.md and the budgets (NEW_DRAWS=1 lets them rise)
+	tests/measurements/random_worlds.py $(TARGET)/checked/release/tanist --soak 1 --publish $(if $(filter-out 0,$(NEW_DRAWS)),--new-draws)
+	tests/measurements/random_ratio.py $(TARGET)/checked/release/tanist 100 10
 	tests/measurements/fault_matrix.py $(TARGET)/checked/release/tanist --publish
 
 injected-bugs: release ## finds out which check reports which injected bug, and writes docs/internals/injected-bugs.md

@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The fault matrix, and random worlds with fresh seeds.
+        # The fault matrix, and random worlds with fresh seeds. Their rates must stay within tests/measurements/budgets.toml.
         script: [fault_matrix.py, random_worlds.py]
     steps:
       - uses: actions/checkout@v4

@@ -183,7 +183,7 @@ def build(parts):
         output_of([*MAKE, target])
     programs = build_test_programs() if "tests" in builds else []
 
-    worlds = ["tests/measurements/random_worlds.py", TARGET / "checked/release/tanist", "--worlds", "1000"]
+    worlds = ["tests/measurements/random_worlds.py", TARGET / "checked/release/tanist", "--soak", "1"]
     suites = [
         Suite("doc", [*CARGO_TEST, "--doc", "--no-fail-fast"]),
         Suite("deny", [*MAKE, "deny"]),
