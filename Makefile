@@ -43,8 +43,8 @@ check: setup lint scenarios ## adds the lints, all scenarios, 100 random worlds,
 	tests/measurements/fault_matrix.py $(SIMULATOR) --only '^calm:'
 	@tests/runners/run.sh check
 
-soak: setup ## runs every case on real clusters, the random worlds and all injected bugs; takes hours, and continues where it stopped (PART=name BUDGET=minutes ONLY=regex)
-	@exec tests/runners/soak.py $(if $(PART),--part=$(PART)) $(if $(BUDGET),--budget=$(BUDGET)) --only='$(value ONLY)'
+soak: setup ## runs every case on real clusters, the random worlds and all injected bugs; takes hours, and continues where it stopped (PART=name BUDGET=minutes ONLY=regex SCALE=1)
+	@exec tests/runners/soak.py $(if $(PART),--part=$(PART)) $(if $(BUDGET),--budget=$(BUDGET)) $(if $(SCALE),--scale=$(SCALE)) --only='$(value ONLY)'
 
 demo: ## starts a real Kafka cluster and Tanist, and kills a leader (KEEP=1 keeps them running, SECURE=1 uses TLS and SCRAM, LLM=off asks no model)
 	@LLM=$(LLM) tests/setup/setup.sh demo

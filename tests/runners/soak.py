@@ -138,10 +138,10 @@ def output_of(command):
     return output
 
 
-def code_states(parts):
+def code_states(parts, scale):
     """Returns a hash for each part. It covers the files themselves, so that a commit or a rebase alone keeps all results."""
     names = output_of(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"])
-    digests = {part: hashlib.sha256() for part in parts}
+    digests = {part: hashlib.sha256(f"scale {scale}".encode()) for part in parts}
     for name in sorted(set(names.split("\0"))):
         with contextlib.suppress(FileNotFoundError, IsADirectoryError):
             entry = name.encode() + hashlib.sha256(Path(name).read_bytes()).digest()
@@ -176,14 +176,14 @@ def build_test_programs():
     return sorted(programs)
 
 
-def build(parts):
+def build(parts, scale):
     """Builds what these parts need, and returns their suites in the order of the parts."""
     builds = {name for part in parts for name in PARTS[part].builds}
     for target in sorted(builds - {"tests"}):
         output_of([*MAKE, target])
     programs = build_test_programs() if "tests" in builds else []
 
-    worlds = ["tests/measurements/random_worlds.py", TARGET / "checked/release/tanist", "--soak", "1"]
+    worlds = ["tests/measurements/random_worlds.py", TARGET / "checked/release/tanist", "--soak", str(scale)]
     suites = [
         Suite("doc", [*CARGO_TEST, "--doc", "--no-fail-fast"]),
         Suite("deny", [*MAKE, "deny"]),
@@ -313,12 +313,16 @@ def main():
     parser.add_argument("--budget", type=float, default=math.inf, metavar="MINUTES")
     parser.add_argument("--only", type=re.compile, default="", metavar="REGEX")
     parser.add_argument("--part", choices=PARTS, help="run only this part")
+    parser.add_argument("--scale", type=int, default=1, help="play this many times as many worlds and rounds")
     options = parser.parse_args()
+    if options.scale < 1:
+        parser.error("the scale must be at least 1")
     parts = [options.part] if options.part else list(PARTS)
 
     sys.stdout.reconfigure(line_buffering=True)
     # With this variable, tests accept any output.
     os.environ.pop("UPDATE_EXPECT", None)
+    os.environ["TANIST_SOAK_SCALE"] = str(options.scale)
     for number in STOP_SIGNALS:
         # `nohup` ignores SIGHUP on purpose.
         if signal.getsignal(number) != signal.SIG_IGN:
@@ -326,17 +330,17 @@ def main():
 
     # If a file changes during the build, it is not known which version the compiler has read.
     states = None
-    while (current := code_states(parts)) != states:
+    while (current := code_states(parts, options.scale)) != states:
         states = current
         print("Building.")
-        suites = build(parts)
+        suites = build(parts, options.scale)
     results = Results(states)
 
     with contextlib.suppress(KeyboardInterrupt):
         run(suites, results, options.only, time.monotonic() + 60 * options.budget)
 
     counts = summarise(parts, suites, results)
-    if outdated := [part for part, state in code_states(parts).items() if state != states[part]]:
+    if outdated := [part for part, state in code_states(parts, options.scale).items() if state != states[part]]:
         print(f"Files have changed since the build. Run these parts again for the new code: {', '.join(outdated)}.")
     if counts[FAILED] or counts[NOT_RUN] or counts[SKIPPED]:
         sys.exit("Not every case has passed. Repeat the command to continue.")

@@ -21,9 +21,11 @@ use tanist_model::failover::outcome::StepStatus;
 use tanist_model::failover::plan::Action;
 
 use crate::replicas::{Replicas, await_no_open_request, await_replicas, replicas};
+use crate::soak_scale::rounds;
 use crate::testbed::{AutoTestbed, LoadedTopic, PATIENCE, VICTIM, intents, until};
 
-const ROUNDS: usize = 10;
+/// Each of the two other brokers is cut off once.
+const ROUNDS: u32 = 2;
 
 /// Kafka fences a broker after 9 s, and a broker gives a request up after 60 s.
 const SHORT: Duration = Duration::from_secs(5);
@@ -51,7 +53,9 @@ pub(crate) async fn cut_off_broker_costs_no_replica(testbed: &AutoTestbed) {
 
 pub(crate) async fn cuts_of_any_length_cost_no_replica(testbed: &AutoTestbed) {
     for cut_for in [SHORT, UNTIL_FENCED, LONG] {
-        for (round, cut_off) in (1..=ROUNDS).zip([BrokerId(2), BrokerId(3)].into_iter().cycle()) {
+        for (round, cut_off) in
+            (1..=rounds(ROUNDS)).zip([BrokerId(2), BrokerId(3)].into_iter().cycle())
+        {
             kill_during_cut(
                 testbed,
                 &format!("late-{}s-{round}", cut_for.as_secs()),
@@ -64,7 +68,7 @@ pub(crate) async fn cuts_of_any_length_cost_no_replica(testbed: &AutoTestbed) {
 }
 
 pub(crate) async fn race_with_a_frozen_broker_is_repaired(testbed: &AutoTestbed) {
-    for round in 1..=ROUNDS {
+    for round in 1..=rounds(ROUNDS) {
         force_race(
             testbed,
             &format!("late-frozen-{round}"),

@@ -34,6 +34,7 @@ mod replicas;
 mod restarts;
 mod rolling;
 mod shapes;
+mod soak_scale;
 mod storage;
 mod stuck;
 mod testbed;

@@ -14,12 +14,13 @@ use tanist_lab::{BrokerId, Fault, TopicPlan};
 use tanist_sim::sim_rng::SimRng;
 
 use crate::drain::throttles;
+use crate::soak_scale::rounds;
 use crate::testbed::{AutoTestbed, PATIENCE, VICTIM, until};
 
 /// With 2,000 partitions, the brokers need seconds until they show a change of the metadata.
 const MANY_PARTITIONS: usize = if cfg!(feature = "soak") { 2_000 } else { 300 };
 
-const ROUNDS: u64 = 12;
+const ROUNDS: u32 = 6;
 /// How long the faults of a round last. Kafka fences a broker after 9 s.
 const FAULT_TIME: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(25));
 const FAULT_GAP: (Duration, Duration) = (Duration::ZERO, Duration::from_secs(4));
@@ -200,8 +201,8 @@ pub(crate) async fn three_crashes_in_a_row_keep_all_replicas(testbed: &AutoTestb
 pub(crate) async fn random_faults_leave_nothing_behind(testbed: &AutoTestbed) {
     let loaded = testbed.load_topic("random").await;
     let before = replicas(&testbed.cluster.topics().await.unwrap());
-    for round in 1..=ROUNDS {
-        let mut rng = SimRng::new(round);
+    for round in 1..=rounds(ROUNDS) {
+        let mut rng = SimRng::new(round.into());
         let began = clock::now();
         let mut faults: Vec<Fault> = Vec::new();
         for _ in 0..=rng.below(2) {
