@@ -141,7 +141,7 @@ impl StepContext<'_> {
         };
 
         let mut snapshot = assemble(&inputs, &self.options.policy);
-        snapshot.fresh_log_ends = self.observations.fresh_log_ends.answers();
+        snapshot.fresh_log_ends = self.observations.fresh_log_ends.answers(&snapshot.topology);
         snapshot
     }
 

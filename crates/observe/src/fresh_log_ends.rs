@@ -61,7 +61,7 @@ pub struct FreshLogEnds {
     /// must not cause more reads than the regular probe makes.
     recent_reads: BTreeMap<BrokerId, Timestamp>,
     partitions: BTreeMap<PartitionId, AskedPartition>,
-    /// The metadata that `partitions` belongs to.
+    /// The metadata in which the last search for missing partitions has looked.
     topology: Arc<Topology>,
     /// Until when a failover waits for each read and follower.
     deadlines: BTreeMap<(u64, BrokerId), Timestamp>,
@@ -110,12 +110,8 @@ impl FreshLogEnds {
 
         self.topology = Arc::clone(&snapshot.topology);
         self.answers = None;
-        self.partitions.retain(|id, asked| {
-            let partition = snapshot.topology.partitions.get(id);
-            let is_recent = self.recent_reads.contains_key(&asked.leader);
-            self.leaders.contains_key(&asked.leader)
-                && !to_read.contains(&asked.leader)
-                && partition.is_some_and(|known| asked.follow_epoch(known, is_recent))
+        self.partitions.retain(|_, asked| {
+            self.leaders.contains_key(&asked.leader) && !to_read.contains(&asked.leader)
         });
 
         let unreachable: BTreeSet<BrokerId> = tracker.unreachable_brokers().collect();
@@ -286,8 +282,20 @@ impl FreshLogEnds {
         };
     }
 
-    /// Returns the value for [`Snapshot::fresh_log_ends`].
-    pub fn answers(&mut self) -> PerReplica<LogEnd> {
+    /// Returns the value for [`Snapshot::fresh_log_ends`], for a snapshot with this metadata.
+    ///
+    /// The answers must fit the very first snapshot that shows a new epoch, because that one can
+    /// already get a plan. With answers of the old epoch, no follower would seem to lag.
+    pub fn answers(&mut self, topology: &Arc<Topology>) -> PerReplica<LogEnd> {
+        if !self.partitions.is_empty() && !Arc::ptr_eq(&self.topology, topology) {
+            self.answers = None;
+            self.partitions.retain(|id, asked| {
+                let is_recent = self.recent_reads.contains_key(&asked.leader);
+                let partition = topology.partitions.get(id);
+                partition.is_some_and(|known| asked.follow_epoch(known, is_recent))
+            });
+        }
+
         let answers = self.answers.get_or_insert_with(|| {
             let mut replicas = Vec::new();
             for (id, asked) in &self.partitions {

@@ -8,6 +8,7 @@ use tanist_failover::fixture::partition;
 use tanist_model::basics::ids::{BrokerId, Listener};
 use tanist_model::failover::observation::{ConnectionEvent, Fact, PingOutcome, ProbeRequest};
 use tanist_model::failover::plan::{LeaderChoice, LogEndsAge};
+use tanist_model::operator::request::RequestBody;
 
 /// Returns the sizes of the requests in each read from b2.
 fn reads(world: &World) -> Vec<Vec<usize>> {
@@ -113,6 +114,31 @@ fn partitions_seen_after_the_first_sign_are_read_once() {
     world.report_topology();
     world.kill_and_commit();
     assert_eq!(reads(&world), [[6], [4]]);
+}
+
+#[test]
+fn first_plan_after_a_new_epoch_can_compare_the_log_ends() {
+    let mut world = auto();
+    let reason = "the plan waits for the new epoch".parse().unwrap();
+    world.request_and_commit(1, RequestBody::Pause { reason });
+    world.kill_and_commit();
+
+    // No decision round runs until the commit, so the first one with the new epoch makes the plan.
+    world.request_body(2, RequestBody::Resume);
+    for known in world.topology.partitions.values_mut() {
+        known.leader_epoch.0 += 1;
+    }
+    world.report_topology();
+    world.commit();
+
+    assert_eq!(world.sent.len(), 1);
+    let decisions = world.decisions();
+    let snapshot = &decisions.last().unwrap().snapshot;
+    let end = snapshot.fresh_log_ends.get(&partition(0), BrokerId(2));
+    assert_eq!(
+        end.unwrap().leader_epoch,
+        Some(world.topology.partitions[&partition(0)].leader_epoch)
+    );
 }
 
 #[test]
