@@ -30,8 +30,9 @@ pub(super) struct Sighting {
     failures: FreshFailures,
     /// The brokers with a trouble, also if their clients still write.
     troubled: BTreeSet<BrokerId>,
-    /// Those of them that have never answered most nodes, so that their failure can be of any age.
-    never_seen: BTreeSet<BrokerId>,
+    /// Those of them whose failure can be of any age: they have never answered most nodes, or the
+    /// nodes have just noticed it while they abstain, perhaps seconds late.
+    undated: BTreeSet<BrokerId>,
     /// The last sign of life of each broker whose trouble is new in this sighting. An older trouble
     /// has blocked only what earlier sightings show.
     failed_at: BTreeMap<BrokerId, Timestamp>,
@@ -129,15 +130,18 @@ impl Sighting {
             brokers.push(broker);
         }
 
+        let mut undated = troubled.clone();
+        undated.retain(|broker| {
+            let do_nodes_abstain = matches!(incidents.get(broker), Some((_, FindingKind::Unknown)));
+            (do_nodes_abstain && failed_at.contains_key(broker))
+                || !has_answered_most_nodes(*broker, snapshot)
+        });
+
         Self {
             at: now,
             topology: Arc::clone(&snapshot.topology),
             failures: FreshFailures::of(&brokers, readings),
-            never_seen: troubled
-                .iter()
-                .copied()
-                .filter(|broker| !has_answered_most_nodes(*broker, snapshot))
-                .collect(),
+            undated,
             troubled,
             failed_at,
             waits_since,
@@ -231,7 +235,7 @@ impl Sighting {
                         partition.leader != Some(**broker) || !self.healthy_leaders.contains(broker)
                     }));
                 blocked.partitions.push(*id);
-                if !brokers.is_disjoint(&self.never_seen) {
+                if !brokers.is_disjoint(&self.undated) {
                     blocked.outage.unseen.insert(Unseen::Beginning);
                 }
                 if is_rough {
