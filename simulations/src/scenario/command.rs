@@ -26,6 +26,8 @@ pub enum Moment {
     Plan,
     /// Tanist has sent a change to Kafka.
     Request,
+    /// Tanist has recorded how a plan has ended.
+    Outcome,
 }
 
 /// One instruction of a scenario, such as `kill b1` or `run 30s`.

@@ -414,7 +414,7 @@ impl CommandParser {
                 at,
                 word,
                 "`run SPAN`, because the time is unknown after `must converge`, `until plan` and \
-                 `until request`",
+                 the like",
             ));
         };
 

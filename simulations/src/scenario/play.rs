@@ -43,7 +43,7 @@ const CONVERGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a person looks at the tickets while a scenario waits for everything to end.
 const TICKET_INTERVAL: Duration = Duration::from_mins(6);
 
-/// How long `until plan` and `until request` wait. A failback begins after five minutes.
+/// How long `until plan` and the like wait. A failback begins after five minutes.
 const MOMENT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// How long to wait for the effect of a request before the next command.
@@ -799,6 +799,9 @@ fn is_moment(moment: Moment, event: &TimelineEvent) -> bool {
                 &record.body,
                 Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. })
             )
+        }
+        (Moment::Outcome, TimelineEvent::RecordCommitted(_, record)) => {
+            matches!(record.body, Body::Outcome(_))
         }
         (Moment::Request, TimelineEvent::ChangeRequestSent(..)) => true,
         _ => false,
