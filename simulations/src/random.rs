@@ -50,7 +50,6 @@ pub struct RandomWorld {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RandomRun {
     pub violation: Option<Violation>,
-    /// Empty with an injected bug, which any check must be able to report.
     pub rated_failures: RatedFailures,
     pub span: Duration,
     pub trace: TraceHash,
@@ -120,6 +119,8 @@ impl RandomWorld {
                 .true_with_permille(250),
             isolates: SimRng::for_purpose(self.seed, "isolation").true_with_permille(400),
             rules: SimRng::for_purpose(self.seed, "house rules").true_with_permille(200),
+            // Any check must be able to report an injected bug.
+            counts_rates: self.bug == InjectedBug::None,
             bug: self.bug,
             reviewer: super::reviewer::SimulatedReviewer::Random,
             mode: match self.bug {
@@ -157,10 +158,6 @@ impl RandomWorld {
     ) -> RandomRun {
         let commands = self.commands(episodes);
         let mut player = Player::with_measurement();
-        if self.bug == InjectedBug::None {
-            player.count_rates();
-        }
-
         let mut run = RandomRun::default();
         for command in commands {
             if let Command::Inflict(_) | Command::Node(..) | Command::Link(..) = &command {
@@ -300,7 +297,13 @@ impl RandomWorld {
             self.seed,
             Span(self.span)
         );
-        text_of(&title, &self.commands(episodes))
+
+        // A scenario keeps all checks strict, unless one would stop it before this violation.
+        let mut commands = self.commands(episodes);
+        if let Some(Command::World(settings)) = commands.first_mut() {
+            settings.counts_rates = !self.play(episodes).rated_failures.is_empty();
+        }
+        text_of(&title, &commands)
     }
 
     /// Returns the whole run as a scenario file without output.

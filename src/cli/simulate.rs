@@ -126,7 +126,8 @@ fn scenario(
         writeln!(std::io::stderr(), "{}: {failure}", file.display())?;
     }
 
-    let other = if answers == ScenarioOutput::RewriteFile {
+    // People also save the exact output, such as that of `--timeline`.
+    let other = if answers == ScenarioOutput::RewriteFile || text == played.exact_text {
         None
     } else {
         first_difference(&text, &played.text)

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use tanist_sim::checks::RatedFailures;
 use tanist_sim::injected_bug::InjectedBug;
 use tanist_sim::random::{RandomWorld, shrink};
 use tanist_sim::scenario::replay;
@@ -29,6 +30,7 @@ fn random_runs_keep_every_invariant() {
             None,
             "seed {seed}"
         );
+        assert_eq!(run.rated_failures, RatedFailures::new(), "seed {seed}");
         assert!(progress.is_sorted(), "{progress:?}");
         assert_eq!(progress.last(), Some(&run.span), "seed {seed}");
     }

@@ -14,7 +14,7 @@ pub const RATED_CHECKS: [&str; 5] = ["S17", "L1", "L4", "L6", "L10"];
 pub type RatedFailures = BTreeMap<&'static str, Violation>;
 
 /// By default, each failed check ends the run.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Enforcement {
     /// A check that reports nothing, to find out whether another one reports the same problem.
     pub(crate) muted: Option<String>,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::checks::{Enforcement, Violation};
+use crate::checks::Violation;
 use crate::clock::TRUE_RATE;
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{
@@ -62,8 +62,7 @@ pub struct Player {
     start: Timestamp,
     violation: Option<Violation>,
     failures: Vec<String>,
-    /// For the next world.
-    enforcement: Enforcement,
+    muted: Option<String>,
     /// Commands and when they ended. Only recorded if outages are measured.
     history: Option<Vec<(Command, Timestamp)>>,
     timeline: Timeline,
@@ -80,12 +79,6 @@ impl Player {
             history: Some(Vec::new()),
             ..Self::default()
         }
-    }
-
-    /// Lets the run go on after a check has failed that counts as a rate, so that all other checks
-    /// see all of it. Must be called before the world is created.
-    pub(crate) fn count_rates(&mut self) {
-        self.enforcement.counts_rates = true;
     }
 
     /// Returns a player after the same faults without Tanist. Each command takes as long as in the
@@ -231,12 +224,13 @@ impl Player {
 
     /// Turns off the reports of a check. Must be called before the world is created.
     pub fn mute(&mut self, number: &str) {
-        self.enforcement.muted = Some(number.to_owned());
+        self.muted = Some(number.to_owned());
     }
 
     fn start_world(&self, setting: &WorldSettings) -> World {
         let mut world = World::new(&setting.world_setup());
-        world.enforcement = self.enforcement.clone();
+        world.enforcement.muted.clone_from(&self.muted);
+        world.enforcement.counts_rates = setting.counts_rates;
         if self.history.is_some() {
             world.measure_outages();
         }

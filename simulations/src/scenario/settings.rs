@@ -65,6 +65,8 @@ pub struct WorldSettings {
     /// How often an operator approves pending plans and restarts unregistered brokers. `None` means
     /// never.
     pub operator_interval: Option<Duration>,
+    /// Whether the checks about how soon and how often only count, as in a random world.
+    pub counts_rates: bool,
     pub bug: InjectedBug,
 }
 
@@ -93,6 +95,7 @@ impl Default for WorldSettings {
             isolates: false,
             leader: None,
             operator_interval: None,
+            counts_rates: false,
             bug: InjectedBug::None,
         }
     }
@@ -101,7 +104,7 @@ impl Default for WorldSettings {
 pub(super) const KEYS: &str = "seed, brokers, racks, partitions, replication, min-isr, mode, \
     version, tuned, recommended, combined, elr, fast-failover, reviewer, rules, failback-after, \
     cool-down, writes, writes-one, busy, bursts, consumers, isolate, leader, operator, \
-    failover-waits, injected-bug";
+    failover-waits, rates, injected-bug";
 
 impl WorldSettings {
     /// Returns the topics of the world. There is at least one.
@@ -312,6 +315,7 @@ impl WorldSettings {
                 self.default_topic.set(key, value)?
             }
             "rules" => self.rules = switch(value)?,
+            "rates" => self.counts_rates = switch(value)?,
             "isolate" => self.isolates = switch(value)?,
             "consumers" => self.consumers = switch(value)?,
             "mode" => {
@@ -480,6 +484,9 @@ impl fmt::Display for WorldSettings {
         }
         if let Some(every) = self.operator_interval {
             write!(f, " operator={}", Span(every))?;
+        }
+        if self.counts_rates {
+            write!(f, " rates=on")?;
         }
         if self.bug != InjectedBug::None {
             write!(f, " injected-bug={}", self.bug)?;
