@@ -44,7 +44,7 @@ impl TraceHash {
     }
 }
 
-/// Unlike the hasher of the standard library, this one does not change with the version of Rust.
+/// The standard library may change its hasher with any version of Rust, and with it all delays.
 impl Hasher for TraceHash {
     fn write(&mut self, bytes: &[u8]) {
         self.fold_bytes(bytes);

@@ -24,6 +24,8 @@ use tanist_model::failover::observation::LogEnd;
 
 /// The sender of a request. Each Tanist node has its own listener on the brokers; all others share
 /// the clients' listener.
+///
+/// Add a new variant at the end, because the delays depend on its number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Client {
     Node(NodeId),

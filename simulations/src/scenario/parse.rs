@@ -19,7 +19,7 @@ use super::parse_commands::{
     parse_node_setting, parse_operator_action, parse_question, parse_quoted,
 };
 use super::settings::WorldSettings;
-use super::timeline::incident_letter;
+use super::timeline::is_incident_letter;
 use super::topic::{PARTITIONS_MAX, PartitionName, TopicChoice, TopicSettings, set_traffic_key};
 use super::validator::Validator;
 
@@ -280,7 +280,13 @@ impl CommandParser {
                 // Only the run shows which ID an incident gets.
                 let words: Vec<&str> = rest
                     .iter()
-                    .map(|word| incident_letter(word).map_or(*word, |_| "inc-1"))
+                    .map(|word| {
+                        if is_incident_letter(word) {
+                            "inc-1"
+                        } else {
+                            word
+                        }
+                    })
                     .collect();
                 if parse_question(&words).is_none() {
                     return Err(parse_error(at, verb, "`ask status`, for example"));

@@ -20,7 +20,7 @@ use tanist_text::chat::{Context, Names, understand};
 
 use super::command::{ChangeAction, Command, NodeAction, OperatorAction};
 use super::parse::{CommandParser, ScenarioError, parse_error};
-use super::timeline::incident_letter;
+use super::timeline::is_incident_letter;
 
 /// Examples of all conditions for `expect`.
 pub(super) const EXPECTATIONS: [&str; 18] = [
@@ -342,7 +342,7 @@ pub(super) fn parse_operator_action(
             (OperatorAction::Change(action), rest)
         }
         (_, [incident, rest @ ..])
-            if incident_letter(incident).is_some() || incident.parse::<IncidentId>().is_ok() =>
+            if is_incident_letter(incident) || incident.parse::<IncidentId>().is_ok() =>
         {
             (OperatorAction::Undo((*incident).to_owned()), rest)
         }

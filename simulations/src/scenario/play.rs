@@ -34,7 +34,7 @@ use super::command::{
 };
 use super::parse_commands::parse_question;
 use super::settings::WorldSettings;
-use super::timeline::{CommandOutput, Timeline, incident_letter};
+use super::timeline::{CommandOutput, Timeline};
 use super::topic::{PartitionName, TopicChoice, TopicSettings};
 
 /// How often `must converge` checks whether all incidents have ended.
@@ -490,10 +490,13 @@ impl Player {
             OperatorAction::EndMaintenance(broker) => RequestBody::EndMaintenance {
                 brokers: [*broker].into(),
             },
-            OperatorAction::Undo(name) => match self.timeline.find_incident(name) {
-                Some(incident) => RequestBody::Undo { incident },
-                None => return Some(self.note_failure(NO_SUCH_INCIDENT.to_owned())),
-            },
+            OperatorAction::Undo(name) => {
+                let id = self.timeline.with_ids(name);
+                let Some(incident) = id.and_then(|id| id.parse().ok()) else {
+                    return Some(self.note_failure(NO_SUCH_INCIDENT.to_owned()));
+                };
+                RequestBody::Undo { incident }
+            }
             OperatorAction::Change(action) => match change_command(world, action, reason) {
                 Some(command) => RequestBody::Change(command),
                 None => return Some(self.note_failure("there is no change".to_owned())),
@@ -521,14 +524,8 @@ impl Player {
 
     /// Returns the request for a question, or `None` if it names an incident that does not exist.
     fn request_for(&self, question: &str) -> Option<RequestBody> {
-        let mut words = Vec::new();
-        for word in question.split_whitespace() {
-            words.push(match incident_letter(word) {
-                Some(_) => self.timeline.find_incident(word)?.to_string(),
-                None => word.to_owned(),
-            });
-        }
-        parse_question(&words.iter().map(String::as_str).collect::<Vec<_>>())
+        let question = self.timeline.with_ids(question)?;
+        parse_question(&question.split_whitespace().collect::<Vec<_>>())
     }
 
     /// Answers a question as the command line does. Returns `None` if no node answers in time.
@@ -578,11 +575,11 @@ impl Player {
     }
 
     /// Returns whether the last answer contains a text, wherever its lines break. `None` if there
-    /// is no answer.
+    /// is no answer, or if the text names an incident that does not exist.
     fn last_answer_says(&self, text: &str) -> Option<bool> {
         let said = answer(self.last_answer.as_ref()?, Style::plain(u16::MAX));
         let words: Vec<&str> = said.split_whitespace().collect();
-        Some(words.join(" ").contains(text))
+        Some(words.join(" ").contains(&self.timeline.with_ids(text)?))
     }
 
     fn external_change(&mut self, world: &mut World, what: &ExternalChange) -> Option<String> {
@@ -638,6 +635,15 @@ impl Player {
 
         let repeated = topic.repetitions().map(|repeated| repeated.name);
         let names: BTreeSet<String> = repeated.chain([topic.name.clone()]).collect();
+        if let Some((_, name)) = world
+            .kafka()
+            .truth()
+            .topics()
+            .find(|(_, name)| names.contains(*name))
+        {
+            return Some(self.note_failure(format!("the topic {name} exists already")));
+        }
+
         for name in &names {
             let request = ClusterRequest::CreateTopic(NewTopic {
                 name: name.clone(),

@@ -9,7 +9,7 @@ use regex::{Captures, Regex};
 
 use crate::cluster_watcher::ClusterChange;
 use crate::world::TimelineEvent;
-use tanist_model::basics::ids::IncidentId;
+use tanist_model::basics::ids::{IncidentId, NodeId};
 
 use super::command::Command;
 use super::parse::Block;
@@ -129,6 +129,7 @@ fn mask(pattern: &Regex, text: &str) -> String {
 fn names_a_node(block: &Block) -> bool {
     match &block.command {
         Command::Node(..) | Command::Link(..) => true,
+        Command::Operator { via, .. } => *via != NodeId(1),
         Command::Inflict(_) => block.text.contains(" from tanist"),
         _ => false,
     }

@@ -814,6 +814,22 @@ fn conditions_read_the_last_answer() {
 }
 
 #[test]
+fn condition_can_name_an_incident_by_its_letter() {
+    let commands = r#"world; run 6s; kill b1; run 1s; ask why b1; expect answer says "inc-A,"; expect answer lacks "inc-A"; expect answer lacks "inc-B""#;
+    assert_eq!(conditions(commands), "yes no no");
+}
+
+#[test]
+fn topic_that_exists_is_not_created() {
+    let played = replay("world\ntopic logs count=2\ncreate-topic logs.2").unwrap();
+    assert!(
+        played
+            .text
+            .ends_with("no: the topic logs.2 exists already\n")
+    );
+}
+
+#[test]
 fn text_of_a_condition_needs_quotes() {
     for command in ["expect answer says b1", "expect answer lacks \"\""] {
         assert!(answer(command).ends_with("expected a text in double quotes"));

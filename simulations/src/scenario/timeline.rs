@@ -116,13 +116,27 @@ impl Timeline {
         Some(letter.to_string().repeat(place / 26 + 1))
     }
 
-    /// Returns the incident that a command names, as `inc-A` or as `inc-4`.
-    pub(super) fn find_incident(&self, name: &str) -> Option<IncidentId> {
-        let Some(letter) = incident_letter(name) else {
-            return name.parse().ok();
-        };
-        let mut incidents = self.incidents.iter().copied();
-        incidents.find(|id| self.letter_of(*id).as_deref() == Some(letter))
+    /// Replaces each name such as `inc-A` or `chg-A` in the text of a command by its ID. Returns
+    /// `None` if there is no such incident or change.
+    pub(super) fn with_ids(&self, text: &str) -> Option<String> {
+        let mut text = text.to_owned();
+        for (prefix, ids) in [("inc-", &self.incidents), ("chg-", &self.changes)] {
+            // `AA` must come before `A`.
+            for id in ids.iter().rev() {
+                let name = format!("{prefix}{}", self.letter_of(*id)?);
+                text = text.replace(&name, &format!("{prefix}{}", id.0));
+            }
+
+            let mut names = text.split(prefix).skip(1);
+            let has_letter = names.any(|rest| {
+                rest.trim_start_matches(|letter: char| letter.is_ascii_digit())
+                    .starts_with(|letter: char| letter.is_ascii_uppercase())
+            });
+            if has_letter {
+                return None;
+            }
+        }
+        Some(text)
     }
 
     /// Returns the exact lines of an output.
@@ -165,11 +179,11 @@ impl Timeline {
     }
 }
 
-/// Returns the `A` of `inc-A`, or `None` for any other word.
-pub(super) fn incident_letter(word: &str) -> Option<&str> {
-    let letter = word.strip_prefix("inc-")?;
-    let is_letter = !letter.is_empty() && letter.bytes().all(|byte| byte.is_ascii_uppercase());
-    is_letter.then_some(letter)
+/// Returns whether a word names an incident by its letter, such as `inc-A`.
+pub(super) fn is_incident_letter(word: &str) -> bool {
+    word.strip_prefix("inc-").is_some_and(|letter| {
+        !letter.is_empty() && letter.bytes().all(|byte| byte.is_ascii_uppercase())
+    })
 }
 
 fn record_text(
