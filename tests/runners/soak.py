@@ -32,14 +32,15 @@ STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 PASSED, FLAKY, FAILED, NOT_RUN, SKIPPED = "passed", "flaky", "failed", "not run", "skipped on this machine"
 
 # `cases` matches the start of SUITE/CASE. `builds` has targets of the Makefile, or "tests" for Cargo's test programs.
-Part = collections.namedtuple("Part", "cases builds reads", defaults=[["tests"], None])
+# `scales` says whether SCALE adds worlds or rounds.
+Part = collections.namedtuple("Part", "cases builds reads scales", defaults=[["tests"], None, False])
 
 # The parts run in this order, the simulated ones first. A case belongs to the first part that matches it, and otherwise to `rest`.
 # Split a part that takes over an hour.
 PARTS = {
     "scenarios": Part("scenarios/", builds=["simulator"]),
     "matrix": Part("matrix/", builds=["checked"]),
-    "worlds": Part("worlds/", builds=["checked"]),
+    "worlds": Part("worlds/", builds=["checked"], scales=True),
     "bugs": Part("test/logic/injected_bugs::", reads="docs/internals/injected-bugs.md"),
     "documents": Part(
         "test/logic/documents::|test/adapters/first_hour::|test/demo/first_command_|lib/tanist/server::metrics::"
@@ -48,8 +49,8 @@ PARTS = {
     ),
     "logic": Part("test/logic/"),
     "rest": Part(None),
-    "failovers": Part("test/trio_auto/(attacks|faults|gray|limits|replicas|restarts|rolling)::"),
-    "races": Part("test/trio_auto/late_requests::"),
+    "failovers": Part("test/trio_auto/(attacks|faults|gray|limits|replicas|restarts|rolling)::", scales=True),
+    "races": Part("test/trio_auto/late_requests::", scales=True),
     "outages": Part("test/trio_auto/(drain|dry_runs|last_copy|lost_host|racks|releases|repeated_requests)::"),
     "clusters": Part("test/trio_auto/"),
     "people": Part("test/trio_people/"),
@@ -85,6 +86,13 @@ class Results:
     def running(self, suite, case, ending):
         """Returns a file of the try that has no verdict yet."""
         return self.path(suite, case, len(self.tries(suite, case)) + 1, ending)
+
+    def begin(self, suite, case):
+        """Returns the log of a new try. If the last one was interrupted, perhaps because it hung, its log gets another name."""
+        log = self.running(suite, case, "log")
+        if log.exists():
+            log.rename(log.with_suffix(f".interrupted-{log.stat().st_mtime_ns}.log"))
+        return log
 
     def read(self, suite, case):
         """Sums up the tries of a case: the verdict of all, the seconds of the last one, and the log of the first failure."""
@@ -141,7 +149,7 @@ def output_of(command):
 def code_states(parts, scale):
     """Returns a hash for each part. It covers the files themselves, so that a commit or a rebase alone keeps all results."""
     names = output_of(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"])
-    digests = {part: hashlib.sha256(f"scale {scale}".encode()) for part in parts}
+    digests = {part: hashlib.sha256(str(scale if PARTS[part].scales else 1).encode()) for part in parts}
     for name in sorted(set(names.split("\0"))):
         with contextlib.suppress(FileNotFoundError, IsADirectoryError):
             entry = name.encode() + hashlib.sha256(Path(name).read_bytes()).digest()
@@ -205,7 +213,7 @@ def build(parts, scale):
 
 def run_command(suite, case, results):
     began = time.monotonic()
-    with results.running(suite, case, "log").open("wb") as log:
+    with results.begin(suite, case).open("wb") as log:
         with started(suite.command, stdout=log, stderr=log) as process:
             results.write(suite, case, FAILED if process.wait() else PASSED, began)
 
@@ -245,6 +253,7 @@ def run_program(suite, waiting, results, deadline):
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
 
     case = waiting.pop(0)
+    log = results.begin(suite, case)
     began = time.monotonic()
     output = b""
     is_failure_explained = False
@@ -254,15 +263,16 @@ def run_program(suite, waiting, results, deadline):
             while waiting and (following := beginning_of(waiting[0], output)):
                 finished = output[: following.start()]
                 is_failure_explained |= finished.rstrip().endswith(b"FAILED")
-                results.running(suite, case, "log").write_bytes(finished)
+                log.write_bytes(finished)
                 results.write(suite, case, verdict_of(finished), began)
                 if time.monotonic() >= deadline:
                     return
 
                 case = waiting.pop(0)
+                log = results.begin(suite, case)
                 began = time.monotonic()
                 output = output[following.start() :]
-            results.running(suite, case, "log").write_bytes(output)
+            log.write_bytes(output)
 
         # The last case also fails if the program crashes, or fails while it stops its cluster.
         verdict = verdict_of(output.rpartition(b"\ntest result: ")[0].split(b"\nfailures:\n")[0])
@@ -342,10 +352,13 @@ def main():
     counts = summarise(parts, suites, results)
     if outdated := [part for part, state in code_states(parts, options.scale).items() if state != states[part]]:
         print(f"Files have changed since the build. Run these parts again for the new code: {', '.join(outdated)}.")
-    if counts[FAILED] or counts[NOT_RUN] or counts[SKIPPED]:
-        sys.exit("Not every case has passed. Repeat the command to continue.")
-    if counts[FLAKY]:
-        sys.exit("Some cases have passed only at a later try. Read their first logs, and mend the test or the product.")
+    if counts[FAILED] or counts[FLAKY]:
+        sys.exit(
+            "Read the logs above, and mend the test or the product: a case that passes only at a later try does not count.\n"
+            "If the machine was at fault, delete the files of that try."
+        )
+    if counts[NOT_RUN] or counts[SKIPPED]:
+        sys.exit("Not every case has run. Repeat the command to continue.")
 
 
 if __name__ == "__main__":
