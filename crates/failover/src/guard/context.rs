@@ -105,6 +105,25 @@ impl GuardContext<'_> {
         u8::try_from(durations.len().saturating_sub(contradicting)).unwrap_or(u8::MAX)
     }
 
+    /// Returns whether a majority cannot reach a broker that a plan would elect.
+    ///
+    /// If most brokers are unreachable, all nodes abstain. Tanist then replaces no broker, but
+    /// people's changes still run. So if too few nodes vote, the others count here too.
+    pub(super) fn is_unreachable_target(&self, broker: BrokerId) -> bool {
+        let needed = self.votes_needed();
+        if self.voting_observations(broker).count() >= usize::from(needed) {
+            return self.unreachable_votes(broker) >= needed;
+        }
+        self.unreachable_reports(broker) >= usize::from(needed)
+    }
+
+    /// Returns the number of nodes that cannot reach the broker, also if they may not vote.
+    fn unreachable_reports(&self, broker: BrokerId) -> usize {
+        self.all_observations(broker)
+            .filter(|(_, observation, _)| observation.reachability.is_unreachable())
+            .count()
+    }
+
     /// Returns the number of nodes that see a matching gray failure of the broker.
     pub(super) fn gray_votes(&self, broker: BrokerId, matches: impl Fn(GrayFailure) -> bool) -> u8 {
         u8::try_from(self.count(broker, |own| own.gray_failure.is_some_and(&matches)))
@@ -319,12 +338,7 @@ pub(super) fn unreachable_brokers(context: &GuardContext<'_>) -> BTreeSet<Broker
 
 /// The same, but also counts nodes in poor health, which may not vote.
 pub(super) fn reported_unreachable(context: &GuardContext<'_>) -> BTreeSet<BrokerId> {
-    brokers_where(context, |broker| {
-        context
-            .all_observations(broker)
-            .filter(|(_, observation, _)| observation.reachability.is_unreachable())
-            .count()
-    })
+    brokers_where(context, |broker| context.unreachable_reports(broker))
 }
 
 fn brokers_where(

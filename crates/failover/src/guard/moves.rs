@@ -287,8 +287,7 @@ fn check_move(
     // The request elects the first replica, whatever the plan says.
     let elects_new_leader = !matches!(action, Action::ReorderAndElect { .. })
         || moved.new_replicas.first() == Some(&target);
-    let target_is_unhealthy =
-        context.unreachable_votes(target) >= context.votes_needed() || context.is_lagging(target);
+    let target_is_unhealthy = context.is_unreachable_target(target) || context.is_lagging(target);
 
     let mut reassigning = Vec::new();
     let mut unsafe_removals = Vec::new();
