@@ -494,7 +494,11 @@ impl State {
                 cause: kind,
                 until: cool_down_until,
             });
-            self.remember_original_orders(broker, plan);
+            self.remember_original_orders(broker, &plan.undo);
+        } else if let Origin::FailedTrial { .. } = plan.origin {
+            // If a change has given the partition other replicas since the trial began, its order
+            // from before the failover is forgotten. The failback then restores the present one.
+            self.remember_original_orders(broker, &orders_before(plan));
         } else if let Some(trial) = trial_of(plan, broker, snapshot) {
             outage.phase = Phase::OnTrial(trial);
         }
@@ -593,8 +597,8 @@ impl State {
         });
     }
 
-    fn remember_original_orders(&mut self, broker: BrokerId, plan: &Plan) {
-        for order in &plan.undo {
+    fn remember_original_orders(&mut self, broker: BrokerId, orders: &[OriginalAssignment]) {
+        for order in orders {
             if !order.replicas.contains(&broker) {
                 continue;
             }
@@ -619,6 +623,18 @@ impl State {
             }
         }
     }
+}
+
+/// Returns the replicas and the leaders that a plan's partitions have before it runs.
+fn orders_before(plan: &Plan) -> Vec<OriginalAssignment> {
+    let moves = plan.steps.iter().flat_map(|step| step.action.moves());
+    moves
+        .map(|moved| OriginalAssignment {
+            partitions: moved.partitions.clone(),
+            replicas: moved.old_replicas.clone(),
+            leader: moved.leader,
+        })
+        .collect()
 }
 
 /// Returns `None` if the transition does not lead out of this phase.
