@@ -10,6 +10,7 @@ use super::lab::{Lab, secs, usual};
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{Acks, Answer, Client, ClientEvent, ClusterRequest, Endpoint, Quorum};
 use crate::kafka::spec::{ClusterSpec, Version, isolated_controllers};
+use crate::kafka::timing;
 use tanist_model::basics::ids::{BrokerId, ControllerId, NodeId};
 use tanist_model::kafka::topology::BrokerState;
 
@@ -145,7 +146,9 @@ fn controlled_shutdown_ends_broker_before_controller() {
         "the controller first lets its own broker exit"
     );
     assert!(!lab.kafka.truth().leads(BrokerId(1)));
-    lab.run(secs(2.5));
+
+    // The broker may exit after its next heartbeat.
+    lab.run(secs(2.0) + timing::PROCESS_EXIT.1 + timing::QUORUM_RESIGNATION.1);
     assert!(!lab.kafka.truth().has_process(BrokerId(1)));
     assert!(another_is_active(&lab));
     lab.heal("terminate b1");

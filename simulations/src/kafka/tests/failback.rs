@@ -8,6 +8,7 @@ use super::lab::{Lab, secs, usual};
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{Acks, Answer, ClusterRequest, Endpoint, Reply, Request};
 use crate::kafka::spec::Version;
+use crate::kafka::timing;
 use tanist_model::basics::ids::BrokerId;
 use tanist_model::kafka::topology::BrokerState;
 
@@ -211,6 +212,9 @@ fn answered_reorder_shows_which_broker_lags() {
             let mut lab = Lab::new(&usual(Version::V4_3, 6), seed);
             lab.inject(fault);
             lab.perform("reorder");
+
+            // The controller can answer before the brokers have fetched its records.
+            lab.run(timing::METADATA_DELAY.1 - timing::ADMIN_ANSWER.0);
             let mut lag = metadata_lag(&mut lab);
             assert!(
                 lag[&2] <= 1 && lag[&3] <= 1,
