@@ -354,6 +354,16 @@ impl Checks {
 
         let open_max = |digest: &PlanDigest| match self.plans.get(digest) {
             Some((_, plan)) if matches!(plan.origin, Origin::Change { .. }) => {
+                // Elections are read back from brokers, also over a slow connection.
+                let elects = plan
+                    .steps
+                    .iter()
+                    .any(|step| !step.action.moves().is_empty());
+                let late = if elects {
+                    late.max(scene.kafka.truth().round_trip_delay_max())
+                } else {
+                    late
+                };
                 CHANGE_INTENT_OPEN_MAX.saturating_add(3 * late)
             }
             _ => INTENT_OPEN_MAX,

@@ -209,6 +209,12 @@ impl Truth<'_> {
             .unwrap_or_default()
     }
 
+    /// Returns what a fault adds to a request and its answer on the slowest connection.
+    pub fn round_trip_delay_max(&self) -> Duration {
+        let delays = self.kafka.network_paths.values().map(|path| path.delay);
+        2 * delays.max().unwrap_or_default()
+    }
+
     /// Returns for how long a broker has been unable to read the metadata log.
     pub fn not_reading_metadata_for(&self, id: BrokerId) -> Option<Duration> {
         let broker = self.kafka.brokers.get(&id)?;
