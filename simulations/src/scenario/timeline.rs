@@ -143,7 +143,8 @@ impl Timeline {
     pub(super) fn lines(&self, output: &CommandOutput) -> Vec<String> {
         let events = output.events.iter().filter_map(|(at, event)| {
             let (kind, text) = self.describe(event)?;
-            let (seconds, ms) = (at.as_secs(), at.subsec_millis());
+            let seconds = at.as_secs();
+            let ms = at.subsec_millis();
             Some(format!("{seconds:>4}.{ms:03}s {kind:<9} {text}"))
         });
         events.chain(output.answer.clone()).collect()
