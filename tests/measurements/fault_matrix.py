@@ -5,7 +5,8 @@ It checks these promises in each cell, and fails unless simulations/matrix-excep
 
   worse    The mean partition refuses acks=all writes for at most 1 s longer than with Kafka alone.
   out      No partition stays out if a clean election would have cured it. Where a person must decide, a timely page passes.
-  account  Tanist reports each outage within a tenth of the truth, or one interval of its readings.
+  account  Tanist reports each outage within a tenth of the truth, or one interval of its readings. It may miss
+           short waits that only offsets show.
 
 No exception covers a broken invariant or a lost acks=all record. Nor may a single fault leave more partitions without a leader than with
 Kafka alone, or lose more acks=1 records than a failover may delete without a person. A full run also fails if an exception is no longer needed.
@@ -46,7 +47,7 @@ WORSE_BY_S = 1
 # A failover may delete 1,000 records or a second of a leader's traffic. No leader gets more than this in a second.
 ACKS_ONE_LOSS_MAX = 1_000
 READING_INTERVAL_MS = 5_000
-# A wait counts after one reading and 3 s of samples, so Tanist may not see a shorter outage at all.
+# The wait of a partition counts after one reading and 3 s of samples, so Tanist may not see a shorter one at all.
 SEEN_AFTER_MS = READING_INTERVAL_MS + 3_000
 # Kafka's replica.lag.time.max.ms. A later page comes too late for a clean election.
 PAGE_WITHIN_MS = 30_000
@@ -160,10 +161,18 @@ def merged(spans, gap_ms=0):
 
 def wrong_account(summary, cell):
     true, recorded = summary["true_outages_ms"], merged(summary["recorded_outages_ms"])
+    pings_show = [fault.kind in STOPS_ANSWERS for fault in cell.faults]
+    # All waits of the worst partition together. No single wait is longer.
+    longest_wait_ms = summary["with_tanist"]["without_acks_all"]["longest_ms"]
+
     for start, end in merged(true + recorded):
         truth, claim = (sum(to - since for since, to in spans if start <= since <= end) for spans in (true, recorded))
-        is_visible = claim > 0 or truth > SEEN_AFTER_MS or all(fault.kind in STOPS_ANSWERS for fault in cell.faults)
-        if is_visible and abs(truth - claim) > max(truth / 10, READING_INTERVAL_MS):
+        error_max = max(truth / 10, READING_INTERVAL_MS)
+        do_pings_show_it = all(pings_show) or (claim > 0 and any(pings_show))
+        # Short waits of several partitions can add up to a long outage, but no reading shows any of them.
+        do_offsets_show_it = min(truth, longest_wait_ms) > SEEN_AFTER_MS
+        is_too_short = (do_pings_show_it or do_offsets_show_it) and claim < truth - error_max
+        if is_too_short or claim > truth + error_max:
             return f"{truth / 1000:.1f} s from {start / 1000:.1f} s on are reported as {claim / 1000:.1f} s"
     return None
 
