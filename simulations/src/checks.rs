@@ -18,6 +18,7 @@ mod incidents;
 mod kafka_requests;
 mod lasting_faults;
 mod recovery;
+mod rejections;
 mod schedule;
 mod trio;
 
@@ -442,6 +443,7 @@ pub(crate) struct Checks {
     /// The longest delay of the brokers' metadata since no intent was open.
     metadata_delay_of_open_intents: Duration,
     approvals: BTreeMap<PlanDigest, BTreeSet<Person>>,
+    rejections: rejections::Rejections,
     changes: BTreeMap<ChangeId, changes::RequestedChange>,
     plans: BTreeMap<PlanDigest, (IncidentId, Plan)>,
     move_counts: BTreeMap<(IncidentId, PartitionId), incidents::MoveCounts>,

@@ -42,6 +42,7 @@ impl Checks {
         self.check_log_time(scene, &kept.record)?;
         self.on_finding(scene, &kept.record);
         self.check_gray_finding(scene, &kept.record)?;
+        self.check_rejections(scene, &kept.record)?;
         self.track_record(&kept.record);
         if kept.record.body == Body::LeaderElected {
             // Check a new leader before it decides anything: it must know what its predecessors
