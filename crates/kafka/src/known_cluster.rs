@@ -18,8 +18,8 @@ use tanist_model::basics::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::ReplicaChange;
 use tanist_model::failover::fast_failover::KafkaRelease;
-use tanist_model::failover::observation::QuorumReading;
-use tanist_model::kafka::throttle::THROTTLED_REPLICAS;
+use tanist_model::failover::observation::{BrokerSettings, QuorumReading};
+use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 use tanist_model::kafka::timeouts::METADATA_DELAY_MAX;
 use tanist_model::kafka::topology::{OngoingReassignment, Topology, has_same_brokers};
 
@@ -65,6 +65,9 @@ struct KnownBroker {
     round_trip: Duration,
     /// `None` until it has answered for the first time.
     release: Option<KafkaRelease>,
+    /// `follower.replication.throttled.rate` in bytes per second. `None` if it has no limit, or has
+    /// not been read.
+    follower_throttle: Option<u64>,
     rate_limiter: RateLimiter,
     ping_wanted: Arc<Wakeup>,
     /// The tasks that watch it.
@@ -77,6 +80,7 @@ impl KnownBroker {
             answers: true,
             round_trip: Duration::ZERO,
             release: None,
+            follower_throttle: None,
             rate_limiter: RateLimiter::new(now),
             ping_wanted: Arc::default(),
             tasks: Vec::new(),
@@ -362,6 +366,36 @@ impl KnownCluster {
         }
 
         newly_throttled
+    }
+
+    /// Returns those of these topics whose followers are throttled.
+    pub(super) fn throttled_among(&self, topics: &BTreeSet<TopicId>) -> BTreeSet<TopicId> {
+        let known = self.known();
+        topics
+            .iter()
+            .filter(|id| known.throttled_followers.contains_key(id))
+            .copied()
+            .collect()
+    }
+
+    /// Stores a broker's throttle as a follower. Returns whether it is new or lower than before.
+    pub(super) fn learn_follower_throttle(
+        &self,
+        broker: BrokerId,
+        settings: &BrokerSettings,
+    ) -> bool {
+        let mut known = self.known();
+        let Some(known) = known.brokers.get_mut(&broker) else {
+            return false;
+        };
+
+        let [_, name] = THROTTLE_RATES;
+        let rate = settings
+            .effective
+            .get(name)
+            .and_then(|rate| rate.parse().ok());
+        let before = std::mem::replace(&mut known.follower_throttle, rate);
+        rate.unwrap_or(u64::MAX) < before.unwrap_or(u64::MAX)
     }
 
     pub(super) fn reassigning(&self) -> Arc<BTreeSet<PartitionId>> {

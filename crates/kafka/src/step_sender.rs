@@ -123,6 +123,7 @@ type Forwarder<C> = (Responder<C>, BTreeMap<PartitionId, OngoingReassignment>);
 struct FreshReadings<C> {
     /// The metadata of each broker that has answered.
     answers: Vec<Arc<Topology>>,
+    /// The topics whose throttle is new, or may be lower than the plan knows.
     newly_throttled: BTreeSet<TopicId>,
     forwarder: Forwarder<C>,
 }
@@ -277,13 +278,6 @@ impl<N: Network> StepSender<N> {
         lease: SendLease,
         open_request: &mut Option<OpenRequest>,
     ) -> Result<StepStatus, ApplyError> {
-        let topics = step
-            .action
-            .moves()
-            .iter()
-            .flat_map(|moved| moved.partitions.iter())
-            .map(|id| id.topic)
-            .collect();
         let mut preference = PeerPreference {
             excluded: brokers_to_avoid(&step.action),
             responsive: Vec::new(),
@@ -299,7 +293,7 @@ impl<N: Network> StepSender<N> {
             newly_throttled,
             forwarder: (forwarder, reassigning),
         } = self
-            .read_before_moving(&topics, &mut preference, lease)
+            .read_before_moving(step.action.moves(), &mut preference, lease)
             .await?;
         let topology = merge(&answers)?;
         let PreflightResult {
@@ -383,10 +377,15 @@ impl<N: Network> StepSender<N> {
     /// slow ones, that would use up the time of the intent, so all reads run side by side.
     async fn read_before_moving(
         &self,
-        topics: &BTreeSet<TopicId>,
+        moves: &[Move],
         preference: &mut PeerPreference,
         lease: SendLease,
     ) -> Result<FreshReadings<N::Connection>, ApplyError> {
+        let topics = &moves
+            .iter()
+            .flat_map(|moved| moved.partitions.iter())
+            .map(|id| id.topic)
+            .collect();
         let fastest = self
             .brokers(&preference.excluded)
             .into_iter()
@@ -397,7 +396,11 @@ impl<N: Network> StepSender<N> {
         // The step must keep time for its change, also if the settings never arrive.
         let settings_within = (fastest + RECHECK_TIMEOUT).min(self.remaining(lease)? / 2);
         let peers = self.brokers(&preference.excluded);
-        let settings = self.read_settings_again(topics, peers, settings_within);
+        let settings = join(
+            self.read_settings_again(topics, peers, settings_within),
+            self.read_rates_again(topics, moves, settings_within),
+        )
+        .map(|(new, lowered)| &new | &lowered);
 
         if !is_slow(fastest) {
             let (answers, newly_throttled) =
@@ -466,6 +469,40 @@ impl<N: Network> StepSender<N> {
         match client.within(within, first).await.flatten() {
             Some(settings) => client.learn_topic_settings(settings),
             None => BTreeSet::new(),
+        }
+    }
+
+    /// Returns the throttled ones of these topics if a broker in `moves` has a lower rate than at
+    /// the last reading. A topic only names the throttled replicas, and the brokers have the rates.
+    ///
+    /// Without a throttled topic, this asks no broker. One that does not answer in time counts with
+    /// its last rate.
+    async fn read_rates_again(
+        &self,
+        topics: &BTreeSet<TopicId>,
+        moves: &[Move],
+        within: Duration,
+    ) -> BTreeSet<TopicId> {
+        let client = &self.client;
+        let throttled = client.known.throttled_among(topics);
+        if throttled.is_empty() {
+            return throttled;
+        }
+
+        let now = client.network.now();
+        let mut followers: BTreeSet<BrokerId> = moves
+            .iter()
+            .flat_map(|moved| moved.new_replicas.iter().copied())
+            .collect();
+        followers.retain(|id| client.known.answers(*id) && !client.known.lags(*id, now));
+
+        let reads = followers
+            .into_iter()
+            .map(|follower| client.within(within, client.has_lowered_throttle(follower)));
+        if join_all(reads).await.contains(&Some(true)) {
+            throttled
+        } else {
+            BTreeSet::new()
         }
     }
 

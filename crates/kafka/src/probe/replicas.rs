@@ -319,11 +319,30 @@ impl<N: Network> Client<N> {
             return Some(error);
         };
 
+        self.known.learn_follower_throttle(broker, &settings);
         let settings = Arc::new(settings);
         self.network
             .report(Fact::BrokerSettings { broker, settings })
             .await;
         None
+    }
+
+    /// Reads a broker's settings for a step. Returns whether its throttle as a follower is lower
+    /// than at the last reading, and `false` without an answer.
+    pub(crate) async fn has_lowered_throttle(self: &Arc<Self>, broker: BrokerId) -> bool {
+        let reply = self
+            .probe(broker, Purpose::LogDirs, Request::BrokerSettings)
+            .await;
+        let Ok(Reply::BrokerSettings(settings)) = reply else {
+            return false;
+        };
+
+        let is_lower = self.known.learn_follower_throttle(broker, &settings);
+        // A step must not wait for room in the queue of facts.
+        let settings = Arc::new(settings);
+        let fact = Fact::BrokerSettings { broker, settings };
+        self.spawn(async move |client| client.network.report(fact).await);
+        is_lower
     }
 
     /// Returns the error that it has reported, if any.
