@@ -533,7 +533,7 @@ impl PlanExecution {
 
         if !can_continue {
             self.finish(None)
-        } else if self.delays_a_failover && returns_leadership(&self.plan.origin) {
+        } else if self.delays_a_failover && self.plan.origin.can_wait() {
             self.give_way()
         } else {
             self.extend()

@@ -478,14 +478,6 @@ fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut
 
 /// Returns whether a plan must wait for an open request that names the partitions in `open`.
 fn conflicts_with(plan: &Plan, open: &PartitionSet, context: &GuardContext<'_>) -> bool {
-    let can_wait = match &plan.origin {
-        Origin::Finding { .. }
-        | Origin::Isolation { .. }
-        | Origin::FailedTrial { .. }
-        | Origin::UnwantedRemoval { .. } => false,
-        Origin::Failback { .. } | Origin::Undo { .. } | Origin::Change { .. } => true,
-    };
-
     plan.steps.iter().any(|step| match &step.action {
         Action::Unregister { broker } => open
             .iter()
@@ -494,7 +486,7 @@ fn conflicts_with(plan: &Plan, open: &PartitionSet, context: &GuardContext<'_>) 
         Action::Change(ChangeStep::Reassign { partitions }) => partitions
             .iter()
             .any(|change| open.contains(&change.partition)),
-        action if can_wait => action
+        action if plan.origin.can_wait() => action
             .moves()
             .iter()
             .flat_map(|moved| moved.partitions.iter())

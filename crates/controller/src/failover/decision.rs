@@ -641,7 +641,11 @@ pub(crate) fn waits_for_running_plan(evaluated: &EvaluatedFinding, state: &State
         return false;
     };
 
-    objections.iter().all(Objection::is_temporary)
+    // An open request can last for half an hour, and ends no sooner if the running plan does.
+    let ends_soon = |objection: &Objection| {
+        objection.is_temporary() && !matches!(objection, Objection::OpenRequest { .. })
+    };
+    objections.iter().all(ends_soon)
         && !state.pending_approvals.contains_key(&digest)
         && !has_no_attempts_left(state, plan)
 }

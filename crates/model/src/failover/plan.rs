@@ -337,6 +337,17 @@ impl Action {
 }
 
 impl Origin {
+    /// Returns whether no client waits for such a plan. It gives way to a failover.
+    pub fn can_wait(&self) -> bool {
+        match self {
+            Self::Failback { .. } | Self::Undo { .. } | Self::Change { .. } => true,
+            Self::Finding { .. }
+            | Self::Isolation { .. }
+            | Self::FailedTrial { .. }
+            | Self::UnwantedRemoval { .. } => false,
+        }
+    }
+
     /// Returns the person who has asked for this very plan. Tanist plans the steps of a change.
     pub fn requester(&self) -> Option<&Person> {
         match self {
