@@ -19,8 +19,8 @@ use crate::failover::review::{PlanContext, awaited_outcome, request_review_once}
 use crate::records::IncidentRef;
 use crate::state::State;
 use tanist_change_planner::{
-    NextStep, ThrottleWatch, basis_holds, copy_refusal, misses_partitions, next_step,
-    recovery_stop, set_throttle,
+    NextStep, ThrottleWatch, basis_holds, copy_refusal, misses_partitions, moved_partitions,
+    next_step, recovery_stop, set_throttle,
 };
 use tanist_failover::detect::Contact;
 use tanist_failover::plan::{plan_digest, plan_leader_moves};
@@ -152,22 +152,36 @@ fn changes_factor(plan: &ChangePlan, topic: TopicId) -> bool {
         .any(|moved| moved.partition.topic == topic && moved.from.len() != moved.to.len())
 }
 
-/// Returns whether a change is about to begin with a plan that no longer fits the partitions.
+/// Returns whether a change is about to begin with a plan that no longer fits the cluster.
 fn needs_new_plan(change: &Change, state: &State, snapshot: &Snapshot) -> bool {
-    if change.has_begun()
-        || basis_holds(
-            &change.plan,
-            &snapshot.topology,
-            &state.past_changes(),
-            &state.queued_plans(),
-        )
-    {
+    if change.has_begun() {
+        return false;
+    }
+
+    let fits_partitions = basis_holds(
+        &change.plan,
+        &snapshot.topology,
+        &state.past_changes(),
+        &state.queued_plans(),
+    );
+    if fits_partitions && !overrules_a_demotion(change, snapshot) {
         return false;
     }
 
     // The copies may be its own, if Kafka's answer to the first step was lost.
     let next = next_step(&change.plan, 0, &snapshot.topology, &snapshot.reassigning);
     !matches!(next, NextStep::Copying { .. })
+}
+
+/// Returns whether a change would give leadership to a broker that was demoted after it was planned.
+///
+/// That happens while a change waits for its approval, or during a pause, after which it begins
+/// again. While it runs, a demotion waits in the queue behind it.
+fn overrules_a_demotion(change: &Change, snapshot: &Snapshot) -> bool {
+    let newly_demoted = &snapshot.constraints.demoted - &change.known_demotions;
+    moved_partitions(&change.plan)
+        .filter_map(|moved| moved.to.first())
+        .any(|leader| newly_demoted.contains(leader))
 }
 
 /// Ends a recovery whose approval no longer holds, or whose election another replica has won.

@@ -187,6 +187,7 @@ impl State {
                     *approvals_needed,
                     *expires_at,
                 );
+                change.known_demotions = self.demotions.keys().copied().collect();
                 change.replaces = *replaces;
                 change.by_assistant = *by_assistant;
                 change.reason = reason.clone();

@@ -44,6 +44,10 @@ pub struct Change {
     /// The causes despite which a person lets it move leaders, although followers cannot copy.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub accepted_obstacles: BTreeSet<CopyObstacle>,
+    /// The brokers that were demoted when it was planned. Its plan makes one of them a preferred
+    /// leader only on purpose: to promote it, because a person says so, or for lack of another.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub known_demotions: BTreeSet<BrokerId>,
     /// How many steps Kafka has accepted.
     pub steps_done: u16,
     /// Whether something remains to be removed at the end, such as a throttle.
@@ -218,6 +222,7 @@ impl Change {
             reviewed_at: None,
             waived_rules: BTreeSet::new(),
             accepted_obstacles: BTreeSet::new(),
+            known_demotions: BTreeSet::new(),
             steps_done: 0,
             needs_cleanup: false,
             rates_left_on: BTreeSet::new(),
