@@ -27,7 +27,7 @@ use tanist_model::failover::plan::{
     Candidate, CandidateResult, FailedRack, Ineligible, Lag, LogEndsAge, Promotion, Score,
 };
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::{BrokerState, Partition};
+use tanist_model::kafka::topology::{BrokerState, Partition, PartitionSet};
 
 /// Scores candidates, and counts the partitions that the plan has assigned to each broker so far.
 #[derive(Debug, Clone)]
@@ -584,7 +584,11 @@ fn broker_candidate(
         && votes::gray_failure(broker, snapshot, policy)
             .is_some_and(|(kind, _)| kind == FindingKind::SlowFollower);
     let ineligible_as_remedy = match ineligible {
-        Some(Ineligible::Suspected) if load.partitions_led == 0 => None,
+        Some(Ineligible::Suspected)
+            if load.partitions_led == 0 && !fails_to_fetch(broker, failed, snapshot) =>
+        {
+            None
+        }
         Some(Ineligible::GrayFailure) if only_fails_to_fetch => None,
         other => other,
     };
@@ -605,6 +609,31 @@ fn broker_candidate(
         coordinators: load.internal_partitions_led.into(),
         bytes_in: load.bytes_in_per_sec,
     }
+}
+
+/// Returns whether a broker seems not to fetch: a leader that has not failed waits for it, or it is
+/// missing from any ISR.
+///
+/// The broker's own finding does not show that. It has only one, and that is about its failure as a
+/// leader, or is gone since it leads nothing.
+fn fails_to_fetch(broker: BrokerId, failed: &BTreeSet<BrokerId>, snapshot: &Snapshot) -> bool {
+    let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
+    let has_left_isrs = load.shared_isrs < load.replicas;
+
+    // The snapshot in a record has all partitions of the failed leaders, and may lack others.
+    let has_failed_leader = |id: PartitionId| {
+        let partition = snapshot.topology.partitions.get(&id);
+        partition
+            .and_then(|partition| partition.leader)
+            .is_some_and(|leader| failed.contains(&leader))
+    };
+    let mut stalled = snapshot
+        .stalled_followers
+        .get(&broker)
+        .into_iter()
+        .flat_map(PartitionSet::iter);
+
+    has_left_isrs || !stalled.all(has_failed_leader)
 }
 
 /// Returns the first hard rule that the broker breaks, whatever the partition.
