@@ -43,6 +43,8 @@ pub enum InjectedBug {
     ForgetsCoolDowns,
     /// All nodes forget which brokers are suspected when the leader changes.
     ForgetsSuspicions,
+    /// All nodes forget what people have rejected when the leader changes.
+    ForgetsRejections,
     /// All nodes forget the running plans when the leader changes.
     ForgetsIntents,
     /// All nodes forget an operator's pause when the leader changes.

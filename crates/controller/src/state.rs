@@ -722,11 +722,11 @@ impl State {
     }
 
     fn reject_plan(&mut self, record: &Record, digest: PlanDigest, by: &Person) {
-        let rejected = self.pending_approvals.remove(&digest);
-        for (broker, kind) in rejected
-            .iter()
-            .flat_map(|pending| pending.plan.failed_brokers())
-        {
+        let Some(PendingApproval { plan, .. }) = self.pending_approvals.remove(&digest) else {
+            return;
+        };
+
+        for (broker, kind) in plan.failed_brokers() {
             // The person was asked whether the producers have just stopped.
             if kind == FindingKind::ClientWritesStopped {
                 self.apply_transition(
@@ -737,7 +737,7 @@ impl State {
             }
         }
 
-        self.note_rejection(record.incident, digest);
+        self.note_rejection(&plan, record.at);
     }
 
     fn withdraw_plan(&mut self, digest: &PlanDigest, why: &Withdrawal) {

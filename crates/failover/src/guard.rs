@@ -18,7 +18,7 @@ use self::context::{
     GuardContext, blast_radius_objection, reported_unreachable, unreachable_brokers,
 };
 use super::policy::{Mode, Policy};
-use super::timing::COPIED_WITHIN;
+use super::timing::{COPIED_WITHIN, FENCED_WITHIN};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::risk::Risk;
 use tanist_model::change::plan::ChangeStep;
@@ -27,7 +27,7 @@ use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{ClientTraffic, ReadScope};
-use tanist_model::failover::plan::{Action, Origin, Plan, Precondition, Step};
+use tanist_model::failover::plan::{Action, Origin, Plan, Precondition, Purpose, Step};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::topology::{Partition, PartitionSet};
@@ -45,6 +45,7 @@ type Objections = BTreeSet<Objection>;
 /// - Tanist can act: it is not paused, reaches the controller, has fresh metadata and runs no
 ///   other plan,
 /// - the reason for a failover or failback still holds, and not too many brokers are unreachable,
+/// - no person has rejected such a plan for the broker,
 /// - no unanswered request could conflict with the plan,
 /// - no partition gets a new leader while a member of its ISR cannot copy,
 /// - each step matches the metadata, elects only replicas that may lead, and stays within the
@@ -73,6 +74,7 @@ pub fn guard(
 
     check_open_requests(plan, &context, &mut objections);
     check_origin(plan, finding, &context, &mut objections);
+    check_rejections(plan, &context, &mut objections);
     moves::check_moves(plan, &context, &mut objections);
     objections.extend(copying::objection(&plan.steps, plan, &context));
     for step in &plan.steps {
@@ -520,6 +522,31 @@ fn check_origin(
         Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => {}
         // These end harm that an earlier plan has caused.
         Origin::FailedTrial { .. } | Origin::UnwantedRemoval { .. } => {}
+    }
+}
+
+/// A person has answered for a broker, and not for one list of partitions. So a rejection also
+/// holds for a plan that differs, for example because a topic was deleted.
+///
+/// But the person could not know that the broker would become unreachable afterwards. Its failover
+/// is allowed again once that has lasted as long as Kafka waits for a silent broker.
+fn check_rejections(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
+    let snapshot = context.snapshot;
+    for (broker, purpose) in plan.purposes() {
+        let Some(rejected_at) = snapshot.rejected_at(broker, purpose) else {
+            continue;
+        };
+
+        let has_failed_since = snapshot
+            .outage(broker)
+            .is_some_and(|outage| outage.failed_at > rejected_at);
+        let stays_unreachable = context
+            .unreachable_for(broker)
+            .is_some_and(|lasts| lasts >= FENCED_WITHIN);
+        let has_lapsed = purpose == Purpose::Failover && has_failed_since && stays_unreachable;
+        if !has_lapsed {
+            objections.insert(Objection::Rejected(broker, purpose));
+        }
     }
 }
 

@@ -15,6 +15,7 @@ use tanist_model::basics::ids::{BrokerId, Rack};
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{BrokerObservation, PING_INTERVAL, Reachability};
+use tanist_model::failover::plan::Purpose;
 use tanist_model::failover::snapshot::Snapshot;
 
 /// One plan covers at most this many partitions, unless a single broker has more. Its record then
@@ -69,7 +70,8 @@ pub fn group(
 }
 
 /// Returns whether a broker needs an ordinary failover. One that is back in an ISR after its
-/// failover needs a decision of its own.
+/// failover needs a decision of its own. So does one whose failover a person has rejected, or it
+/// would hold back the others.
 fn can_share_plan(
     finding: &Finding,
     failover_kind: FailoverKind,
@@ -83,6 +85,7 @@ fn can_share_plan(
     if !is_needed
         || finding.kind == FindingKind::SlowFollower
         || snapshot.constraints.maintenance.contains(&broker)
+        || snapshot.rejected_at(broker, Purpose::Failover).is_some()
         || !health.of(finding.broker).fails_as(finding.kind)
     {
         return false;

@@ -109,6 +109,10 @@ impl BugInjector {
                 .brokers
                 .values_mut()
                 .for_each(|record| record.suspicions.clear()),
+            InjectedBug::ForgetsRejections => state
+                .brokers
+                .values_mut()
+                .for_each(|record| record.repair.rejections.clear()),
             InjectedBug::ForgetsIntents => state.intents.clear(),
             InjectedBug::ForgetsPause => state.operator_pause = None,
             _ => return None,

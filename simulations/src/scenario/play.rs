@@ -909,7 +909,7 @@ fn repeat_failed_failback(world: &mut World) {
             is_suspected(incident.broker)
                 || state
                     .repair(incident.broker)
-                    .is_some_and(|repair| !repair.rejected_plans.is_empty())
+                    .is_some_and(|repair| !repair.rejections.is_empty())
         })
         .map(|(id, _)| *id)
         .min();

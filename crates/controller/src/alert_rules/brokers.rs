@@ -25,7 +25,7 @@ use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding::{Ballot, Finding};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::{ProbeError, Reachability};
-use tanist_model::failover::plan::Origin;
+use tanist_model::failover::plan::{Origin, Purpose};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::lost_records::brokers_with_lost_records;
@@ -569,7 +569,10 @@ fn response<'a>(
     }
 
     if let Some(why) = &incident.inaction
-        && (is_down || (has_open_requests && holds_back_plan(why)) || waits_for_throttle(why))
+        && (is_down
+            || (has_open_requests && holds_back_plan(why))
+            || waits_for_throttle(why)
+            || is_rejected_failback(why))
         && why.needs_alert()
     {
         return Response::DoesNotAct(why);
@@ -626,6 +629,15 @@ fn steady_count(recorded: u64, current: u64) -> u64 {
 fn waits_for_throttle(why: &Inaction) -> bool {
     why.blocking_followers()
         .is_some_and(|followers| followers.cause == CopyObstacle::Throttle)
+}
+
+fn is_rejected_failback(why: &Inaction) -> bool {
+    let Inaction::Held(objections) = why else {
+        return false;
+    };
+    objections
+        .iter()
+        .any(|objection| matches!(objection, Objection::Rejected(_, Purpose::Failback)))
 }
 
 /// Returns when people must know what Tanist does about a broker.

@@ -408,11 +408,6 @@ impl DecisionContext<'_, '_> {
         &mut self,
         subject: PlanContext<'_>,
     ) -> Option<(DecidedAction, Option<ReviewOutcome>)> {
-        // The plan needed an approval because of a doubt that is gone by now. The person's answer
-        // still holds.
-        if self.is_rejected(subject) {
-            return None;
-        }
         if subject
             .incident
             .is_some_and(|id| self.has_just_run(id, subject.digest))
@@ -462,17 +457,7 @@ impl DecisionContext<'_, '_> {
             .is_some_and(|memory| memory.has_just_run(plan, self.step.now.at))
     }
 
-    /// Returns whether a person has rejected this plan.
-    fn is_rejected(&self, subject: PlanContext<'_>) -> bool {
-        let state = self.step.state;
-        subject
-            .incident
-            .and_then(|id| state.repair(state.broker_of(id)?))
-            .is_some_and(|repair| repair.rejected_plans.contains(&subject.digest))
-    }
-
-    /// Returns the verdict that asks for approval, unless the plan already waits for it or was
-    /// rejected.
+    /// Returns the verdict that asks for approval, unless the plan already waits for it.
     fn approval_verdict(
         &self,
         subject: PlanContext<'_>,
@@ -480,7 +465,7 @@ impl DecisionContext<'_, '_> {
         expires_in: Duration,
     ) -> Option<DecidedAction> {
         let state = self.step.state;
-        if self.is_rejected(subject) || state.pending_approvals.contains_key(&subject.digest) {
+        if state.pending_approvals.contains_key(&subject.digest) {
             return None;
         }
 

@@ -20,7 +20,7 @@ use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::outcome::{Outcome, StepStatus};
-use tanist_model::failover::plan::{Action, Origin, OriginalAssignment, Plan, PlanDigest};
+use tanist_model::failover::plan::{Action, Origin, OriginalAssignment, Plan, Purpose};
 use tanist_model::failover::review::ReviewOutcome;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::Snapshot;
@@ -152,7 +152,7 @@ impl State {
             return false;
         };
         if self.pending_plan_for(outage.incident).is_some()
-            || !record.repair.rejected_plans.is_empty()
+            || record.repair.rejections.contains_key(&Purpose::Failback)
         {
             return false;
         }
@@ -192,6 +192,7 @@ impl State {
             ..BrokerOutage::new(incident, finding.kind, at)
         });
         suspect(record, finding, at);
+        end_rejections_after_crash(record, finding);
     }
 
     pub(super) fn reclassify_outage(&mut self, finding: &Finding, at: LogTime) {
@@ -200,6 +201,7 @@ impl State {
         };
 
         suspect(record, finding, at);
+        end_rejections_after_crash(record, finding);
 
         let Some(outage) = &mut record.outage else {
             return;
@@ -380,11 +382,13 @@ impl State {
         }
     }
 
-    pub(super) fn note_rejection(&mut self, incident: Option<IncidentId>, plan: PlanDigest) {
-        if let Some(broker) = incident.and_then(|id| self.broker_of(id))
-            && let Some(record) = self.brokers.get_mut(&broker)
-        {
-            record.repair.rejected_plans.insert(plan);
+    pub(super) fn note_rejection(&mut self, plan: &Plan, at: LogTime) {
+        for (broker, purpose) in plan.purposes() {
+            if let Some(record) = self.brokers.get_mut(&broker)
+                && record.outage.is_some()
+            {
+                record.repair.rejections.insert(purpose, at);
+            }
         }
     }
 
@@ -481,6 +485,15 @@ impl State {
         let Some(outage) = &mut record.outage else {
             return;
         };
+
+        // The guard has let the plan pass, so a rejection of it has lapsed. An undo is a person's
+        // own failback, and Tanist must be free to finish what it leaves out.
+        for (_, purpose) in plan.purposes() {
+            record.repair.rejections.remove(&purpose);
+        }
+        if let Origin::Undo { .. } = plan.origin {
+            record.repair.rejections.remove(&Purpose::Failback);
+        }
 
         if plan.isolated_broker().is_some() {
             record.isolation = Some(Isolation::Started);
@@ -689,6 +702,14 @@ fn suspect(record: &mut BrokerRecord, finding: &Finding, at: LogTime) {
     record
         .suspicions
         .extend(Suspicion::of(finding).map(|suspicion| (suspicion, at)));
+}
+
+/// A rejection was about a broker that ran, so a crash ends it. Kafka would replace the broker in
+/// any case.
+fn end_rejections_after_crash(record: &mut BrokerRecord, finding: &Finding) {
+    if finding.kind == FindingKind::BrokerCrashed {
+        record.repair.rejections.clear();
+    }
 }
 
 /// Returns whether a plan of this origin restores the original replica orders.

@@ -211,7 +211,7 @@ impl GuardContext<'_> {
 
     /// Returns how long a majority has seen the broker as unreachable. `None` if there is no
     /// majority.
-    fn unreachable_for(&self, broker: BrokerId) -> Option<Duration> {
+    pub(super) fn unreachable_for(&self, broker: BrokerId) -> Option<Duration> {
         let mut durations = self.unreachable_durations(broker);
         durations.sort_unstable_by(|a, b| b.cmp(a));
         durations

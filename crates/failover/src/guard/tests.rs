@@ -9,13 +9,15 @@ use crate::plan::{plan_failback, plan_for, plan_isolation, plan_leader_moves};
 use crate::policy::{Mode, Policy};
 use tanist_model::basics::ids::{BrokerId, ChangeId, IncidentId, Person};
 use tanist_model::basics::risk::Risk;
+use tanist_model::basics::time::LogTime;
 use tanist_model::change::plan::{ChangeStage, ChangeStep, ReplicaChange};
+use tanist_model::failover::broker_record::BrokerOutage;
 use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle, ExhaustedThrottle};
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::ClientTraffic;
 use tanist_model::failover::observation::ReadScope;
-use tanist_model::failover::plan::{Action, Origin, OriginalAssignment, Plan};
+use tanist_model::failover::plan::{Action, Origin, OriginalAssignment, Plan, Purpose};
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 use tanist_model::failover::snapshot::MissingData;
 use tanist_model::failover::snapshot::Snapshot;
@@ -505,6 +507,30 @@ fn process_ended() {
 }
 
 #[test]
+fn rejection_holds_until_a_new_failure_lasts() {
+    let objections = |purpose, failed_at, unreachable_for: &str| {
+        let votes: String = (1..=3)
+            .map(|node| format!("n{node} sees b1 refused {unreachable_for}\n"))
+            .collect();
+        let (plan, finding, mut snapshot, policy) = allowed_plan(&refused(&votes));
+        let record = snapshot.constraints.brokers.entry(BrokerId(1)).or_default();
+        record.outage = Some(BrokerOutage::new(
+            IncidentId(1),
+            finding.kind,
+            LogTime(failed_at),
+        ));
+        record.repair.rejections.insert(purpose, LogTime(5));
+        held(guard(&plan, Some(&finding), &snapshot, &policy))
+    };
+    let rejected = [Objection::Rejected(BrokerId(1), Purpose::Failover)];
+
+    assert_eq!(objections(Purpose::Failover, 4, "20s"), rejected);
+    assert_eq!(objections(Purpose::Failover, 6, "9s"), rejected);
+    assert_eq!(objections(Purpose::Failover, 6, "10s"), []);
+    assert_eq!(objections(Purpose::Failback, 4, "1s"), []);
+}
+
+#[test]
 fn isolation_needs_a_person_if_it_can_do_harm() {
     assert_eq!(isolation_ruling(""), GuardRuling::Allowed);
     for harmful in [
@@ -538,6 +564,7 @@ fn test_of(objection: &Objection) -> fn() {
         Objection::ReassignmentInProgress(_) => reassignment_in_progress,
         Objection::Maintenance(_) => maintenance,
         Objection::Paused => paused,
+        Objection::Rejected(..) => rejection_holds_until_a_new_failure_lasts,
         Objection::Suspected(_) => suspected_leader_is_refused_if_another_can_lead,
         Objection::OnlyClosedConnections(_) => closed_connections_never_count_alone,
         Objection::ClientTrafficUnknown => unknown_client_traffic_does_not_count_as_none,

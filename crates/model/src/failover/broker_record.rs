@@ -4,7 +4,7 @@
 //! incident tells people the story of a failure, but decisions read this record.
 //! `docs/internals/controller.md` shows the phases in a diagram.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::fast_failover::OpenRequest;
 use super::finding::Finding;
 use super::finding_kind::FindingKind;
-use super::plan::{PlanDigest, RecordsAtRisk};
+use super::plan::{Purpose, RecordsAtRisk};
 use super::review::HoldReason;
 use super::ruling::Objection;
 use crate::basics::ids::{BrokerId, IncidentId, PartitionId, Person};
@@ -105,9 +105,9 @@ pub struct Repair {
     pub began_at: LogTime,
     #[serde(default, skip_serializing_if = "is_default")]
     pub restored: Restored,
-    /// Plans that an operator rejected. They do not ask for approval again.
+    /// When a person has rejected a plan, by its purpose. A confirmed crash ends all rejections.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub rejected_plans: BTreeSet<PlanDigest>,
+    pub rejections: BTreeMap<Purpose, LogTime>,
     /// Whether a fast failover has removed replicas although Kafka answered it in time. This
     /// cluster then treats the request in another way than the tested ones.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -64,6 +64,23 @@ impl Plan {
         )
     }
 
+    /// Returns the plan's purpose for each of its brokers. Returns nothing if a person has asked
+    /// for the plan, or if it never waits for one.
+    pub fn purposes(&self) -> impl Iterator<Item = (BrokerId, Purpose)> {
+        let against_failure = match self.isolated_broker() {
+            Some(_) => Purpose::Isolation,
+            None => Purpose::Failover,
+        };
+        let failback = match self.origin {
+            Origin::Failback { broker, .. } => Some((broker, Purpose::Failback)),
+            _ => None,
+        };
+
+        self.failed_brokers()
+            .map(move |(broker, _)| (broker, against_failure))
+            .chain(failback)
+    }
+
     /// Returns the moves of all steps. A partition can be in several.
     pub fn moves(&self) -> impl Iterator<Item = &Move> {
         self.steps.iter().flat_map(|step| step.action.moves())
@@ -108,6 +125,17 @@ pub struct RecordsAtRisk {
     pub partitions: PartitionSet,
     /// `None` if the old leader's log end offset is unknown.
     pub records: Option<u64>,
+}
+
+/// What Tanist proposes for a broker by itself. People reject that, whatever the partitions are.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Purpose {
+    Failover,
+    Isolation,
+    Failback,
 }
 
 /// The failure, recovery or request that has led to a plan.

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::copying::BlockingFollowers;
+use super::plan::Purpose;
 use crate::basics::ids::{BrokerId, IncidentId, PartitionId, Rack};
 use crate::basics::risk::Risk;
 use crate::basics::time::Millis;
@@ -80,6 +81,8 @@ pub enum Objection {
     ReassignmentInProgress(PartitionSet),
     Maintenance(BrokerId),
     Paused,
+    /// A person has rejected a plan with this purpose for the broker.
+    Rejected(BrokerId, Purpose),
     /// The plan gives leadership to a suspected broker, without a trial and without need.
     Suspected(BrokerId),
     /// Too many brokers are unreachable, or brokers in several racks. Tanist's own network may be

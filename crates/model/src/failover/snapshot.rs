@@ -14,6 +14,7 @@ use super::broker_record::{BrokerOutage, BrokerRecord, EARLIER_OUTAGES_KEPT_FOR,
 use super::copying::{CopyObstacle, ExhaustedThrottle, StuckRemedy};
 use super::fast_failover::KafkaRelease;
 use super::observation::{LogEnd, ProbeError, ProbeKind, ReadScope, Report};
+use super::plan::Purpose;
 use crate::basics::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, TopicId};
 use crate::basics::json::is_default;
 use crate::basics::time::{LogTime, Millis};
@@ -163,6 +164,13 @@ impl Snapshot {
             .brokers
             .get(&broker)
             .map_or(Eligibility::Yes, |record| record.may_lead(self.taken_at))
+    }
+
+    /// Returns when a person has rejected a plan with this purpose for the broker, in its open
+    /// incident.
+    pub fn rejected_at(&self, broker: BrokerId, purpose: Purpose) -> Option<LogTime> {
+        let record = self.constraints.brokers.get(&broker)?;
+        record.repair.rejections.get(&purpose).copied()
     }
 
     /// Returns the broker whose outage an open incident is about.

@@ -10,6 +10,7 @@ use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::decision::{Inaction, NoPlan, RestoreObstacle};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::ROUND_TRIP_MAX;
+use tanist_model::failover::plan::Purpose;
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 
 use super::candidates::ineligible;
@@ -99,6 +100,21 @@ pub(in crate::render) fn objection(objection: &Objection, names: &TopicNames) ->
         }
         Objection::Maintenance(broker) => format!("{broker} is in maintenance"),
         Objection::Paused => "Tanist is paused".to_owned(),
+        Objection::Rejected(broker, Purpose::Failover) => {
+            format!("a person has rejected the failover of {broker}: repair the broker")
+        }
+        Objection::Rejected(broker, Purpose::Isolation) => {
+            format!(
+                "a person has rejected the isolation of {broker}: to do it anyway, run \
+                 `tanist isolate {broker}`"
+            )
+        }
+        Objection::Rejected(broker, Purpose::Failback) => {
+            format!(
+                "a person has rejected the failback of {broker}: to do it anyway, run \
+                 `tanist failback {broker}`"
+            )
+        }
         Objection::CannotCopy(followers) => blocking_followers(followers),
         Objection::Suspected(broker) => {
             format!("{broker} has failed as a leader, and nothing has shown that it is repaired")
