@@ -89,10 +89,12 @@ async fn has_found(testbed: &AutoTestbed, loaded: &LoadedTopic, kinds: &[Finding
     };
 
     for entry in &records {
-        assert!(
-            !matches!(&entry.record.body, Body::Alert { alert } if names_other(&alert.title)),
-            "{entry:?}"
-        );
+        // An alert of the case before can end during this one.
+        if let Body::Alert { alert } = &entry.record.body
+            && !alert.is_over
+        {
+            assert!(!names_other(&alert.title), "{entry:?}");
+        }
     }
 }
 
