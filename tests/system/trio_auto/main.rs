@@ -180,12 +180,13 @@ const SMALL_DISKS: Group = Group {
     ],
 };
 
-/// A group of its own, because the case leaves a throttle behind if it fails.
+/// A group of its own, because a case leaves a throttle behind if it fails.
 const THROTTLE: Group = Group {
     name: "throttle",
-    cases: &[case!(
-        throttle::demotion_waits_for_a_throttle_below_the_traffic
-    )],
+    cases: &[
+        case!(throttle::lowered_throttle_postpones_the_failover_of_a_pause),
+        case!(throttle::demotion_waits_for_a_throttle_below_the_traffic),
+    ],
     ..THREE_BROKERS
 };
 

@@ -3,9 +3,13 @@
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::Configured;
 use tanist_lab::{Acks, BrokerId, TopicPlan};
+use tanist_model::answer::audit::AuditEntry;
+use tanist_model::audit::record::Body;
+use tanist_model::failover::decision::{DecidedAction, Inaction, NoPlan};
 use tanist_model::kafka::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 
-use crate::testbed::{AutoTestbed, VICTIM, until};
+use crate::gray::{inject, spread_load};
+use crate::testbed::{AutoTestbed, VICTIM, intents, until};
 
 const MOVED: &str = "moved";
 
@@ -80,18 +84,66 @@ pub(crate) async fn demotion_waits_for_a_throttle_below_the_traffic(testbed: &Au
     testbed.end(loaded).await;
 }
 
+/// The nodes read the rates only every 30 s, so the plan is usually made with the old one.
+pub(crate) async fn lowered_throttle_postpones_the_failover_of_a_pause(testbed: &AutoTestbed) {
+    let loaded = spread_load(testbed, "lowered").await;
+
+    // Tanist needs two readings of the topic's size to know that such a rate is too low.
+    set_throttle(testbed, &["lowered"], Some("500")).await;
+    await_forecast(testbed, "throttle").await;
+    set_throttle(testbed, &["lowered"], Some("1000000000")).await;
+    until("a forecast without the throttle", async || {
+        (!forecast(testbed).await?.contains("throttle")).then_some(())
+    })
+    .await;
+
+    set_throttle(testbed, &["lowered"], Some("500")).await;
+    let (pause, _) = inject(testbed, "hang b1");
+    let is_postponed = |entry: &AuditEntry| {
+        let Body::Decided(decision) = &entry.record.body else {
+            return false;
+        };
+        matches!(
+            decision.verdict,
+            DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::ElectionPostponed(..)))
+        )
+    };
+    let plans = testbed
+        .await_records(1, &loaded, "a postponed election", |records| {
+            records.iter().any(is_postponed).then(|| intents(records))
+        })
+        .await;
+    testbed.cluster.heal(&pause).unwrap();
+    for plan in plans {
+        println!("a plan before that: {:?}", plan.outcome);
+    }
+
+    testbed.serves(&loaded, Acks::All, clock::now()).await;
+    let topic = testbed.cluster.topic("lowered").await.unwrap();
+    assert_eq!(topic.partitions[0].leader, Some(VICTIM.0), "{topic:?}");
+
+    set_throttle(testbed, &["lowered"], None).await;
+    testbed.await_calm().await;
+    testbed.end(loaded).await;
+}
+
 /// Waits until the leader's forecast for a crash of the victim contains a word.
 pub(crate) async fn await_forecast(testbed: &AutoTestbed, word: &str) {
     until(&format!("a forecast with \"{word}\""), async || {
-        let leader = u8::try_from(testbed.status(1).await?.leader?.0).unwrap();
-        let forecast = testbed
-            .trio
-            .run_command(leader, &["whatif", "b1"])
-            .await
-            .unwrap();
-        forecast.stdout.contains(word).then_some(())
+        forecast(testbed).await?.contains(word).then_some(())
     })
     .await;
+}
+
+/// Returns the leader's forecast for a crash of the victim, or `None` while there is no leader.
+async fn forecast(testbed: &AutoTestbed) -> Option<String> {
+    let leader = u8::try_from(testbed.status(1).await?.leader?.0).unwrap();
+    let output = testbed
+        .trio
+        .run_command(leader, &["whatif", "b1"])
+        .await
+        .unwrap();
+    Some(output.stdout)
 }
 
 pub(crate) async fn set_throttle(
