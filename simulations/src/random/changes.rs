@@ -36,7 +36,7 @@ const INTERRUPTED_AFTER: (Duration, Duration) = (Duration::ZERO, Duration::from_
 const INTERRUPTION: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(60));
 
 /// How long a broker is demoted. Many faults begin or end within this time.
-const DEMOTION: Duration = Duration::from_secs(45);
+pub(super) const DEMOTION: Duration = Duration::from_secs(45);
 
 const FAULT_PERMILLE: u64 = 600;
 const FOLLOW_UP_PERMILLE: u64 = 400;

@@ -7,7 +7,7 @@ use crate::kafka::fault::{AffectedListeners, Direction, Fault, FaultKind, FaultT
 use crate::kafka::protocol::ElectionKind;
 use crate::net::{Cut, LinkFault};
 use crate::scenario::{
-    Command, ExternalChange, NodeAction, OperatorAction, PartitionName, WorldSettings,
+    ChangeAction, Command, ExternalChange, NodeAction, OperatorAction, PartitionName, WorldSettings,
 };
 use crate::sim_rng::SimRng;
 use tanist_controller::event::PauseFile;
@@ -15,7 +15,7 @@ use tanist_model::basics::ids::{BrokerId, IncidentId, NodeId};
 use tanist_model::basics::time::truncate_to_ms;
 
 use super::RandomWorld;
-use super::changes::draw_changes;
+use super::changes::{DEMOTION, draw_changes};
 
 /// One fault or operator action, with the commands that begin and end it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +43,14 @@ const METADATA_DELAY: (Duration, Duration) = (Duration::from_millis(300), Durati
 const LATE_FAILOVER_PERMILLE: u64 = 400;
 
 const LOST_HOST_PERMILLE: u64 = 300;
+
+const LAGGING_FOLLOWER_PERMILLE: u64 = 400;
+
+/// Such a follower stays in sync, also with tuned timeouts.
+const FOLLOWER_LAG: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
+
+/// A planned move begins before or after a regular reading has shown the lag.
+const LAG_BEFORE_MOVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
 
 /// Kafka fences a broker after 9 s, and a broker tries to forward a request for 60 s.
 const REQUEST_HELD_FOR: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(80));
@@ -96,6 +104,7 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
         .into_iter()
         .chain(draw_slow_metadata(plan))
         .chain(draw_lost_host(plan))
+        .chain(draw_lagging_follower(plan))
     {
         if !episodes.iter().any(|known| known.conflicts_with(&episode)) {
             episodes.push(episode);
@@ -173,6 +182,66 @@ fn draw_lost_host(plan: &RandomWorld) -> Vec<Episode> {
     };
 
     vec![kafka, tanist]
+}
+
+/// Returns a follower that copies late, and a reason to give it leadership meanwhile: its own
+/// failback, or the maintenance or demotion of another broker.
+fn draw_lagging_follower(plan: &RandomWorld) -> Vec<Episode> {
+    let mut rng = SimRng::for_purpose(plan.seed, "lagging follower");
+    if !rng.true_with_permille(LAGGING_FOLLOWER_PERMILLE) {
+        return Vec::new();
+    }
+
+    let cluster = plan.cluster();
+    let follower = cluster.choose_broker(&mut rng);
+    let others: Vec<BrokerId> = cluster.broker_ids().filter(|id| *id != follower).collect();
+    let leader = rng.choose(&others).copied().unwrap_or(follower);
+    let lag = FaultKind::Lag(truncate_to_ms(rng.duration_in(FOLLOWER_LAG)));
+
+    let first_at = truncate_to_ms(rng.duration_in((Duration::ZERO, plan.span / 2)));
+    let pause = truncate_to_ms(rng.duration_in(LAG_BEFORE_MOVE));
+    let second_at = first_at + pause;
+    let lasts =
+        truncate_to_ms(rng.duration_in(LONG_EPISODE)).min(plan.span.saturating_sub(second_at));
+    if lasts.is_zero() {
+        return Vec::new();
+    }
+
+    let person = |action| Command::Operator {
+        by: "alice".to_owned(),
+        via: NodeId(1),
+        action,
+    };
+    let (begin, end) = match rng.below(3) {
+        0 => {
+            return vec![
+                fault_episode(
+                    FaultKind::Kill,
+                    follower.into(),
+                    first_at,
+                    truncate_to_ms(pause / 2),
+                ),
+                fault_episode(lag, follower.into(), second_at, lasts),
+            ];
+        }
+        1 => (
+            OperatorAction::BeginMaintenance(leader, Duration::from_hours(1)),
+            Some(OperatorAction::EndMaintenance(leader)),
+        ),
+        _ => (
+            OperatorAction::Change(ChangeAction::Demote(leader, Some(DEMOTION))),
+            None,
+        ),
+    };
+    let planned_move = Episode {
+        at: second_at,
+        begin: person(begin),
+        end: end.map(|end| (lasts, vec![person(end)])),
+    };
+    vec![
+        fault_episode(lag, follower.into(), first_at, pause + lasts),
+        planned_move,
+    ]
 }
 
 /// Returns when brokers use changes of the metadata late, as on busy machines. These episodes use
