@@ -9,6 +9,7 @@ mod audit_log;
 mod changes;
 mod chosen_leaders;
 mod decisions;
+mod deleted_records;
 mod detection;
 mod enforcement;
 mod execution;
@@ -46,6 +47,7 @@ use super::kafka::fault::FaultKind;
 use super::net::Net;
 use super::node::Machine;
 use super::process_io::CheckEvent;
+pub(crate) use deleted_records::tolerated_loss;
 pub use detection::DetectionStats;
 use detection::DetectionTracker;
 pub(crate) use enforcement::Enforcement;
@@ -205,6 +207,11 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     (
         "S20",
         "each recorded transition of a broker is possible in its phase",
+    ),
+    (
+        "S21",
+        "no election deletes more acks=1 records than the limit, unless Kafka would delete them \
+         too, a person has seen their number, or a trial has failed",
     ),
     (
         "L1",
@@ -455,6 +462,7 @@ pub(crate) struct Checks {
     detection: DetectionTracker,
     trio_health: TrioHealth,
     schedule: schedule::CheckSchedule,
+    deleted_records: deleted_records::DeletedRecords,
     lost_ranges_checked: usize,
     consumer_losses_checked: usize,
     recoveries: recovery::Recoveries,

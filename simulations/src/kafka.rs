@@ -97,6 +97,7 @@ pub struct Kafka {
     /// Records that only the leader had acknowledged (`acks=1`) and that were lost when another
     /// broker became leader.
     lost_unreplicated: u64,
+    truncations: Vec<unreplicated::Truncation>,
     unclean_elections: Vec<state::UncleanElection>,
     /// All replicas that partitions have lost, except for those that were still being added.
     removed_replicas: Vec<state::RemovedReplica>,

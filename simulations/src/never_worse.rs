@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crate::checks::BrokerFault;
+use crate::checks::{BrokerFault, tolerated_loss};
 use crate::kafka::Kafka;
 use crate::kafka::fault::FaultKind;
 use crate::kafka::protocol::Acks;
@@ -23,9 +23,6 @@ const LEADER_CHANGE_PAUSE: Duration = Duration::from_secs(1);
 /// Smaller differences are not clear. Once the two runs differ, so do their random delays, and a
 /// broker is fenced or started some seconds sooner or later.
 pub const CLEAR_DIFFERENCE: Duration = Duration::from_secs(5);
-
-/// The guard lets a plan lose this many acks=1 records of a topic.
-const ACKS_ONE_LOSS_MAX: i64 = 10_000;
 
 /// What producers have experienced in one run.
 #[derive(Debug, Clone, Copy)]
@@ -58,6 +55,8 @@ pub struct Difference {
     /// How many more records were lost. It is negative if Kafka alone has lost more.
     pub more_lost_acks_all: i64,
     pub more_lost_acks_one: i64,
+    /// Check S21 allows the run that has lost more `acks=1` records this many.
+    pub tolerated_acks_one: u64,
 }
 
 /// A partition that has refused writes for clearly longer than with Kafka alone.
@@ -76,6 +75,12 @@ impl Difference {
             more_lost_acks_one: excess(own.lost_unreplicated(), other.lost_unreplicated()),
             ..Self::default()
         };
+        let loser = if difference.more_lost_acks_one > 0 {
+            with_tanist
+        } else {
+            kafka_alone
+        };
+        difference.tolerated_acks_one = tolerated_loss(loser.kafka, loser.ended_at);
 
         for id in with_tanist.history.keys() {
             let acks = match with_tanist.producers.get(id) {
@@ -110,7 +115,7 @@ impl Difference {
     pub fn verdict(&self) -> Verdict {
         let has_gain = self.better > 0
             || self.more_lost_acks_all < 0
-            || self.more_lost_acks_one < -ACKS_ONE_LOSS_MAX;
+            || (self.more_lost_acks_one < 0 && self.has_clear_acks_one_loss());
         if self.harm().is_some() {
             Verdict::Worse
         } else if has_gain {
@@ -120,12 +125,16 @@ impl Difference {
         }
     }
 
+    fn has_clear_acks_one_loss(&self) -> bool {
+        self.more_lost_acks_one.unsigned_abs() > self.tolerated_acks_one
+    }
+
     /// Describes the first way in which producers have fared clearly worse than with Kafka alone.
     pub(crate) fn harm(&self) -> Option<String> {
         if self.more_lost_acks_all > 0 {
             return Some("more acks=all records are lost than with Kafka alone".to_owned());
         }
-        if self.more_lost_acks_one > ACKS_ONE_LOSS_MAX {
+        if self.more_lost_acks_one > 0 && self.has_clear_acks_one_loss() {
             return Some(format!(
                 "{} more acks=1 records are lost than with Kafka alone",
                 self.more_lost_acks_one

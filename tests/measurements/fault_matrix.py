@@ -60,6 +60,7 @@ SITUATIONS = {
     # With these logs, the copies outlast the deadline for stuck partitions.
     "drain": ("brokers=6 writes=40000", [(100, "expect all serve"), (2, "change drain b3 by alice"), (1, "change approve by alice")]),
     "acks=1": ("writes=20 writes-one=500", []),
+    "lag": ("writes=20 writes-one=500", [(20, "lag b2 3s")]),
     # b1 is alone in its zone, so it has a replica of every partition.
     "zones": ("brokers=4 racks=a,b,b,b writes=20", []),
     "two brokers": ("brokers=2 replication=2 min-isr=1 writes=20", []),

@@ -6,6 +6,7 @@ TITLES = {
     "throttle": "old throttle",
     "drain": "during a drain",
     "acks=1": "with acks=1",
+    "lag": "lagging follower",
     "zones": "two uneven zones",
     "two brokers": "two brokers",
     "bursts": "bursts of acks=1",
@@ -63,5 +64,5 @@ def draw(results, clear_difference_s):
     for index, (name, *look) in enumerate(legend):
         shapes += [square(400 + 180 * index, 13, *look), text(422 + 180 * index, 24, name)]
 
-    head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 1120 {bottom + 30}" font-family="Arial, sans-serif" font-size="12">'
+    head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 1130 {bottom + 30}" font-family="Arial, sans-serif" font-size="12">'
     return "\n".join([head, '<rect width="100%" height="100%" fill="#fff"/>', *shapes, "</svg>\n"])

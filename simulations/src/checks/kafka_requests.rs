@@ -43,6 +43,9 @@ impl Checks {
             .steps
             .iter()
             .find(|step| step.number == sent.step);
+        if let Some(step) = step {
+            self.note_elections(scene, node, sent, step);
+        }
         if let Some(Action::Change(change)) = step.map(|step| &step.action) {
             return self.check_requested_change(scene, node, change, sent);
         }
@@ -428,7 +431,7 @@ fn is_named(request: &Request, change: &ChangeStep) -> bool {
 }
 
 /// Returns the partitions in a request that get a new leader, according to the step.
-fn new_leaders(request: &Request, step: Option<&Step>) -> Vec<(PartitionId, BrokerId)> {
+pub(super) fn new_leaders(request: &Request, step: Option<&Step>) -> Vec<(PartitionId, BrokerId)> {
     let asked: BTreeSet<PartitionId> = match request {
         Request::Reassign { reassignments, .. } => {
             reassignments.iter().map(|sent| sent.partition).collect()

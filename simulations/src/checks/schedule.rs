@@ -70,6 +70,7 @@ impl Checks {
         self.check_expected_findings(scene)?;
         self.check_open_intents(scene)?;
         self.check_lost_records(scene)?;
+        self.check_deleted_records(scene)?;
         self.check_removed_replicas(scene)?;
         let moved: Vec<NodeId> = nodes
             .iter()
@@ -91,6 +92,7 @@ impl Checks {
 
     pub(crate) fn after_kafka_event(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         self.check_lost_records(scene)?;
+        self.check_deleted_records(scene)?;
         self.check_removed_replicas(scene)
     }
 

@@ -73,6 +73,7 @@ impl Kafka {
             stored_settings: BTreeMap::new(),
             lost_ranges: Vec::new(),
             lost_unreplicated: 0,
+            truncations: Vec::new(),
             unclean_elections: Vec::new(),
             removed_replicas: Vec::new(),
             late_failovers: BTreeMap::new(),

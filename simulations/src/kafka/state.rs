@@ -34,6 +34,9 @@ pub(super) struct UnreplicatedRange {
     pub(super) epoch: LeaderEpoch,
     pub(super) from: u64,
     pub(super) to: u64,
+    /// The records have arrived at this rate, without a pause, until `written_until`.
+    pub(super) rate: WriteRate,
+    pub(super) written_until: Timestamp,
 }
 
 #[derive(Debug)]

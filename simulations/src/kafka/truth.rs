@@ -12,6 +12,7 @@ use super::recent_state::KEPT_FOR;
 use super::spec::{Version, WriteRate};
 use super::state::{BrokerRegistration, DiskState, FetchState, Partition, ProcessState};
 pub use super::state::{LostRange, RemovedReplica, UncleanElection};
+pub(crate) use super::unreplicated::Truncation;
 use tanist_model::basics::ids::{
     BrokerEpoch, BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
 };
@@ -500,6 +501,11 @@ impl Truth<'_> {
     /// Records below the high watermark are not counted. Only an unclean election can lose them.
     pub fn lost_unreplicated(&self) -> u64 {
         self.kafka.lost_unreplicated
+    }
+
+    /// Returns the elections that have deleted such records, oldest first.
+    pub(crate) fn truncations(&self) -> &[Truncation] {
+        &self.kafka.truncations
     }
 
     /// Returns how many of all lost `acks=1` records a follower had copied.

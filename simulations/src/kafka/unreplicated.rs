@@ -4,11 +4,59 @@
 //! Lost records below the high watermark are not counted here. Only an unclean election loses them,
 //! and consumers and writes with `acks=all` show it.
 
+use std::time::Duration;
+
 use super::log::Log;
 use super::replication::whole_records;
 use super::state::{Partition, PartitionIndex, Replica, UnreplicatedRange};
 use super::{Kafka, timing};
-use tanist_model::basics::ids::{BrokerId, LeaderEpoch};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
+use tanist_model::basics::time::Timestamp;
+
+/// The `acks=1` records that one election has deleted.
+#[derive(Debug, Clone)]
+pub(crate) struct Truncation {
+    pub(crate) partition: PartitionId,
+    pub(crate) new_leader: BrokerId,
+    pub(crate) new_epoch: LeaderEpoch,
+    ranges: Vec<UnreplicatedRange>,
+}
+
+impl Truncation {
+    /// Returns how many of the records had arrived by this time.
+    pub(crate) fn records_until(&self, time: Timestamp) -> u64 {
+        self.ranges
+            .iter()
+            .map(|range| {
+                let later = range.records_in(range.written_until.since(time));
+                (range.to - range.from).saturating_sub(later)
+            })
+            .sum()
+    }
+
+    /// Returns the partition's highest traffic while the records arrived, with any `acks`.
+    pub(crate) fn records_per_s(&self) -> u64 {
+        self.ranges
+            .iter()
+            .map(|range| u64::from(range.rate.acks_all_per_s + range.rate.acks_one_per_s))
+            .max()
+            .unwrap_or(0)
+    }
+}
+
+impl UnreplicatedRange {
+    fn records_in(&self, span: Duration) -> u64 {
+        whole_records(&mut 0, self.rate.acks_one_per_s, span)
+    }
+
+    fn is_continued_by(&self, next: &Self) -> bool {
+        let without_pause = self.records_in(next.written_until.since(self.written_until));
+        self.epoch == next.epoch
+            && self.to == next.from
+            && self.rate == next.rate
+            && next.to - next.from >= without_pause
+    }
+}
 
 impl Kafka {
     /// Notes that a leader has acknowledged the last `records` records of its log before its
@@ -42,19 +90,20 @@ impl Kafka {
             return;
         }
 
-        let from = to.saturating_sub(records);
-        match partition
-            .unreplicated
-            .last_mut()
-            .filter(|last| last.epoch == epoch && last.to == from)
-        {
-            Some(last) => last.to = to,
-            None => partition.unreplicated.push(UnreplicatedRange {
-                leader: id,
-                epoch,
-                from,
-                to,
-            }),
+        let range = UnreplicatedRange {
+            leader: id,
+            epoch,
+            from: to.saturating_sub(records),
+            to,
+            rate: partition.write_rate,
+            written_until: self.now,
+        };
+        match partition.unreplicated.last_mut() {
+            Some(last) if last.is_continued_by(&range) => {
+                last.to = to;
+                last.written_until = self.now;
+            }
+            _ => partition.unreplicated.push(range),
         }
     }
 
@@ -70,6 +119,7 @@ impl Kafka {
             return;
         };
 
+        let mut deleted = Vec::new();
         for range in &mut partition.unreplicated {
             let kept = log
                 .epoch_end(range.epoch)
@@ -86,9 +136,25 @@ impl Kafka {
                 .max()
                 .map_or(0, |end| end.min(range.to).saturating_sub(kept));
             partition.lost_although_copied = partition.lost_although_copied.saturating_add(copied);
+            if kept < range.to {
+                deleted.push(UnreplicatedRange {
+                    from: kept,
+                    ..*range
+                });
+            }
             range.to = kept;
         }
 
+        if let Some(new_leader) = partition.state.leader
+            && !deleted.is_empty()
+        {
+            self.truncations.push(Truncation {
+                partition: partition.id,
+                new_leader,
+                new_epoch: epoch,
+                ranges: deleted,
+            });
+        }
         partition.unreplicated.retain(|range| range.from < range.to);
     }
 

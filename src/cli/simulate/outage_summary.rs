@@ -568,6 +568,7 @@ mod tests {
             let difference = Difference {
                 partitions: 6,
                 more_lost_acks_one,
+                tolerated_acks_one: 10_000,
                 ..Difference::default()
             };
             let text = verdict(&Comparison {

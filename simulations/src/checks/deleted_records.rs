@@ -1,0 +1,190 @@
+//! Compares what Tanist's elections really delete with the limit (S21). It uses none of Tanist's
+//! own counts or findings.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, NodeId, PartitionId, RecordIndex};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::change::plan::ChangeStep;
+use tanist_model::failover::plan::{Action, Origin, Step};
+
+use super::kafka_requests::{SentRequest, new_leaders};
+use super::{Checks, Scene, Violation};
+use crate::kafka::Kafka;
+use crate::kafka::fault::{AffectedListeners, FaultKind, Listener};
+use crate::kafka::truth::Truncation;
+
+/// The limit that docs/guides/failures.md promises: each partition may lose a second of its traffic
+/// or this many records, and a plan [`PLAN_RECORDS_MAX`] more.
+const PARTITION_RECORDS_MIN: u64 = 10;
+const PLAN_RECORDS_MAX: u64 = 1_000;
+
+/// Tanist cannot know the records of this time before a step.
+const UNSEEN_BEFORE_STEP: Duration = Duration::from_secs(1);
+
+/// Nor those of this time before it has lost a leader, because it reads log ends every 5 s.
+const UNSEEN_BEFORE_FAULT: Duration = Duration::from_secs(6);
+
+#[derive(Debug, Default)]
+pub(super) struct DeletedRecords {
+    /// The last election that Tanist has sent for each partition, if the limit applies to it.
+    elections: BTreeMap<PartitionId, SentElection>,
+    /// What the partitions of each plan have lost beyond their own limits.
+    excess: BTreeMap<RecordIndex, u64>,
+    truncations_checked: usize,
+}
+
+#[derive(Debug)]
+struct SentElection {
+    plan: RecordIndex,
+    node: NodeId,
+    old_leader: BrokerId,
+    old_epoch: LeaderEpoch,
+    new_leader: BrokerId,
+    /// Tanist could know the records that had arrived by then.
+    seen_until: Timestamp,
+}
+
+impl Checks {
+    pub(super) fn note_elections(
+        &mut self,
+        scene: Scene<'_>,
+        node: NodeId,
+        sent: SentRequest<'_>,
+        step: &Step,
+    ) {
+        let truth = scene.kafka.truth();
+        let permit = sent.permit;
+        let has_no_limit = matches!(permit.plan.origin, Origin::FailedTrial { .. })
+            || self.approvals.contains_key(&permit.digest);
+
+        let elections = &mut self.deleted_records.elections;
+        let mut elected = new_leaders(sent.request, Some(step));
+        elected.extend(leaders_after_removals(scene, step));
+        for (id, new_leader) in elected {
+            let (Some(old_leader), Some(old_epoch)) = (truth.leader(id), truth.leader_epoch(id))
+            else {
+                continue;
+            };
+            if has_no_limit || is_gone(scene, old_leader) {
+                elections.remove(&id);
+            } else if old_leader != new_leader {
+                let seen_until = match lost_at(scene, old_leader) {
+                    Some(at) => at.minus(UNSEEN_BEFORE_FAULT),
+                    None => sent.step_started_at.minus(UNSEEN_BEFORE_STEP),
+                };
+                let election = SentElection {
+                    plan: permit.record,
+                    node,
+                    old_leader,
+                    old_epoch,
+                    new_leader,
+                    seen_until,
+                };
+                elections.insert(id, election);
+            }
+        }
+    }
+
+    pub(super) fn check_deleted_records(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
+        let truth = scene.kafka.truth();
+        let all = truth.truncations();
+        let checked = std::mem::replace(&mut self.deleted_records.truncations_checked, all.len());
+
+        for deleted in all.iter().skip(checked) {
+            let Some(election) = self.deleted_records.elections.remove(&deleted.partition) else {
+                continue;
+            };
+            if deleted.new_leader != election.new_leader
+                || deleted.new_epoch.0 != election.old_epoch.0 + 1
+            {
+                continue; // That was a later election.
+            }
+
+            self.count_check("S21");
+            let records = deleted.records_until(election.seen_until);
+            let excess = self
+                .deleted_records
+                .excess
+                .entry(election.plan)
+                .or_default();
+            *excess += records.saturating_sub(partition_limit(deleted));
+            if *excess > PLAN_RECORDS_MAX {
+                let what = format!(
+                    "electing {} instead of {} deletes {} acks=1 records of {}",
+                    election.new_leader,
+                    election.old_leader,
+                    deleted.records_until(scene.now),
+                    truth.partition_name(deleted.partition)
+                );
+                scene.fail("S21", Some(election.node), what)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns how many of the deleted records this check would allow if one plan had moved working
+/// leaders.
+pub(crate) fn tolerated_loss(kafka: &Kafka, now: Timestamp) -> u64 {
+    let mut records = PLAN_RECORDS_MAX;
+    for deleted in kafka.truth().truncations() {
+        let unseen = deleted.records_per_s() * UNSEEN_BEFORE_STEP.as_secs();
+        records += deleted
+            .records_until(now)
+            .min(partition_limit(deleted) + unseen);
+    }
+    records
+}
+
+fn partition_limit(deleted: &Truncation) -> u64 {
+    deleted.records_per_s().max(PARTITION_RECORDS_MIN)
+}
+
+/// Kafka elects at once if a step takes the leader's replica away, and has nothing to copy.
+fn leaders_after_removals(scene: Scene<'_>, step: &Step) -> Vec<(PartitionId, BrokerId)> {
+    let Action::Change(ChangeStep::Reassign { partitions }) = &step.action else {
+        return Vec::new();
+    };
+
+    let truth = scene.kafka.truth();
+    partitions
+        .iter()
+        .filter(|change| {
+            let leader = truth.leader(change.partition);
+            !change.copies_data() && leader.is_some_and(|leader| !change.to.contains(&leader))
+        })
+        .filter_map(|change| Some((change.partition, *change.to.first()?)))
+        .collect()
+}
+
+/// Returns whether Kafka would delete the same records: the leader's process has ended, or it is cut
+/// off from both Tanist and the controllers. A process that hangs may only be pausing.
+fn is_gone(scene: Scene<'_>, leader: BrokerId) -> bool {
+    let truth = scene.kafka.truth();
+    let mut faults = scene
+        .fault_history
+        .recent(leader, scene.now, UNSEEN_BEFORE_STEP);
+    let hangs = faults.any(|fault| fault.kind == FaultKind::Hang);
+    let is_cut_off =
+        lost_at(scene, leader).is_some() && truth.not_reading_metadata_for(leader).is_some();
+
+    !truth.has_process(leader) || (is_cut_off && !hangs)
+}
+
+/// Returns since when a fault keeps Tanist from reading a broker's log ends.
+fn lost_at(scene: Scene<'_>, broker: BrokerId) -> Option<Timestamp> {
+    scene
+        .fault_history
+        .recent(broker, scene.now, UNSEEN_BEFORE_STEP)
+        .filter(|fault| match fault.kind {
+            FaultKind::ClientCut(listeners) | FaultKind::ClientFreeze(listeners, _) => {
+                listeners != AffectedListeners::Only(Listener::Clients)
+            }
+            FaultKind::Kill | FaultKind::Hang | FaultKind::HangAtFailover => true,
+            _ => false,
+        })
+        .map(|fault| fault.began_at)
+        .min()
+}
