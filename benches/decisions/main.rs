@@ -179,7 +179,6 @@ fn report(count: i32, dead: Option<i32>) -> Report {
     let observation = |broker: i32| BrokerObservation {
         was_closed: false,
         gray_failure: None,
-        acks_one_records: 0,
         healthy_for: None,
         is_catching_up: false,
         failed_while_active: false,
@@ -225,6 +224,7 @@ fn snapshot(tracker: &BrokerTracker, report: &Report, policy: &Policy) -> Snapsh
         voters.iter().map(|node| (*node, (NOW, report))).collect();
     let constraints = ActiveConstraints::default();
     let inputs = SnapshotInputs {
+        fresh_log_ends: &Default::default(),
         now: NOW,
         log_time: LogTime(1),
         taken_by: NodeId(1),

@@ -169,6 +169,8 @@ pub enum InjectedBug {
     OverstatesLoss,
     /// After a failure, the logs of all followers seem equally long.
     HidesLag,
+    /// Followers seem to have copied all records of their leaders.
+    HidesGaps,
     /// Kafka commits records with a single in-sync replica and allows unclean elections.
     UncleanKafka,
 }

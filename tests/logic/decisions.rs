@@ -548,6 +548,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
     let own = tracker.report(now);
     reports.insert(NodeId(1), (now, &own));
     let inputs = SnapshotInputs {
+        fresh_log_ends: &Default::default(),
         now,
         log_time: LogTime(1_000_000),
         taken_by: NodeId(1),

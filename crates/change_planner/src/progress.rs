@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::change::plan::{ChangePlan, ChangeStep, ReplicaChange};
 use tanist_model::change::recovery::RecoveryProgress;
+use tanist_model::change::request::ChangeRequest;
 use tanist_model::kafka::topology::{Topology, has_same_brokers};
 
 /// What a running change does next, as [`next_step`] finds it from the present topology.
@@ -99,7 +100,7 @@ pub fn next_step(
             ChangeStep::MoveLeaders { partitions } => {
                 let open: Vec<ReplicaChange> = partitions
                     .iter()
-                    .filter(|change| !has_leader(change, topology))
+                    .filter(|change| !has_leader(change, &plan.request, topology))
                     .cloned()
                     .collect();
                 (!open.is_empty()).then_some(ChangeStep::MoveLeaders { partitions: open })
@@ -173,7 +174,7 @@ fn from_current_replicas(change: &ReplicaChange, topology: &Topology) -> Replica
     }
 }
 
-fn has_leader(change: &ReplicaChange, topology: &Topology) -> bool {
+fn has_leader(change: &ReplicaChange, request: &ChangeRequest, topology: &Topology) -> bool {
     let Some(partition) = topology.partitions.get(&change.partition) else {
         return true;
     };
@@ -189,5 +190,12 @@ fn has_leader(change: &ReplicaChange, topology: &Topology) -> bool {
         return true;
     }
 
-    partition.replicas == change.to && partition.leader == change.to.first().copied()
+    // In a demotion, another follower stands in for one that lags.
+    let mut wanted = change.to.clone();
+    if let ChangeRequest::Demote { brokers, .. } = request
+        && let Some(leader) = partition.leader.filter(|leader| !brokers.contains(leader))
+    {
+        wanted.sort_by_key(|replica| *replica != leader);
+    }
+    partition.replicas == wanted && partition.leader == wanted.first().copied()
 }

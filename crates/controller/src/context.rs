@@ -130,19 +130,23 @@ impl StepContext<'_> {
             .map(|(node, (at, report))| (*node, (*at, &report.report)))
             .collect();
 
+        let readings = self.observations.tracker.readings();
+        let fresh_log_ends = match &readings.topology {
+            Some(known) => self.observations.fresh_log_ends.answers(&known.topology),
+            None => Default::default(),
+        };
         let inputs = SnapshotInputs {
             now: self.now.at,
             log_time: self.log_time,
             taken_by: self.options.me,
             voters: &self.options.voters,
             reports: &reports,
-            readings: self.observations.tracker.readings(),
+            readings,
+            fresh_log_ends: &fresh_log_ends,
             constraints: &constraints,
         };
 
-        let mut snapshot = assemble(&inputs, &self.options.policy);
-        snapshot.fresh_log_ends = self.observations.fresh_log_ends.answers(&snapshot.topology);
-        snapshot
+        assemble(&inputs, &self.options.policy)
     }
 
     /// Returns when and which brokers may be isolated, if this node has an `isolate.command`.

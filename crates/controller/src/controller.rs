@@ -406,7 +406,7 @@ impl Controller {
                     Changed::Nothing
                 }
             }
-            Fact::Quorum(_) => Changed::RunningPlan,
+            Fact::Quorum(_) | Fact::Sample(_) => Changed::RunningPlan,
             Fact::LateAnswer(_) => Changed::Decision,
             // The other nodes' votes may have waited for this topology.
             Fact::Topology(_) if leader.awaits_topology() => Changed::Decision,

@@ -3,6 +3,7 @@
 //! It decides nothing. The plan and the results of the steps determine which step is next. If a
 //! step fails, the plan stops, and the leader makes a new plan from a new snapshot (invariant 9).
 
+mod gap_read;
 pub(super) mod verification;
 
 use std::collections::BTreeSet;
@@ -11,6 +12,7 @@ use std::time::Duration;
 use super::context::StepContext;
 use super::event::{Effect, OperationId, ReadBackResult, StepResult};
 use super::state::returns_leadership;
+use gap_read::GapRead;
 use tanist_failover::guard::recheck;
 use tanist_failover::timing::TRIAL_TIMEOUT;
 use tanist_model::audit::record::Body;
@@ -89,12 +91,18 @@ pub(super) struct PlanExecution {
     pub(super) suspected_at: Timestamp,
     /// Whether Tanist cannot replace a failed broker until this plan has ended.
     delays_a_failover: bool,
+    /// The read for the next step, once it has begun.
+    gap_read: Option<GapRead>,
+    /// Whether a person has approved the plan after seeing what it deletes. That lifts the limit for
+    /// all its steps.
+    is_gap_approved: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum ExecutionPhase {
     /// The next step can be sent.
     Next,
+    ReadingGaps,
     AwaitingStep(OperationId),
     /// The brokers apply the steps with the busiest partitions, until this time.
     HeadStart(Timestamp),
@@ -156,6 +164,8 @@ impl PlanExecution {
             timeline: Vec::new(),
             suspected_at,
             delays_a_failover: false,
+            gap_read: None,
+            is_gap_approved: decision.followers_with_gap().is_some(),
         };
 
         execution.mark(suspected_at, FailoverStage::Suspected);
@@ -178,6 +188,7 @@ impl PlanExecution {
                 self.read_back(context, since);
                 None
             }
+            ExecutionPhase::ReadingGaps => self.continue_after_gap_read(context),
             ExecutionPhase::AwaitingTrial(since) => self.continue_after_trial(context, since),
             // The busy partitions of another failed broker matter more than the idle ones of this
             // plan. The next plan takes them up, unless the failure is gray: without its busy
@@ -400,19 +411,36 @@ impl PlanExecution {
             return self.intent_expired(context, step.number);
         }
 
+        if self.gap_read.is_none() {
+            self.gap_read = GapRead::begin(context, &self.plan, step);
+            if self.gap_read.is_some() {
+                self.phase = ExecutionPhase::ReadingGaps;
+                return None;
+            }
+        }
+
         // The plan was made before its commit. Since then, an operator may have paused Tanist, or
         // the failed broker may have answered again. So the guard checks the step against a new
         // snapshot (invariant 3). The metadata in that snapshot can be as old as
         // `topology_age_max`, and may show a replica that has left the ISR. That is acceptable
         // because the actuator reads the partitions again before it moves their leaders (invariant
         // 7).
-        let snapshot = context.assemble();
-        let objections = recheck(step, &self.plan, &snapshot, &context.options.policy);
+        let mut snapshot = context.assemble();
+        if let Some(read) = &self.gap_read {
+            let unanswered = read.unanswered(context);
+            snapshot.unknown_gaps = snapshot.unknown_gaps.iter().chain(unanswered).collect();
+        }
+        let mut objections = recheck(step, &self.plan, &snapshot, &context.options.policy);
+        if self.is_gap_approved {
+            objections.retain(|objection| !objection.is_about_gap());
+        }
         if !objections.is_empty() {
             let reason = if objections.contains(&Objection::Paused) {
                 NotSentReason::Paused
             } else if objections.contains(&Objection::ControllerUnreachable) {
                 NotSentReason::Unreachable
+            } else if objections.iter().all(Objection::is_about_gap) {
+                NotSentReason::Gap
             } else {
                 NotSentReason::PreconditionFailed
             };
@@ -431,6 +459,21 @@ impl PlanExecution {
         });
 
         None
+    }
+
+    fn continue_after_gap_read(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
+        let read = self.gap_read.as_ref()?;
+        if !read.has_ended(context) {
+            let must_give_way = self.delays_a_failover && self.plan.origin.can_wait();
+            return must_give_way.then(|| self.give_way());
+        }
+
+        // A slow read has taken time that the step needs for its own requests.
+        if context.now.at.since(read.began_at) > VERIFY_INTERVAL {
+            return Some(self.extend());
+        }
+        let step = self.next_step()?.clone();
+        self.send_step(context, &step)
     }
 
     fn verify(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
@@ -694,6 +737,7 @@ impl PlanExecution {
     }
 
     fn finish_step(&mut self, step: u16, status: StepStatus) {
+        self.gap_read = None;
         self.step_outcomes.push(StepOutcome {
             step,
             status,

@@ -405,6 +405,8 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         topology: Arc::new(topology),
         log_ends: snapshot.log_ends.for_partitions(&partitions),
         fresh_log_ends: snapshot.fresh_log_ends.for_partitions(&partitions),
+        gaps: snapshot.gaps.for_partitions(&partitions),
+        unknown_gaps: snapshot.unknown_gaps.clone(),
         records_in_per_sec: snapshot.records_in_per_sec.for_partitions(&partitions),
         bytes_in_per_sec: snapshot.bytes_in_per_sec.for_partitions(&partitions),
         reassigning: partitions

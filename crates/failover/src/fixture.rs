@@ -38,6 +38,7 @@ use tanist_model::basics::time::{LogTime, Timestamp};
 use tanist_model::failover::broker_record::{BrokerOutage, CoolDown, Phase, Suspicion};
 use tanist_model::failover::fast_failover::{KafkaRelease, OpenRequest};
 use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, LogDirState, LogDirsReading, LogEnd, MetadataLag,
     MetadataLagState, OffsetsReading, ProbeError, ProbeKind, Reachability, ReadScope, Report,
@@ -189,6 +190,8 @@ impl SnapshotBuilder {
             loads: BTreeMap::new(),
             log_ends: PerReplica::default(),
             fresh_log_ends: PerReplica::default(),
+            gaps: PerReplica::default(),
+            unknown_gaps: Default::default(),
             records_in_per_sec: PerReplica::default(),
             bytes_in_per_sec: PerReplica::default(),
             reassigning: BTreeSet::new(),
@@ -332,9 +335,7 @@ impl SnapshotBuilder {
             [node, "pauses", broker, count] => self.observation(node, broker, |observation| {
                 observation.long_pauses = count.parse().unwrap()
             }),
-            [node, "acks-one", broker, records] => self.observation(node, broker, |observation| {
-                observation.acks_one_records = records.parse().unwrap()
-            }),
+            ["gap", range, broker, records, "lag", lag] => self.gap(range, broker, records, lag),
             [node, "slow-answers", broker, delay] => {
                 self.observation(node, broker, |observation| {
                     observation.slow_answers = Some(span(delay))
@@ -563,6 +564,20 @@ impl SnapshotBuilder {
         Some(())
     }
 
+    /// Each partition may lack 100 records.
+    fn gap(&mut self, range: &str, broker: &str, records: &str, lag: &str) -> Option<()> {
+        let broker = broker.parse().ok()?;
+        let gap = Gap {
+            records: records.parse().ok()?,
+            lag_records: lag.parse().ok()?,
+            limit_records: 100,
+        };
+        self.snapshot
+            .gaps
+            .extend(numbers(range).map(|number| (partition(number), broker, gap)));
+        Some(())
+    }
+
     fn report(&mut self, node: &str, change: impl FnOnce(&mut ReceivedReport)) -> Option<()> {
         self.snapshot
             .reports
@@ -721,7 +736,6 @@ fn healthy_observation() -> BrokerObservation {
     BrokerObservation {
         was_closed: false,
         gray_failure: None,
-        acks_one_records: 0,
         healthy_for: Some(span("60s")),
         listener: Listener("CLIENTS".into()),
         reachability: Reachability::Reachable,

@@ -6,6 +6,7 @@
 
 mod context;
 mod copying;
+mod gaps;
 mod moves;
 mod steps;
 
@@ -17,12 +18,14 @@ use std::collections::BTreeSet;
 use self::context::{
     GuardContext, blast_radius_objection, reported_unreachable, unreachable_brokers,
 };
+use self::gaps::GapRuling;
 use super::policy::{Mode, Policy};
 use super::timing::{COPIED_WITHIN, FENCED_WITHIN};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::risk::Risk;
 use tanist_model::change::plan::ChangeStep;
 use tanist_model::failover::broker_record::Suspicion;
+use tanist_model::failover::copying::BlockingFollowers;
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
@@ -48,8 +51,9 @@ type Objections = BTreeSet<Objection>;
 /// - no person has rejected such a plan for the broker,
 /// - no unanswered request could conflict with the plan,
 /// - no partition gets a new leader while a member of its ISR cannot copy,
+/// - the new leaders do not lack too many records,
 /// - each step matches the metadata, elects only replicas that may lead, and stays within the
-///   limits for its size and for the replicas and records at risk.
+///   limits for its size and for the replicas at risk.
 ///
 /// Returns [`GuardRuling::Held`] with all objections, sorted and without duplicates. If there are
 /// none, the mode and the plan's risk, origin and evidence decide between [`GuardRuling::Allowed`]
@@ -86,8 +90,15 @@ pub fn guard(
         objections.insert(Objection::ClusterStateChanged);
     }
 
+    let mut gap = None;
+    match gaps::check_plan(plan, &context) {
+        GapRuling::WithinLimit => {}
+        GapRuling::LeftToPerson(followers) => gap = Some(followers),
+        GapRuling::Held(objection) => objections.extend([objection]),
+    }
+
     if objections.is_empty() {
-        required_approval(plan, &context)
+        required_approval(plan, gap, &context)
     } else {
         GuardRuling::Held(objections.into_iter().collect())
     }
@@ -116,6 +127,7 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
     }
 
     moves::recheck_moves(step, &context, &mut objections);
+    objections.extend(gaps::objection(plan, Some(step), &context));
     objections.extend(copying::objection(
         std::slice::from_ref(step),
         plan,
@@ -136,7 +148,11 @@ pub fn too_many_unreachable(snapshot: &Snapshot, policy: &Policy) -> Option<Obje
     blast_radius_objection(&reported_unreachable(&context), &context)
 }
 
-fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> GuardRuling {
+fn required_approval(
+    plan: &Plan,
+    gap: Option<BlockingFollowers>,
+    context: &GuardContext<'_>,
+) -> GuardRuling {
     let policy = context.policy;
     let risk = plan
         .steps
@@ -144,7 +160,7 @@ fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> GuardRuling {
         .map(|step| step.action.risk())
         .fold(plan.risk, Risk::max);
 
-    let blocking_followers = copying::left_to_person(plan, context);
+    let blocking_followers = gap.or_else(|| copying::left_to_person(plan, context));
     let approvals_min = u8::from(blocking_followers.is_some());
 
     match approvals_needed(plan, risk, context).max(approvals_min) {
@@ -188,32 +204,18 @@ fn approvals_needed(plan: &Plan, risk: Risk, context: &GuardContext<'_>) -> u8 {
     }
 
     let needs_person = !matches!(risk, Risk::None | Risk::Reversible)
-        || deleted_acks_one_records(plan, context.snapshot, policy) > 0
         || is_doubtful(plan, context)
         || (second_person && matches!(plan.origin, Origin::Undo { .. }));
     u8::from(needs_person)
 }
 
-/// Returns how many records a failover or failback would delete that producers with acks=1 may
-/// have written, according to the node that has counted most. Unless that is 0, a person decides.
-///
-/// These producers do not wait for followers, so a new leader does not help them, and Kafka alone
-/// keeps their records if the followers copy again. That also holds if the leader has become
-/// unreachable since: it may only be pausing. If it is dead, Kafka fences it and elects a leader
-/// itself, so clients wait as long as they would without Tanist.
-pub fn deleted_acks_one_records(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> u64 {
-    if !matches!(
-        plan.origin,
-        Origin::Finding { .. } | Origin::Failback { .. }
-    ) {
-        return 0;
+/// Returns how many records a plan would delete at least. `None` unless that is known to exceed the
+/// limit.
+pub fn gap_beyond_limit(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Option<u64> {
+    match gaps::objection(plan, None, &GuardContext { snapshot, policy })? {
+        Objection::CannotCopy(followers) => followers.records,
+        _ => None,
     }
-
-    let context = GuardContext { snapshot, policy };
-    moves::replaced_leaders(plan)
-        .into_iter()
-        .map(|leader| context.acks_one_records(leader))
-        .fold(0, u64::saturating_add)
 }
 
 /// Returns whether the end of a broker's process can do no further harm, so that no person has to

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use super::policy::{Limits, Policy};
+use super::timing::FENCED_WITHIN;
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, NodeId};
 use tanist_model::failover::finding::{Ballot, CatchUpResult, Vote};
@@ -58,6 +59,11 @@ impl VoteCount {
     /// Returns `true` if nothing but missing answers speaks against the broker, as during a pause.
     pub(super) fn is_only_silent(&self) -> bool {
         self.is_unreachable_for_majority() && !self.mostly_refused()
+    }
+
+    /// Returns `true` if the broker is only silent, and Kafka would still wait for it.
+    pub fn may_only_pause(&self) -> bool {
+        self.is_only_silent() && self.unreachable_for < FENCED_WITHIN
     }
 
     /// Returns `true` if there is no majority without the nodes that see [`Reachability::Closed`].
@@ -175,7 +181,6 @@ fn vote_of(
             reachability: Some(observation.reachability),
             unchanged_for: observation.unchanged_for,
             gray_failure: observation.gray_failure,
-            acks_one_records: observation.acks_one_records,
         },
         Err(ballot) => without_observation(ballot, received.age),
     }
@@ -188,7 +193,6 @@ fn without_observation(ballot: Ballot, age: Duration) -> Vote {
         reachability: None,
         unchanged_for: Duration::ZERO,
         gray_failure: None,
-        acks_one_records: 0,
     }
 }
 

@@ -8,6 +8,7 @@ pub mod decision;
 pub mod fast_failover;
 pub mod finding;
 pub mod finding_kind;
+pub mod gap;
 pub mod maintenance;
 pub mod observation;
 pub mod outcome;

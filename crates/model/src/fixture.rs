@@ -193,7 +193,6 @@ fn finding(kind: FindingKind, broker: BrokerId) -> Finding {
         reachability,
         unchanged_for: Duration::from_millis(ms),
         gray_failure: None,
-        acks_one_records: 0,
     };
     Finding {
         kind,
@@ -284,6 +283,8 @@ fn snapshot() -> Snapshot {
         loads: BTreeMap::new(),
         log_ends: PerReplica::default(),
         fresh_log_ends: PerReplica::default(),
+        gaps: PerReplica::default(),
+        unknown_gaps: Default::default(),
         records_in_per_sec: PerReplica::default(),
         bytes_in_per_sec: PerReplica::default(),
         reassigning: BTreeSet::new(),

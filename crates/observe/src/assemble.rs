@@ -10,13 +10,16 @@ use std::time::Duration;
 use super::readings::{BrokerLogEnds, Readings, per_replica};
 use tanist_failover::detect::BrokerHealth;
 use tanist_failover::policy::{METADATA_LAG_AGE_MAX, Policy};
+use tanist_failover::timing::COPIED_WITHIN;
 use tanist_failover::votes;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::basics::time::{LogTime, Timestamp, truncate_to_ms};
 use tanist_model::failover::copying::{CopyObstacle, StuckRemedy};
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::finding_kind::FindingKind;
-use tanist_model::failover::observation::{BrokerObservation, ProbeError, ProbeKind, Report};
+use tanist_model::failover::observation::{
+    BrokerObservation, LOG_END_INTERVAL, LogEnd, ProbeError, ProbeKind, Report,
+};
 use tanist_model::failover::snapshot::{
     ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot,
 };
@@ -37,14 +40,15 @@ pub struct SnapshotInputs<'a> {
     /// The latest report of each node, with the time of its arrival.
     pub reports: &'a BTreeMap<NodeId, (Timestamp, &'a Report)>,
     pub readings: &'a Readings,
+    /// See [`Snapshot::fresh_log_ends`]. Only the Raft leader has any.
+    pub fresh_log_ends: &'a PerReplica<LogEnd>,
     pub constraints: &'a ActiveConstraints,
 }
 
 /// Takes the snapshot on which decisions are based.
 ///
 /// Leaves out the reports of nodes that are not voters, and log end offsets that are too old.
-/// Absent or stale data is no error: [`Snapshot::missing`] lists it. The caller adds
-/// [`Snapshot::fresh_log_ends`], which only the Raft leader has.
+/// Absent or stale data is no error: [`Snapshot::missing`] lists it.
 pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
     let reports: BTreeMap<NodeId, ReceivedReport> = inputs
         .reports
@@ -83,7 +87,9 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
             .unwrap_or_default(),
         loads: loads(readings),
         log_ends: readings.log_ends_since(inputs.now.minus(policy.limits.log_end_age_max)),
-        fresh_log_ends: PerReplica::default(),
+        fresh_log_ends: inputs.fresh_log_ends.clone(),
+        gaps: readings.gaps(inputs.fresh_log_ends),
+        unknown_gaps: PartitionSet::default(),
         records_in_per_sec: per_replica(&readings.log_ends, BrokerLogEnds::rates),
         bytes_in_per_sec: per_replica(&readings.log_dirs, |dirs| dirs.rates()),
         reassigning: readings.moving_partitions(),
@@ -102,9 +108,38 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
 
     snapshot.just_unfenced = just_unfenced(&snapshot, readings, inputs.now, policy);
     snapshot.missing = missing(&snapshot, inputs, policy);
+    snapshot.unknown_gaps = unknown_gaps(&snapshot, inputs, policy);
     drop_accepted_stops(&mut snapshot);
     snapshot.not_copying = not_copying(&snapshot, policy);
     snapshot
+}
+
+/// Returns the replicated partitions of pausing leaders that were not read in the last round before
+/// the pause. On large brokers, idle partitions take turns, and may have got a burst since.
+fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Policy) -> PartitionSet {
+    let mut unknown = Vec::new();
+    for &leader in snapshot.loads.keys() {
+        if !votes::count_votes(leader, snapshot, policy).may_only_pause() {
+            continue;
+        }
+
+        let silent_for = votes::last_success_sent_ago(leader, snapshot, policy).unwrap_or_default();
+        let oldest = inputs
+            .now
+            .minus(silent_for + LOG_END_INTERVAL + COPIED_WITHIN);
+        for (id, partition) in &snapshot.topology.partitions {
+            if partition.leader == Some(leader)
+                && partition.isr.len() > 1
+                && inputs
+                    .readings
+                    .log_end(id, leader)
+                    .is_none_or(|(_, at)| at < oldest)
+            {
+                unknown.push(*id);
+            }
+        }
+    }
+    unknown.into_iter().collect()
 }
 
 /// Removes the votes about writes that have stopped on purpose, according to a person.

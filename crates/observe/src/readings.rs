@@ -30,6 +30,7 @@ use tanist_model::basics::ids::{
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::recovery::SurvivingCopy;
 use tanist_model::failover::fast_failover::KafkaRelease;
+use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::{
     BrokerSettings, CopiesReading, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading,
     ProbeError, ProbeKind, ProbeRequest, QuorumReading, ReadScope, TopicSettings, TopologyReading,
@@ -554,6 +555,9 @@ impl Readings {
         let mut writes = self.waiting_writes.remove(&broker).unwrap_or_default();
         writes.note(reading, self, is_regular);
         self.waiting_writes.insert(broker, writes);
+        for (leader, writes) in &mut self.waiting_writes {
+            writes.measure_lags(*leader, &self.log_ends);
+        }
 
         self.note_progress(reading);
         self.note_copying(broker);
@@ -573,19 +577,39 @@ impl Readings {
         self.uncopied_records().any(|uncopied| uncopied.id == *id)
     }
 
-    /// Returns the leaders that must not be replaced without a person, each with the records that
-    /// this would delete. See [`WaitingWrites::acks_one_records`].
-    pub(crate) fn acks_one_records(&self) -> BTreeMap<BrokerId, u64> {
+    /// Returns the last log end of a replica, and when it was requested.
+    pub fn log_end(&self, id: &PartitionId, broker: BrokerId) -> Option<(LogEnd, Timestamp)> {
+        self.log_ends.get(&broker)?.get(id)
+    }
+
+    /// Returns what in-sync followers lack. `fresh` has further readings of them.
+    pub fn gaps(&self, fresh: &PerReplica<LogEnd>) -> PerReplica<Gap> {
         let Some(topology) = self.topology() else {
-            return BTreeMap::new();
+            return PerReplica::default();
         };
 
-        self.waiting_writes
-            .iter()
-            .filter_map(|(leader, writes)| {
-                Some((*leader, writes.acks_one_records(topology, &self.log_ends)?))
-            })
-            .collect()
+        let mut gaps = Vec::new();
+        for (&leader, writes) in &self.waiting_writes {
+            for UncopiedRecords { id, .. } in writes.uncopied(leader) {
+                let partition = match topology.partitions.get(&id) {
+                    Some(partition) if partition.leader == Some(leader) => partition,
+                    _ => continue,
+                };
+                for &follower in partition.isr.iter().filter(|member| **member != leader) {
+                    let regular = self.log_end(&id, follower).map(|(end, _)| end);
+                    let newest = regular
+                        .into_iter()
+                        .chain(fresh.get(&id, follower))
+                        .max_by_key(|end| (end.leader_epoch, end.offset));
+                    gaps.extend(
+                        writes
+                            .gap(&id, follower, newest)
+                            .map(|gap| (id, follower, gap)),
+                    );
+                }
+            }
+        }
+        gaps.into_iter().collect()
     }
 
     /// Returns the newest reading of each replica of a broker.

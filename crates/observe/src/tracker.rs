@@ -420,7 +420,6 @@ impl BrokerTracker {
 
         BrokerObservation {
             gray_failure,
-            acks_one_records: self.gray_failures.acks_one_records(broker),
             healthy_for,
             ..seen
         }

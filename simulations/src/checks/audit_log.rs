@@ -44,6 +44,7 @@ impl Checks {
         self.check_gray_finding(scene, &kept.record)?;
         self.check_rejections(scene, &kept.record)?;
         self.track_record(&kept.record);
+        self.deleted_records.note_record(&kept.record);
         if kept.record.body == Body::LeaderElected {
             // Check a new leader before it decides anything: it must know what its predecessors
             // left.

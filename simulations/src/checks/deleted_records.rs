@@ -1,13 +1,18 @@
 //! Compares what Tanist's elections really delete with the limit (S21). It uses none of Tanist's
 //! own counts or findings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_model::basics::ids::{BrokerId, LeaderEpoch, NodeId, PartitionId, RecordIndex};
+use tanist_model::audit::change::ChangeRecord;
+use tanist_model::audit::record::{Body, Record};
+use tanist_model::basics::ids::{
+    BrokerId, ChangeId, LeaderEpoch, NodeId, PartitionId, RecordIndex,
+};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::change::plan::ChangeStep;
-use tanist_model::failover::plan::{Action, Origin, Step};
+use tanist_model::failover::decision::DecidedAction;
+use tanist_model::failover::plan::{Action, Origin, PlanDigest, Step};
 
 use super::kafka_requests::{SentRequest, new_leaders};
 use super::{Checks, Scene, Violation};
@@ -33,6 +38,10 @@ pub(super) struct DeletedRecords {
     /// What the partitions of each plan have lost beyond their own limits.
     excess: BTreeMap<RecordIndex, u64>,
     truncations_checked: usize,
+    /// The plans that people were asked about together with the loss.
+    shown_plans: BTreeSet<PlanDigest>,
+    accepted_plans: BTreeSet<PlanDigest>,
+    accepted_changes: BTreeSet<ChangeId>,
 }
 
 #[derive(Debug)]
@@ -46,6 +55,31 @@ struct SentElection {
     seen_until: Timestamp,
 }
 
+impl DeletedRecords {
+    /// Notes which losses people have seen and accepted.
+    pub(super) fn note_record(&mut self, record: &Record) {
+        match &record.body {
+            Body::Decided(decision)
+                if matches!(decision.verdict, DecidedAction::AwaitApproval { .. })
+                    && decision.followers_with_gap().is_some() =>
+            {
+                self.shown_plans.extend(decision.plan_digest);
+            }
+            Body::Approved { plan, .. } => self.accepted_plans.extend(self.shown_plans.take(plan)),
+            Body::Outcome(outcome) => {
+                self.accepted_plans.remove(&outcome.plan);
+            }
+            Body::Change(ChangeRecord::Approved {
+                despite: Some(followers),
+                ..
+            }) if followers.has_gap() => {
+                self.accepted_changes.extend(record.incident.map(ChangeId));
+            }
+            _ => {}
+        }
+    }
+}
+
 impl Checks {
     pub(super) fn note_elections(
         &mut self,
@@ -56,8 +90,13 @@ impl Checks {
     ) {
         let truth = scene.kafka.truth();
         let permit = sent.permit;
-        let has_no_limit = matches!(permit.plan.origin, Origin::FailedTrial { .. })
-            || self.approvals.contains_key(&permit.digest);
+        let has_no_limit = match permit.plan.origin {
+            Origin::FailedTrial { .. } => true,
+            Origin::Change { change, .. } => {
+                self.deleted_records.accepted_changes.contains(&change)
+            }
+            _ => self.deleted_records.accepted_plans.contains(&permit.digest),
+        };
 
         let elections = &mut self.deleted_records.elections;
         let mut elected = new_leaders(sent.request, Some(step));

@@ -12,7 +12,7 @@ use super::problem::{
 use crate::broker_views::fenced_but_running;
 use crate::state::{Incident, State};
 use tanist_failover::detect::{ClusterHealth, Contact, current_kind, led_alone};
-use tanist_failover::guard::deleted_acks_one_records;
+use tanist_failover::guard::gap_beyond_limit;
 use tanist_failover::plan::is_all_restored;
 use tanist_failover::policy::Policy;
 use tanist_failover::timing::{DOWN_MAX, FENCED_WITHIN, PERSISTENT_AFTER, SHUT_DOWN_MAX};
@@ -543,14 +543,21 @@ fn response<'a>(
     let has_open_requests = record.is_some_and(|record| !record.open_requests.is_empty());
 
     if let Some((plan, pending)) = state.pending_plan_for(id) {
-        let deleted = deleted_acks_one_records(&pending.plan, snapshot, policy);
-        let acks_one_records = steady_count(incident.symptoms.acks_one_records, deleted);
+        let gap = pending
+            .blocking_followers
+            .as_ref()
+            .filter(|followers| followers.has_gap());
+        if let Some(recorded) = gap.and_then(|followers| followers.records)
+            && let Some(current) = gap_beyond_limit(&pending.plan, snapshot, policy)
+        {
+            return Response::AwaitsApproval(*plan, steady_count(recorded, current));
+        }
 
         if let Some(outage) = state.outage(broker)
             && let Some(doubt) = outage.reviews.failover_doubt()
             && is_down
             && !outage.has_had_plan()
-            && acks_one_records == 0
+            && gap.is_none()
         {
             return Response::Doubted { plan: *plan, doubt };
         }
@@ -565,13 +572,13 @@ fn response<'a>(
         if has_acks_one && matches!(pending.plan.origin, Origin::Failback { .. }) {
             return Response::TrialMayDeleteRecords(*plan);
         }
-        return Response::AwaitsApproval(*plan, acks_one_records);
+        return Response::AwaitsApproval(*plan, 0);
     }
 
     if let Some(why) = &incident.inaction
         && (is_down
             || (has_open_requests && holds_back_plan(why))
-            || waits_for_throttle(why)
+            || waits_for_throttle_or_gap(why)
             || is_rejected_failback(why))
         && why.needs_alert()
     {
@@ -626,9 +633,10 @@ fn steady_count(recorded: u64, current: u64) -> u64 {
 }
 
 /// A follower that does not copy for another cause has an alert of its own.
-fn waits_for_throttle(why: &Inaction) -> bool {
-    why.blocking_followers()
-        .is_some_and(|followers| followers.cause == CopyObstacle::Throttle)
+fn waits_for_throttle_or_gap(why: &Inaction) -> bool {
+    why.blocking_followers().is_some_and(|followers| {
+        matches!(followers.cause, CopyObstacle::Throttle | CopyObstacle::Gap)
+    })
 }
 
 fn is_rejected_failback(why: &Inaction) -> bool {

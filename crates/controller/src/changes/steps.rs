@@ -25,6 +25,7 @@ use tanist_change_planner::{
 use tanist_failover::detect::Contact;
 use tanist_failover::plan::{plan_digest, plan_leader_moves};
 use tanist_failover::policy::Mode;
+use tanist_failover::score::ineligible_broker;
 use tanist_model::answer::change::{ChangeWait, WAIT_AFTER_FAILURE};
 use tanist_model::audit::change::{Change, ChangeStatus};
 use tanist_model::audit::record::Body;
@@ -35,6 +36,7 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::copying::CopyObstacle;
 use tanist_model::failover::decision::{Inaction, NoPlan};
 use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::ReadScope;
 use tanist_model::failover::outcome::StepRefusal;
 use tanist_model::failover::plan::{Origin, OriginalAssignment, Plan};
@@ -830,7 +832,7 @@ fn send(
         by: change.by.clone(),
         despite: change.accepted_obstacles.clone(),
     };
-    let plan = match plan_of(step, origin, round) {
+    let plan = match plan_of(step, change, origin, round) {
         Ok(plan) => plan,
         Err(why) => {
             record_waiting(round, id.0, Inaction::NoPlan(why));
@@ -977,12 +979,20 @@ fn record_objections(
 
 fn plan_of(
     step: ChangeStep,
+    change: &Change,
     origin: Origin,
     round: &DecisionContext<'_, '_>,
 ) -> Result<Plan, NoPlan> {
-    let ChangeStep::MoveLeaders { partitions } = step else {
+    let ChangeStep::MoveLeaders { mut partitions } = step else {
         return Ok(single_step(origin, step));
     };
+    if let ChangeRequest::Demote { brokers, .. } = &change.plan.request {
+        for moved in &mut partitions {
+            if let Some(substitute) = substitute_for_lagging(moved, brokers, round) {
+                moved.to.sort_by_key(|replica| *replica != substitute);
+            }
+        }
+    }
 
     let orders: Vec<OriginalAssignment> = partitions
         .into_iter()
@@ -993,6 +1003,35 @@ fn plan_of(
         })
         .collect();
     plan_leader_moves(origin, &orders, round.snapshot, &round.step.options.policy)
+}
+
+/// Returns a follower that has the records, if the planned successor of a demoted broker lags. Any
+/// successor serves a demotion, and the lag can have begun after its plan was made.
+fn substitute_for_lagging(
+    moved: &ReplicaChange,
+    demoted: &BTreeSet<BrokerId>,
+    round: &DecisionContext<'_, '_>,
+) -> Option<BrokerId> {
+    let snapshot = round.snapshot;
+    let id = &moved.partition;
+    let lags = |broker| {
+        snapshot
+            .gaps
+            .get(id, broker)
+            .is_some_and(Gap::lags_beyond_limit)
+    };
+    if !lags(*moved.to.first()?) {
+        return None;
+    }
+
+    let isr = &snapshot.topology.partitions.get(id)?.isr;
+    moved.to.iter().copied().find(|&broker| {
+        isr.contains(&broker)
+            && !lags(broker)
+            && !snapshot.constraints.demoted.contains(&broker)
+            && !snapshot.may_lead(broker).is_suspected()
+            && ineligible_broker(broker, demoted, snapshot, &round.step.options.policy).is_none()
+    })
 }
 
 /// Asks the language model about a change, so that people can read its answer before they approve.
@@ -1014,7 +1053,7 @@ fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: 
         by: change.by.clone(),
         despite: change.accepted_obstacles.clone(),
     };
-    let Ok(plan) = plan_of(step, origin, round) else {
+    let Ok(plan) = plan_of(step, change, origin, round) else {
         return;
     };
 

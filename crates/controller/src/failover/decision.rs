@@ -395,7 +395,8 @@ impl DecisionContext<'_, '_> {
                     return None;
                 }
 
-                let action = self.approval_verdict(subject, *approvals_needed, *expires_in)?;
+                let action =
+                    self.approval_verdict(subject, ruling, *approvals_needed, *expires_in)?;
                 let outcome = review_outcome(self.step, self.memories, subject);
                 Some((action, Some(outcome)))
             }
@@ -442,9 +443,12 @@ impl DecisionContext<'_, '_> {
         let policy = &self.step.options.policy;
         let action = match outcome {
             ReviewOutcome::Hold(_) if awaits_classification(subject, self.health) => return None,
-            ReviewOutcome::Hold(_) => {
-                self.approval_verdict(subject, 1, policy.act.approval_expires)?
-            }
+            ReviewOutcome::Hold(_) => self.approval_verdict(
+                subject,
+                &GuardRuling::Allowed,
+                1,
+                policy.act.approval_expires,
+            )?,
             ReviewOutcome::Proceed(_) => act_verdict(policy, self.snapshot.taken_at),
         };
         Some((action, Some(outcome)))
@@ -457,15 +461,16 @@ impl DecisionContext<'_, '_> {
             .is_some_and(|memory| memory.has_just_run(plan, self.step.now.at))
     }
 
-    /// Returns the verdict that asks for approval, unless the plan already waits for it.
+    /// Returns the verdict that asks for approval, unless people were already asked the same.
     fn approval_verdict(
         &self,
         subject: PlanContext<'_>,
+        ruling: &GuardRuling,
         needed: u8,
         expires_in: Duration,
     ) -> Option<DecidedAction> {
-        let state = self.step.state;
-        if state.pending_approvals.contains_key(&subject.digest) {
+        let pending = self.step.state.pending_approvals.get(&subject.digest);
+        if pending.is_some_and(|pending| pending.unseen_followers(ruling).is_none()) {
             return None;
         }
 

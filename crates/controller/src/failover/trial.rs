@@ -184,10 +184,11 @@ fn judge_trial(
     if !is_idle && now.since(since) < TRIAL_TIMEOUT {
         if now >= memory.trial_probe_due_at {
             memory.trial_probe_due_at = now.plus(VERIFY_INTERVAL);
-            let probe = ProbeRequest::Offsets {
-                excluded: failing.iter().copied().collect(),
-                partitions: [id].into(),
-            };
+            let asked = partition
+                .replicas
+                .iter()
+                .filter(|replica| !failing.contains(replica));
+            let probe = ProbeRequest::Sample(asked.map(|broker| (*broker, [id].into())).collect());
             round.step.effects.push(Effect::Probe(probe));
         }
         return None;
@@ -260,11 +261,7 @@ fn last_wait_for_metadata(
 ) -> Option<Timestamp> {
     let mut newest = None;
     for &follower in followers {
-        let Some((end, at)) = readings
-            .log_ends
-            .get(&follower)
-            .and_then(|logs| logs.get(&id))
-        else {
+        let Some((end, at)) = readings.log_end(&id, follower) else {
             continue;
         };
 
@@ -304,7 +301,7 @@ fn log_end(readings: &Readings, replica: BrokerId, id: PartitionId) -> Option<Of
 
 /// Returns the log end of a replica, and when it was requested.
 fn reading(readings: &Readings, replica: BrokerId, id: PartitionId) -> Option<(Offset, Timestamp)> {
-    let (end, at) = readings.log_ends.get(&replica)?.get(&id)?;
+    let (end, at) = readings.log_end(&id, replica)?;
     Some((end.offset, at))
 }
 

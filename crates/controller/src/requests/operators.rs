@@ -314,10 +314,11 @@ impl<'b> RequestContext<'_, 'b> {
             return refused(RequestRefusal::Held(objections.clone()));
         }
 
-        // An approval accepts only the cause that the plan has shown. A new undo shows this one.
-        if matches!(pending.plan.origin, Origin::Undo { .. })
-            && let Some(followers) = proposal.ruling().and_then(GuardRuling::blocking_followers)
-            && pending.blocking_followers.as_ref() != Some(followers)
+        // An approval accepts only the cause that the plan has shown. A new undo shows this one,
+        // and so does the next round for a failover.
+        if let Some(followers) = proposal
+            .ruling()
+            .and_then(|new| pending.unseen_followers(new))
         {
             let objection = Objection::CannotCopy(followers.clone());
             return refused(RequestRefusal::Held(vec![objection]));

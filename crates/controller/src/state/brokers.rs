@@ -306,6 +306,9 @@ impl State {
                     record.stopped_writes_accepted_at = Some(at);
                 }
                 record.suspicions.clear();
+                if let Some(outage) = &mut record.outage {
+                    outage.gap_left_to_person = None;
+                }
             }
         }
 
@@ -407,6 +410,27 @@ impl State {
         }
     }
 
+    /// Notes that a failover is left to a person, because it would delete too many records. If the
+    /// leader had no followers, such a gap is also the sign of producers with acks=1.
+    pub(super) fn note_gap(&mut self, decision: &Decision, at: LogTime) {
+        let (Some(plan), Some(followers)) = (&decision.plan, decision.followers_with_gap()) else {
+            return;
+        };
+
+        for (broker, kind) in plan.failed_brokers() {
+            if let Some(record) = self.brokers.get_mut(&broker)
+                && let Some(outage) = &mut record.outage
+            {
+                outage.gap_left_to_person = Some(followers.clone());
+                if kind.lacks_followers() {
+                    record
+                        .suspicions
+                        .insert(Suspicion::FollowersCutOffWithAcksOne, at);
+                }
+            }
+        }
+    }
+
     /// Notes the trial of a plan that waits for approval, if it has one.
     pub(super) fn note_proposed_trial(
         &mut self,
@@ -503,6 +527,7 @@ impl State {
 
         if let Some((_, kind)) = plan.failed_brokers().find(|(failed, _)| *failed == broker) {
             outage.phase = Phase::Evacuated;
+            outage.gap_left_to_person = None;
             record.cool_down = Some(CoolDown {
                 cause: kind,
                 until: cool_down_until,

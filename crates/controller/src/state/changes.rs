@@ -12,7 +12,7 @@ use tanist_model::basics::time::LogTime;
 use tanist_model::change::plan::{ChangePlan, ChangeStage, ChangeStep};
 use tanist_model::change::request::ChangeRequest;
 use tanist_model::failover::decision::Inaction;
-use tanist_model::failover::outcome::{Outcome, OutcomeStatus, StepStatus};
+use tanist_model::failover::outcome::{NotSentReason, Outcome, OutcomeStatus, StepStatus};
 use tanist_model::failover::plan::{Action, Plan};
 use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
 use tanist_model::settings::changeable::ChangedSetting;
@@ -507,6 +507,13 @@ fn note_throttle(change: &mut Change, bytes_per_s: u64, status: OutcomeStatus) {
 
 /// Counts a failed attempt, and gives up the step or the cleanup after too many in a row.
 fn note_failed_attempt(change: &mut Change, at: LogTime, stage: ChangeStage, outcome: &Outcome) {
+    // The step must be repeated, but a follower that lags now and then must not end the change.
+    let waits = StepStatus::NotSent(NotSentReason::Gap);
+    if outcome.steps.iter().any(|step| step.status == waits) {
+        change.failed_attempts = change.failed_attempts.max(1);
+        return;
+    }
+
     change.failed_attempts = change.failed_attempts.saturating_add(1);
     let attempts_max = if stage == ChangeStage::Cleanup {
         CLEANUP_ATTEMPTS_MAX

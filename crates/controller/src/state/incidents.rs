@@ -54,8 +54,6 @@ pub struct Incident {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Symptoms {
     pub partitions_led: u32,
-    /// See [`Finding::acks_one_records`].
-    pub acks_one_records: u64,
     /// Why nodes cannot judge the broker. Empty if the cause is known.
     pub probe_errors: Vec<ProbeError>,
 }
@@ -72,7 +70,6 @@ impl Symptoms {
 
         Self {
             partitions_led: finding.partitions_led,
-            acks_one_records: finding.acks_one_records(),
             probe_errors: errors.collect(),
         }
     }

@@ -8,12 +8,13 @@ use serde::{Deserialize, Serialize};
 use tanist_model::audit::chunk::ChunkError;
 use tanist_model::basics::canonical_json::CanonicalError;
 use tanist_model::failover::copying::BlockingFollowers;
+use tanist_model::failover::ruling::GuardRuling;
 
 use tanist_model::audit::record::{RECORD_VERSION, Withdrawal};
 use tanist_model::basics::ids::{
     BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordIndex, Term,
 };
-use tanist_model::failover::plan::{Plan, PlanDigest};
+use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
 
 use tanist_model::basics::time::LogTime;
 
@@ -114,4 +115,23 @@ pub enum UnappliedEntry {
          audit log with that build, and start all nodes with empty data folders"
     )]
     OutdatedVersion(RaftIndex, u16),
+}
+
+impl PendingApproval {
+    /// Returns the reason for an approval in a later ruling, if people were not shown it.
+    ///
+    /// Followers that cannot copy matter only for an undo. They must not delay a failover.
+    pub(crate) fn unseen_followers<'a>(
+        &self,
+        ruling: &'a GuardRuling,
+    ) -> Option<&'a BlockingFollowers> {
+        let followers = ruling.blocking_followers()?;
+        let shown = self.blocking_followers.as_ref();
+        let is_unseen = if followers.has_gap() {
+            !shown.is_some_and(BlockingFollowers::has_gap)
+        } else {
+            matches!(self.plan.origin, Origin::Undo { .. }) && shown != Some(followers)
+        };
+        is_unseen.then_some(followers)
+    }
 }

@@ -267,15 +267,6 @@ impl GuardContext<'_> {
             .unwrap_or_default()
     }
 
-    /// See [`BrokerObservation::acks_one_records`]. The node that has counted most is right, because
-    /// the others may have missed the leader's last reading.
-    pub(super) fn acks_one_records(&self, leader: BrokerId) -> u64 {
-        self.voting_observations(leader)
-            .map(|(observation, _)| observation.acks_one_records)
-            .max()
-            .unwrap_or(0)
-    }
-
     pub(super) fn suspicions(&self, broker: BrokerId) -> impl Iterator<Item = Suspicion> {
         self.snapshot
             .constraints

@@ -15,8 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::GuardContext;
 use crate::copy_check::CopyCheck;
-use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::change::plan::ChangeStep;
+use tanist_model::basics::ids::BrokerId;
 use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{Action, Origin, Plan, Step};
@@ -90,18 +89,20 @@ fn blocking_followers(
     let may_be_taken_back = matches!(plan.origin, Origin::Failback { .. });
 
     let mut by_cause: BTreeMap<CopyObstacle, BTreeSet<BrokerId>> = BTreeMap::new();
-    for (id, replicas) in steps.iter().flat_map(|step| elections(step, context)) {
+    // After a removal from the ISR, the old leader is no follower.
+    let elections = steps
+        .iter()
+        .filter(|step| !matches!(step.action, Action::RemoveFromIsr { .. }))
+        .flat_map(|step| step.elections(&context.snapshot.topology));
+    for election in elections {
+        let id = election.partition;
         let Some(partition) = context.snapshot.topology.partitions.get(&id) else {
             continue;
         };
 
-        let leader = if may_be_taken_back {
-            None
-        } else {
-            replicas.first().copied()
-        };
+        let leader = (!may_be_taken_back).then_some(election.new_leader);
         for (broker, cause) in check.obstacles(&id, partition, leader) {
-            if replicas.contains(&broker) {
+            if election.new_replicas.contains(&broker) {
                 by_cause.entry(cause).or_default().insert(broker);
             }
         }
@@ -109,34 +110,9 @@ fn blocking_followers(
 
     by_cause
         .into_iter()
-        .map(|(cause, brokers)| BlockingFollowers { cause, brokers })
-}
-
-/// Returns the partitions that get a new leader by this step, with their replicas after it. The
-/// first one leads.
-fn elections<'a>(step: &'a Step, context: &GuardContext<'_>) -> Vec<(PartitionId, &'a [BrokerId])> {
-    let mut elections = Vec::new();
-    match &step.action {
-        // The old leader is no follower afterwards.
-        Action::RemoveFromIsr { .. } => {}
-        // Kafka elects at once if the leader loses its replica and nothing has to be copied.
-        Action::Change(ChangeStep::Reassign { partitions }) => {
-            for change in partitions.iter().filter(|change| !change.copies_data()) {
-                let known = context.snapshot.topology.partitions.get(&change.partition);
-                let leader = known.and_then(|partition| partition.leader);
-                if leader.is_some_and(|leader| !change.to.contains(&leader)) {
-                    elections.push((change.partition, change.to.as_slice()));
-                }
-            }
-        }
-        action => {
-            for moved in action.moves() {
-                if moved.leader != Some(moved.new_leader) {
-                    let replicas = moved.new_replicas.as_slice();
-                    elections.extend(moved.partitions.iter().map(|id| (id, replicas)));
-                }
-            }
-        }
-    }
-    elections
+        .map(|(cause, brokers)| BlockingFollowers {
+            cause,
+            brokers,
+            records: None,
+        })
 }

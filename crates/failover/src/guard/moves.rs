@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::GuardContext;
 use super::{Objections, check_maintenance, check_named_brokers, object_to};
-use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::copying::StuckRemedy;
 use tanist_model::failover::fast_failover::FastFailover;
 use tanist_model::failover::finding_kind::FindingKind;
@@ -12,7 +12,6 @@ use tanist_model::failover::plan::{
     Action, CandidateResult, Move, Origin, Plan, Precondition, Step,
 };
 use tanist_model::failover::ruling::Objection;
-use tanist_model::failover::snapshot::MissingData;
 use tanist_model::kafka::topology::Partition;
 
 pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
@@ -33,7 +32,6 @@ pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &
         }
     }
 
-    check_records_at_risk(plan, context, objections);
     check_suspected_leaders(plan, context, objections);
     check_only_stuck_partitions_move(plan, context, objections);
 }
@@ -70,7 +68,7 @@ pub(super) fn elected_suspects(
     plan: &Plan,
     context: &GuardContext<'_>,
 ) -> impl Iterator<Item = BrokerId> {
-    all_moves(plan)
+    plan.moves()
         .filter(|moved| moved.leader != Some(moved.new_leader))
         .map(|moved| moved.new_leader)
         .filter(|elected| context.is_suspected(*elected))
@@ -90,7 +88,8 @@ fn may_elect_suspected(elected: BrokerId, plan: &Plan, context: &GuardContext<'_
         // The partition takes no writes under its present leader.
         Origin::FailedTrial { .. } => true,
         Origin::Failback { incident, .. } | Origin::Undo { incident, .. } => {
-            let begins_with_trial = all_moves(plan)
+            let begins_with_trial = plan
+                .moves()
                 .next()
                 .is_some_and(|first| first.new_leader == elected && first.leader != Some(elected));
             begins_with_trial && context.snapshot.broker_of(*incident) == Some(elected)
@@ -112,7 +111,7 @@ fn check_only_stuck_partitions_move(
         return;
     }
 
-    for moved in all_moves(plan) {
+    for moved in plan.moves() {
         let remedy = StuckRemedy::Elect(moved.new_leader);
         if !moved
             .partitions
@@ -122,128 +121,6 @@ fn check_only_stuck_partitions_move(
             objections.insert(Objection::ClusterStateChanged);
         }
     }
-}
-
-pub(super) fn replaced_leaders(plan: &Plan) -> BTreeSet<BrokerId> {
-    all_moves(plan)
-        .filter(|moved| moved.leader != Some(moved.new_leader))
-        .filter_map(|moved| moved.leader)
-        .collect()
-}
-
-fn all_moves(plan: &Plan) -> impl Iterator<Item = &Move> {
-    plan.steps.iter().flat_map(|step| step.action.moves())
-}
-
-/// The plan may lose as many acks=1 records of a topic as the topic gains in this time. Log ends
-/// can be read 5 s apart, so a smaller limit would hold back plans that lose nothing.
-const AT_RISK_SECONDS_MAX: u64 = 20;
-
-/// This many records may always be lost, also if the topic's traffic is unknown.
-const AT_RISK_RECORDS_MIN: u64 = 10_000;
-
-/// The partitions of one topic whose live leaders the plan replaces.
-#[derive(Default)]
-struct TopicAtRisk {
-    partitions: Vec<PartitionId>,
-    /// The records that the new leaders lack.
-    records: u64,
-    records_per_s: u64,
-    lacks_log_ends: bool,
-    /// Whether a leader tells its log ends, but has not told those of these partitions yet.
-    awaits_leader: bool,
-}
-
-/// Checks how many acks=1 records the plan may lose: for each topic, those of live leaders that the
-/// new leaders lack.
-///
-/// If the leader is dead, they are lost in any case. For an undo, the plan shows the number to the
-/// operator. A failback is never urgent, so an unknown number is an objection. So is a partition
-/// that only seemed idle, as long as its leader can be asked.
-fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
-    let failed_broker_runs = plan
-        .failed_brokers()
-        .any(|(_, kind)| kind.is_gray() || kind == FindingKind::ClientListenerUnreachable);
-    let needs_log_ends = match &plan.origin {
-        _ if failed_broker_runs => false,
-        Origin::Failback { .. } => true,
-        Origin::Finding { .. }
-        | Origin::Undo { .. }
-        | Origin::FailedTrial { .. }
-        | Origin::UnwantedRemoval { .. }
-        | Origin::Isolation { .. }
-        | Origin::Change { .. } => return,
-    };
-
-    let mut topics: BTreeMap<TopicId, TopicAtRisk> = BTreeMap::new();
-    for moved in all_moves(plan) {
-        let target = moved.new_leader;
-        let Some(leader) = moved.leader.filter(|leader| *leader != target) else {
-            continue;
-        };
-
-        let snapshot = context.snapshot;
-        let tells_log_ends = plan
-            .failed_brokers()
-            .any(|(broker, kind)| broker == leader && kind.is_gray())
-            && !snapshot.missing.contains(&MissingData::LogEnds(leader));
-
-        for id in moved.partitions.iter() {
-            let unreplicated = lacking_records(&id, leader, target, context);
-            let per_s = context
-                .snapshot
-                .records_in_per_sec
-                .get(&id, leader)
-                .unwrap_or_default();
-
-            let topic = topics.entry(id.topic).or_default();
-            topic.partitions.push(id);
-            topic.awaits_leader |= tells_log_ends && snapshot.log_ends.get(&id, leader).is_none();
-            topic.records_per_s = topic.records_per_s.saturating_add(per_s);
-            match unreplicated {
-                Some(records) => topic.records = topic.records.saturating_add(records),
-                None => topic.lacks_log_ends = true,
-            }
-        }
-    }
-
-    for topic in topics.into_values() {
-        let limit = topic
-            .records_per_s
-            .saturating_mul(AT_RISK_SECONDS_MAX)
-            .max(AT_RISK_RECORDS_MIN);
-        let records = if topic.lacks_log_ends && topic.records <= limit {
-            None
-        } else {
-            Some(topic.records)
-        };
-        if records.map_or(needs_log_ends || topic.awaits_leader, |records| {
-            records > limit
-        }) {
-            let partitions = topic.partitions.into_iter().collect();
-            objections.insert(Objection::AtRisk {
-                partitions,
-                records,
-                limit,
-            });
-        }
-    }
-}
-
-/// Returns how many records of `leader` are missing on `target`. `None` if a log end is unknown.
-fn lacking_records(
-    id: &PartitionId,
-    leader: BrokerId,
-    target: BrokerId,
-    context: &GuardContext<'_>,
-) -> Option<u64> {
-    let snapshot = context.snapshot;
-    let leader_end = snapshot.log_ends.get(id, leader)?;
-    let target_end = snapshot
-        .log_ends
-        .get(id, target)
-        .or_else(|| snapshot.fresh_log_ends.get(id, target))?;
-    Some(leader_end.offset.0.saturating_sub(target_end.offset.0))
 }
 
 fn check_size(

@@ -582,7 +582,7 @@ fn test_of(objection: &Objection) -> fn() {
         Objection::NamesCordoned(_) => names_cordoned,
         Objection::OnlyMember { .. } => only_member,
         Objection::TooManyMoves { .. } => too_many_moves,
-        Objection::AtRisk { .. } => at_risk,
+        Objection::GapUnknown(_) => lag_holds_a_failover_only_while_kafka_would_wait,
         Objection::ProcessEnded(_) => process_ended,
         Objection::PlanInFlight(_) => plan_in_flight,
         Objection::ClusterStateChanged => cluster_state_changed,
@@ -640,27 +640,25 @@ fn too_many_moves() {
 }
 
 #[test]
-fn at_risk() {
-    let offsets = "ends p1 1=60000 2=10000 3=10000\nends p2 1=20000 2=10000 3=10000\n";
-    let grows = |records: u64| format!("{offsets}grows p0..p5 {records} 0\n");
-    let partitions = (0..=5).map(partition).collect();
-
-    // Each of the six partitions gains 499 records a second.
-    let held = Objection::AtRisk {
-        partitions,
-        records: Some(60_000),
-        limit: 59_880,
-    };
-    assert_eq!(objections(&cut_off_from_clients(), &grows(499)), [held]);
-    assert_eq!(objections(&cut_off_from_clients(), &grows(500)), []);
+fn lag_holds_a_failover_only_while_kafka_would_wait() {
+    let lag = "gap p0 b2 0 lag 1101\ngap p0 b3 0 lag 1101\n";
     assert_eq!(
-        names(&objections(&cut_off_from_clients(), offsets)),
-        ["AtRisk"],
-        "the traffic is unknown"
+        objections(&refused(""), lag),
+        [Objection::GapUnknown(BrokerId(1))]
     );
+    assert_eq!(objections(&refused(""), &lag.replace("1101", "1100")), []);
+    assert_eq!(objections(&crashed(""), lag), []);
 
-    // If the leader is dead, the records are lost in any case.
-    assert_eq!(objections(&refused(""), offsets), []);
+    let later = format!("{lag}n1 sees b1 refused 10s\nn2 sees b1 refused 10s\n");
+    assert_eq!(objections(&refused(""), &later), []);
+}
+
+#[test]
+fn unread_partition_of_a_silent_leader_must_stay() {
+    let (plan, finding, mut snapshot, policy) = allowed_plan(&refused(""));
+    snapshot.unknown_gaps = [partition(0)].into_iter().collect();
+    let objections = held(guard(&plan, Some(&finding), &snapshot, &policy));
+    assert_eq!(objections, [Objection::GapUnknown(BrokerId(1))]);
 }
 
 #[test]
@@ -672,6 +670,7 @@ fn gray_leader_must_tell_its_log_ends_while_it_can() {
         broker,
     };
     snapshot.log_ends = Default::default();
+    snapshot.reports.clear();
 
     for tells_other_log_ends in [true, false] {
         snapshot.missing.clear();
@@ -679,7 +678,10 @@ fn gray_leader_must_tell_its_log_ends_while_it_can() {
             snapshot.missing.insert(MissingData::LogEnds(broker));
         }
         let objections = held(guard(&plan, None, &snapshot, &policy));
-        assert_eq!(names(&objections).contains(&"AtRisk"), tells_other_log_ends);
+        assert_eq!(
+            names(&objections).contains(&"GapUnknown"),
+            tells_other_log_ends
+        );
     }
 }
 
@@ -776,20 +778,11 @@ fn failback_needs_a_healthy_broker_and_small_batches() {
         )),
         ["OpenRequest"]
     );
-    assert_eq!(
-        names(&change("ends p0..p5 1=1000 2=2667 3=1000\n")),
-        ["AtRisk"]
-    );
 
-    assert_eq!(
-        names(&change("ends p0..p5 1=1000 2=2666 3=1000\n")),
-        [""; 0]
-    );
-    assert_eq!(
-        names(&change("ends p3 2=1000 3=1000\n")),
-        ["AtRisk"],
-        "the log end offset of b1 is unknown"
-    );
+    // The six partitions may lack 100 records each, and 1,000 more together.
+    assert_eq!(names(&change("gap p0..p5 b1 0 lag 267\n")), ["CannotCopy"]);
+    assert_eq!(change("gap p0..p5 b1 0 lag 266\n"), []);
+    assert_eq!(change("gap p0..p5 b3 9000 lag 9000\n"), []);
 }
 
 fn edit_move(plan: &mut Plan, edit: impl FnOnce(&mut Vec<BrokerId>)) {
@@ -927,7 +920,11 @@ fn throttled(broker: i32, is_used_up_now: bool) -> (Snapshot, Policy) {
 
 fn cannot_copy(broker: i32, cause: CopyObstacle) -> [Objection; 1] {
     let brokers = [BrokerId(broker)].into();
-    [Objection::CannotCopy(BlockingFollowers { cause, brokers })]
+    [Objection::CannotCopy(BlockingFollowers {
+        cause,
+        brokers,
+        records: None,
+    })]
 }
 
 /// The objections to a change that gives p0 to b1. They are the same just before the step.
@@ -1025,19 +1022,18 @@ fn throttle_delays_an_undo_but_not_the_end_of_a_trial() {
 }
 
 #[test]
-fn acks_one_records_leave_any_failover_to_a_person() {
-    let silent = crashed("").replace("refused", "timed-out");
-    for failure in [crashed(""), silent, cut_off_from_clients()] {
-        let failure = format!("{failure}n2 progress b1 0\n");
-        allowed_plan(&format!("{failure}n3 acks-one b2 5000\n"));
+fn gap_leaves_a_failover_to_a_person_until_a_crash() {
+    let gap = "n2 progress b1 0\ngap p0 b2 1101 lag 0\ngap p0 b3 1101 lag 0\n";
+    allowed_plan(&crashed(gap));
 
-        let (plan, finding, snapshot, policy) =
-            first_plan(&format!("{failure}n3 acks-one b1 5000\n"));
+    let silent = crashed("").replace("refused", "timed-out");
+    for failure in [refused(""), silent, cut_off_from_clients()] {
+        let text = format!("{failure}{gap}");
+        allowed_plan(&text.replace("1101", "1100"));
+
+        let (plan, finding, snapshot, policy) = first_plan(&text);
         let ruling = guard(&plan, Some(&finding), &snapshot, &policy);
-        assert!(
-            matches!(ruling, GuardRuling::NeedsApproval { .. }),
-            "{failure}: {ruling:?}"
-        );
+        assert_eq!(ruling.blocking_followers().unwrap().records, Some(1101));
     }
 }
 

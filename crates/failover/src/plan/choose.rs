@@ -10,7 +10,6 @@ use crate::votes::{count_votes, gray_failure, is_lagging};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::copying::CopyObstacle;
 use tanist_model::failover::finding::Finding;
-use tanist_model::failover::observation::LogEnd;
 use tanist_model::failover::plan::{
     Candidate, CandidateResult, Ineligible, LeaderChoice, LogEndsAge, RecordsAtRisk,
 };
@@ -55,6 +54,7 @@ impl LeaderChoices<'_> {
             Ineligible::Reassigning,
             Ineligible::FollowerThrottled,
             Ineligible::FollowerStalled,
+            Ineligible::GapUnknown,
         ];
         passing.into_iter().find(|why| {
             self.choices.iter().all(|choice| {
@@ -132,6 +132,9 @@ pub(super) fn choose_leaders<'a>(
         if let Some(why) = obstacles.iter().find_map(|found| not_copying.get(found)) {
             leader = None;
             rule_out(&mut candidates, *why);
+        } else if snapshot.unknown_gaps.contains(id) {
+            leader = None;
+            rule_out(&mut candidates, Ineligible::GapUnknown);
         }
 
         let records_given_up = lag_of(leader, &candidates)
@@ -155,12 +158,9 @@ pub(super) fn choose_leaders<'a>(
 
         // The old leader had at least the records of its best follower, whatever its last reading
         // says.
-        let known_ends: Vec<_> = ends
-            .iter()
-            .filter_map(|replica| Some((replica.broker, replica.best_known()?)))
-            .collect();
-        let unreplicated = unreplicated_records(&known_ends, partition.leader, leader)
-            .map(|records| records.max(records_given_up));
+        let unreplicated = snapshot
+            .gap(id, broker, leader)
+            .map(|gap| gap.records.max(records_given_up));
         chosen.targets.push(Target {
             id: *id,
             partition,
@@ -333,7 +333,7 @@ pub(super) fn kafka_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool 
 }
 
 /// Returns the acks=1 records that may be lost by these changes, per topic. Each change is a
-/// partition with its [`unreplicated_records`].
+/// partition with what its new leader lacks, if that is known.
 pub(super) fn records_at_risk(
     changes: impl Iterator<Item = (PartitionId, Option<u64>)>,
 ) -> Vec<RecordsAtRisk> {
@@ -353,18 +353,6 @@ pub(super) fn records_at_risk(
             records,
         })
         .collect()
-}
-
-/// Returns how many records of the old leader the new leader lacks, according to the last readings.
-pub(super) fn unreplicated_records(
-    ends: &[(BrokerId, LogEnd)],
-    from: Option<BrokerId>,
-    to: BrokerId,
-) -> Option<u64> {
-    let from = from?;
-    let (_, old_end) = ends.iter().find(|(broker, _)| *broker == from)?;
-    let (_, new_end) = ends.iter().find(|(broker, _)| *broker == to)?;
-    Some(old_end.offset.0.saturating_sub(new_end.offset.0))
 }
 
 fn best_candidate(candidates: &[Candidate]) -> Option<BrokerId> {

@@ -7,7 +7,7 @@ mod tests;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::choose::{kafka_accepts, kind_of_topic, records_at_risk, unreplicated_records};
+use super::choose::{kafka_accepts, kind_of_topic, records_at_risk};
 use super::steps::{PartitionMove, StepBuilder};
 use crate::policy::Policy;
 use crate::votes::{self, healthy_for};
@@ -148,14 +148,10 @@ fn recovered_broker(origin: &Origin, snapshot: &Snapshot) -> Option<BrokerId> {
 }
 
 fn leader_change(change: &PartitionMove<'_>, snapshot: &Snapshot) -> (PartitionId, Option<u64>) {
-    let ends = snapshot
-        .log_ends
-        .replica_values(change.id)
-        .collect::<Vec<_>>();
-    (
-        change.id,
-        unreplicated_records(&ends, change.leader, change.new_leader),
-    )
+    let gap = change
+        .leader
+        .and_then(|leader| snapshot.gap(&change.id, leader, change.new_leader));
+    (change.id, gap.map(|gap| gap.lag_records))
 }
 
 fn preconditions(origin: &Origin) -> Vec<Precondition> {

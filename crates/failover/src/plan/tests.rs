@@ -458,7 +458,7 @@ fn promotion_setting_outweighs_the_score() {
 #[test]
 fn plan_states_the_records_at_risk() {
     let risky = plan(&refused(
-        "ends p0 1=1500 2=1000 3=1000\nends p1 1=1100 2=1000 3=1000\n",
+        "gap p0..p1 b2 300 lag 0\ngap p0..p1 b3 300 lag 0\n",
     ));
     assert_eq!(
         risky

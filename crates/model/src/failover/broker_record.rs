@@ -10,6 +10,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::copying::BlockingFollowers;
 use super::fast_failover::OpenRequest;
 use super::finding::Finding;
 use super::finding_kind::FindingKind;
@@ -96,6 +97,10 @@ pub struct BrokerOutage {
     /// The guard's objections in the last decision, if all of them are open requests.
     #[serde(default, skip_serializing_if = "is_default")]
     pub held_by_requests: Vec<Objection>,
+    /// The gap for which its failover was left to a person. Otherwise, the plan would start by
+    /// itself just when replication heals, or under a new Raft leader that lacks the readings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gap_left_to_person: Option<BlockingFollowers>,
 }
 
 /// What has happened since a broker's first failure. It survives new failures, and ends with the
@@ -340,6 +345,7 @@ impl BrokerOutage {
             proposed_trial: None,
             reviews: OutageReviews::default(),
             held_by_requests: Vec::new(),
+            gap_left_to_person: None,
         }
     }
 
@@ -370,11 +376,6 @@ impl Suspicion {
     /// Returns what remains of a finding when its signs are gone.
     pub fn of(finding: &Finding) -> Option<Self> {
         match finding.kind {
-            FindingKind::FollowersCutOff | FindingKind::WritesStuck
-                if finding.acks_one_records() > 0 =>
-            {
-                Some(Self::FollowersCutOffWithAcksOne)
-            }
             FindingKind::FollowersCutOff | FindingKind::WritesStuck => Some(Self::FollowersCutOff),
             FindingKind::ClientWritesStopped => Some(Self::ClientsCutOff),
             // These also show while the broker only follows. It is repaired when it has been

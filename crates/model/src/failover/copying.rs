@@ -14,7 +14,8 @@ use super::finding_kind::FindingKind;
 use crate::basics::ids::BrokerId;
 use crate::kafka::topology::PartitionSet;
 
-/// Why a broker would not copy a partition in a new leader epoch.
+/// Why an election should wait for a broker: it would not copy a partition in a new leader epoch,
+/// or has not copied enough.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -28,13 +29,29 @@ pub enum CopyObstacle {
     Stalled,
     /// It leads the partition now, and has dropped out of the ISRs of other leaders.
     LeftIsrs,
+    /// It would lead, and lacks more records than [the limit](super::gap), or an unknown number.
+    Gap,
 }
 
-/// Members of an ISR that would block writes after a plan, all for the same cause.
+/// Members of an ISR for which an election should wait, all for the same cause.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct BlockingFollowers {
     pub cause: CopyObstacle,
     pub brokers: BTreeSet<BrokerId>,
+    /// For [`CopyObstacle::Gap`]: how many records they lack together, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub records: Option<u64>,
+}
+
+impl BlockingFollowers {
+    pub fn has_gap(&self) -> bool {
+        self.cause == CopyObstacle::Gap
+    }
+
+    /// Returns all but the number of records, which changes with each reading.
+    pub fn without_number(&self) -> (CopyObstacle, &BTreeSet<BrokerId>, bool) {
+        (self.cause, &self.brokers, self.records.is_some())
+    }
 }
 
 /// What can end the wait of a stuck partition for a follower that does not copy.

@@ -38,6 +38,12 @@ impl Decision {
     pub fn blocking_followers(&self) -> Option<&BlockingFollowers> {
         self.ruling.as_ref()?.blocking_followers()
     }
+
+    /// Returns the new leaders for whose missing records the plan needs an approval.
+    pub fn followers_with_gap(&self) -> Option<&BlockingFollowers> {
+        self.blocking_followers()
+            .filter(|followers| followers.has_gap())
+    }
 }
 
 /// Whether a plan runs, waits for approval or is only recorded, or why nothing happens.
@@ -91,7 +97,12 @@ impl Inaction {
         match (self, other) {
             (Self::Held(left), Self::Held(right)) => {
                 left.len() == right.len()
-                    && self.blocking_followers() == other.blocking_followers()
+                    && self
+                        .blocking_followers()
+                        .map(BlockingFollowers::without_number)
+                        == other
+                            .blocking_followers()
+                            .map(BlockingFollowers::without_number)
                     && left
                         .iter()
                         .zip(right)

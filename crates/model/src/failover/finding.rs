@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use super::finding_kind::{FindingKind, GrayFailure};
 use super::observation::{ClientTraffic, MetadataLagState, ProbeError, Reachability};
 use crate::basics::ids::{BrokerId, Listener, NodeId};
-use crate::basics::json::is_default;
 use crate::basics::time::Millis;
 
 /// The kind of one broker's failure, with its evidence and each node's vote.
@@ -43,9 +42,6 @@ pub struct Vote {
     pub unchanged_for: Duration,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gray_failure: Option<GrayFailure>,
-    /// See [`BrokerObservation::acks_one_records`](super::observation::BrokerObservation).
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub acks_one_records: u64,
 }
 
 /// How one node's report counts in the vote on whether a broker is unreachable.
@@ -83,15 +79,6 @@ pub struct CatchUpResult {
 }
 
 impl Finding {
-    /// See [`Vote::acks_one_records`]. The node that has seen most counts.
-    pub fn acks_one_records(&self) -> u64 {
-        self.votes
-            .values()
-            .map(|vote| vote.acks_one_records)
-            .max()
-            .unwrap_or(0)
-    }
-
     /// Returns whether nothing but stuck partitions speaks against the broker. Its plan then leaves all
     /// other partitions alone.
     pub fn concerns_only_stuck_partitions(&self) -> bool {

@@ -534,10 +534,6 @@ pub struct BrokerObservation {
     pub was_closed: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gray_failure: Option<GrayFailure>,
-    /// The records that the broker's next leaders would lack, because followers have stopped
-    /// copying from it. 0 if they are so few that a failover may delete them without a person.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub acks_one_records: u64,
     /// For how long the broker has answered without a failure or a long pause. `None` if it does
     /// not now.
     #[serde(

@@ -124,7 +124,9 @@ impl Outcome {
             StepStatus::NotSent(why) => {
                 matches!(
                     why,
-                    NotSentReason::PreconditionFailed | NotSentReason::EarlierStepFailed
+                    NotSentReason::PreconditionFailed
+                        | NotSentReason::Gap
+                        | NotSentReason::EarlierStepFailed
                 )
             }
             StepStatus::Unanswered | StepStatus::NotConfirmed | StepStatus::DryRun => false,
@@ -245,6 +247,8 @@ pub enum NotSentReason {
     EarlierStepFailed,
     /// The last check before an unregistration could not tell whether the broker answers.
     BrokerMayBeAlive,
+    /// The new leaders lacked too many records, or an unknown number.
+    Gap,
 }
 
 /// When a failover has reached one of its stages.

@@ -18,7 +18,7 @@ use crate::basics::ids::{
 };
 use crate::basics::risk::Risk;
 use crate::change::plan::{ChangeStage, ChangeStep};
-use crate::kafka::topology::{Partition, PartitionSet};
+use crate::kafka::topology::{Partition, PartitionSet, Topology};
 
 pub use choice::{
     Candidate, CandidateResult, FailedRack, Ineligible, Lag, LeaderChoice, LogEndsAge, Promotion,
@@ -188,6 +188,60 @@ pub struct Step {
     pub action: Action,
     /// The guard and the actuator check these again just before the step is sent.
     pub preconditions: Vec<Precondition>,
+}
+
+/// A partition that gets another leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Election<'a> {
+    pub partition: PartitionId,
+    pub old_leader: Option<BrokerId>,
+    pub new_leader: BrokerId,
+    pub new_replicas: &'a [BrokerId],
+}
+
+impl Step {
+    /// Returns the elections that the step causes at once.
+    pub fn elections(&self, topology: &Topology) -> Vec<Election<'_>> {
+        let mut elections = Vec::new();
+        for moved in self.action.moves() {
+            if moved.leader != Some(moved.new_leader) {
+                elections.extend(moved.partitions.iter().map(|partition| Election {
+                    partition,
+                    old_leader: moved.leader,
+                    new_leader: moved.new_leader,
+                    new_replicas: &moved.new_replicas,
+                }));
+            }
+        }
+
+        // Kafka also elects if the leader loses its replica and nothing has to be copied.
+        if let Action::Change(ChangeStep::Reassign { partitions }) = &self.action {
+            for change in partitions.iter().filter(|change| !change.copies_data()) {
+                if let Some(known) = topology.partitions.get(&change.partition)
+                    && known
+                        .leader
+                        .is_some_and(|leader| !change.to.contains(&leader))
+                    && let Some(&new_leader) = change.to.iter().find(|id| known.isr.contains(id))
+                {
+                    elections.push(Election {
+                        partition: change.partition,
+                        old_leader: known.leader,
+                        new_leader,
+                        new_replicas: &change.to,
+                    });
+                }
+            }
+        }
+        elections
+    }
+}
+
+impl Election<'_> {
+    /// Returns the old leader, if it still leads.
+    pub fn present_leader(&self, topology: &Topology) -> Option<BrokerId> {
+        let leader = topology.partitions.get(&self.partition)?.leader;
+        leader.filter(|leader| self.old_leader == Some(*leader))
+    }
 }
 
 /// When a step of a plan may be sent.

@@ -26,7 +26,8 @@ pub enum GuardRuling {
         /// How long the plan waits for approval.
         #[serde(with = "Millis", rename = "expires_in_ms")]
         expires_in: Duration,
-        /// The approval accepts that writes would wait for these brokers.
+        /// The approval accepts that writes would wait for these brokers, or that the records which
+        /// they lack are deleted.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         blocking_followers: Option<BlockingFollowers>,
     },
@@ -105,7 +106,8 @@ pub enum Objection {
         partition: PartitionId,
         target: BrokerId,
     },
-    /// A new leader would wait for members of its ISR. A person can override this objection.
+    /// A new leader would wait for members of its ISR, or lacks too many records. A person can
+    /// override this objection.
     CannotCopy(BlockingFollowers),
     /// The new order would change the set of replicas, or elect another leader than the plan says.
     NotAPermutation {
@@ -140,13 +142,8 @@ pub enum Objection {
         moves: u32,
         limit: u32,
     },
-    /// Too many acks=1 records of a topic would be lost.
-    AtRisk {
-        partitions: PartitionSet,
-        /// `None` if a log end offset is unknown.
-        records: Option<u64>,
-        limit: u64,
-    },
+    /// This leader may still run, and may have too many records that its followers lack.
+    GapUnknown(BrokerId),
     /// The process of the broker has ended. `isolate.command` could end the one that is starting.
     ProcessEnded(BrokerId),
     PlanInFlight(IncidentId),
@@ -167,6 +164,15 @@ impl Objection {
                 | Self::MayHaltControllers(_)
                 | Self::OpenRequest { .. }
         )
+    }
+
+    /// Returns whether the objection is about records that an election would delete.
+    pub fn is_about_gap(&self) -> bool {
+        match self {
+            Self::CannotCopy(followers) => followers.has_gap(),
+            Self::GapUnknown(_) => true,
+            _ => false,
+        }
     }
 
     /// Returns the kind of the objection as one word, without its data.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::broker_record::{BrokerOutage, BrokerRecord, EARLIER_OUTAGES_KEPT_FOR, Eligibility};
 use super::copying::{CopyObstacle, ExhaustedThrottle, StuckRemedy};
 use super::fast_failover::KafkaRelease;
+use super::gap::Gap;
 use super::observation::{LogEnd, ProbeError, ProbeKind, ReadScope, Report};
 use super::plan::Purpose;
 use crate::basics::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, TopicId};
@@ -49,6 +50,13 @@ pub struct Snapshot {
     /// The log ends of in-sync followers, read after the first sign that their leader has failed.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
     pub fresh_log_ends: PerReplica<LogEnd>,
+    /// What in-sync followers lack of their leaders' logs. Those that lack nothing are missing.
+    #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
+    pub gaps: PerReplica<Gap>,
+    /// Partitions whose gaps are not known, because their leader has stopped answering long after
+    /// its last reading.
+    #[serde(default, skip_serializing_if = "PartitionSet::is_empty")]
+    pub unknown_gaps: PartitionSet,
     /// How fast each replica's log grew in the newest interval in which it grew. Idle logs are
     /// missing.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
@@ -120,6 +128,12 @@ impl Snapshot {
         let too_old =
             began.partition_point(|at| self.taken_at.since(*at) >= EARLIER_OUTAGES_KEPT_FOR);
         began.get(too_old..).unwrap_or_default()
+    }
+
+    /// Returns what a follower lacks, or `None` if there is no recent reading of `leader`.
+    pub fn gap(&self, id: &PartitionId, leader: BrokerId, follower: BrokerId) -> Option<Gap> {
+        let is_read = self.log_ends.get(id, leader).is_some();
+        self.gaps.get(id, follower).or(is_read.then(Gap::default))
     }
 
     /// Returns whether writes to the partition have waited for this follower for seconds.

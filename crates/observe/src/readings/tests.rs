@@ -382,114 +382,83 @@ fn withheld_high_watermark_counts_as_standing_still() {
     assert_eq!(remedies_after(2, [110, 100, 100], &[None; 4]).len(), 2);
 }
 
-/// Returns what counts against b1 after one reading every 5 s. Each has the log ends of b1, b2 and
-/// b3, and the high watermark is the lowest of them.
-fn acks_one_records(min_isr: u8, logs: &[[u64; 3]]) -> Option<u64> {
-    let cluster = PLAIN.replace("min 2", &format!("min {min_isr}"));
+/// Returns the readings after one round every 5 s. Each has the log ends of b1, b2 and b3, and the
+/// high watermark is the lowest of them.
+fn after_rounds(logs: &[[u64; 3]]) -> Readings {
     let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(&cluster, at(0)));
+    readings.note_topology(&topology_reading(PLAIN, at(0)));
     for (turn, ends) in (0..).zip(logs) {
         read_p0(&mut readings, 5 * turn, *ends, ends.iter().copied().min());
     }
-
-    readings.acks_one_records().get(&BrokerId(1)).copied()
+    readings
 }
 
-#[test]
-fn burst_counts_until_it_is_copied() {
-    let mut logs = vec![[0; 3], [9000, 0, 0], [9000, 0, 0], [9000, 0, 0]];
-    assert_eq!(acks_one_records(2, &logs), Some(9000));
-
-    logs.push([9000, 2000, 3000]);
-    assert_eq!(acks_one_records(2, &logs), Some(6000));
-    logs.push([9000, 4000, 4000]);
-    assert_eq!(acks_one_records(2, &logs), Some(5000));
-
-    logs.push([9000; 3]);
-    assert_eq!(acks_one_records(2, &logs), None);
+fn gap_of(follower: i32, readings: &Readings) -> Gap {
+    let gaps = readings.gaps(&PerReplica::default());
+    gaps.get(&partition(0), BrokerId(follower))
+        .unwrap_or_default()
 }
 
-#[test]
-fn thousand_records_or_a_second_of_traffic_may_go() {
-    for (records_per_s, may_go) in [(0, 1000), (200, 1000), (8000, 8000)] {
-        let count = |added: u64| {
-            let copied = 5 * records_per_s + 1;
-            let stopped = [copied + added, copied, copied];
-            acks_one_records(2, &[[0; 3], [5 * records_per_s; 3], stopped, stopped])
-        };
-
-        assert_eq!(count(may_go), None);
-        assert_eq!(count(may_go + 1), Some(may_go + 1));
-    }
-}
-
-#[test]
-fn records_that_one_follower_copies_count_if_both_are_needed() {
-    let logs = [[0; 3], [5000, 4900, 0], [10_000, 9900, 0]];
-    assert_eq!(acks_one_records(2, &logs), None);
-    assert_eq!(acks_one_records(3, &logs), Some(10_000));
-}
-
-#[test]
-fn followers_that_only_lag_cause_no_count() {
-    let logs = [5000, 10_000, 15_000, 20_000].map(|end| [end + 8000, end, end]);
-    assert_eq!(acks_one_records(2, &logs), None);
-}
-
-#[test]
-fn partitions_outside_of_a_sample_count_too() {
-    let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(PLAIN, at(0)));
-
+fn reading_of_p0(broker: i32, ms: u64, offset: u64) -> OffsetsReading {
     let end = LogEnd {
-        offset: Offset(9000),
+        offset: Offset(offset),
         leader_epoch: None,
     };
-    let mut burst = offsets_reading(1, at(0), [(partition(1), end)].into());
-    burst.high_watermarks = [(partition(1), Offset(0))].into();
-    read_p0(&mut readings, 0, [10, 0, 0], Some(0));
-    readings.note_sample(&burst);
-    assert_eq!(readings.acks_one_records(), [].into());
-
-    for follower in [2, 3] {
-        let end = LogEnd {
-            offset: Offset(0),
-            ..end
-        };
-        let log_ends = [(partition(0), end)].into();
-        readings.note_sample(&offsets_reading(follower, at(2000), log_ends));
-    }
-    assert_eq!(readings.acks_one_records(), [(BrokerId(1), 9010)].into());
+    offsets_reading(broker, at(ms), [(partition(0), end)].into())
 }
 
 #[test]
-fn count_stays_if_the_leader_is_read_before_its_followers() {
-    let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(PLAIN, at(0)));
-    for seconds in [0, 1, 2] {
-        read_p0(&mut readings, seconds, [9000, 0, 0], Some(0));
-    }
+fn burst_counts_for_each_follower_until_it_is_copied() {
+    let mut logs = vec![[0; 3], [9000, 0, 0], [9000, 0, 0]];
+    assert_eq!(gap_of(2, &after_rounds(&logs)).records, 9000);
 
-    let end = LogEnd {
-        offset: Offset(9500),
-        leader_epoch: None,
-    };
-    let mut leader = offsets_reading(1, at(5000), [(partition(0), end)].into());
-    leader.high_watermarks = [(partition(0), Offset(0))].into();
+    logs.push([9000, 2000, 9000]);
+    assert_eq!(gap_of(2, &after_rounds(&logs)).records, 7000);
+    assert_eq!(gap_of(3, &after_rounds(&logs)), Gap::default());
+}
+
+#[test]
+fn limit_is_the_traffic_from_before_the_gap() {
+    for (records_per_s, limit) in [(0, 10), (8000, 8000)] {
+        let copied = 5 * records_per_s;
+        let burst = [copied + 900_000, copied, copied];
+        let readings = after_rounds(&[[0; 3], [copied; 3], burst, burst]);
+        assert_eq!(gap_of(2, &readings).limit_records, limit);
+    }
+}
+
+#[test]
+fn later_reading_of_a_follower_hides_no_lag() {
+    let mut readings = after_rounds(&[[0; 3], [9000, 6000, 9000]]);
+    readings.note_offsets(&reading_of_p0(2, 9000, 10_000));
+
+    let gap = gap_of(2, &readings);
+    assert_eq!((gap.records, gap.lag_records), (0, 3000));
+}
+
+#[test]
+fn older_reading_of_a_follower_shows_no_lag() {
+    let mut readings = after_rounds(&[[0; 3], [9000, 6000, 9000]]);
+    let mut leader = reading_of_p0(1, 10_000, 14_000);
+    leader.high_watermarks = [(partition(0), Offset(11_000))].into();
     readings.note_offsets(&leader);
-    assert_eq!(readings.acks_one_records(), [(BrokerId(1), 9500)].into());
+
+    assert_eq!(gap_of(2, &readings).lag_records, 3000);
+    assert_eq!(gap_of(3, &readings).lag_records, 0);
 }
 
 #[test]
-fn count_stays_if_a_reading_lacks_the_partition() {
-    let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(PLAIN, at(0)));
-    for seconds in [0, 5] {
-        read_p0(&mut readings, seconds, [9000, 0, 0], Some(0));
-    }
+fn withheld_high_watermark_hides_no_gap() {
+    let mut readings = after_rounds(&[]);
+    read_p0(&mut readings, 0, [9000, 0, 0], None);
+    assert_eq!(gap_of(2, &readings).records, 9000);
+}
 
+#[test]
+fn gap_stays_if_a_reading_lacks_the_partition() {
+    let mut readings = after_rounds(&[[9000, 0, 0]]);
     let mut without_p0 = offsets_reading(1, at(10_000), [].into());
     without_p0.high_watermarks = [(partition(1), Offset(0))].into();
     readings.note_offsets(&without_p0);
-    assert_eq!(readings.acks_one_records(), [(BrokerId(1), 9000)].into());
+    assert_eq!(gap_of(2, &readings).records, 9000);
 }

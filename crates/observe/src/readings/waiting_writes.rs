@@ -3,6 +3,7 @@
 //!
 //! Kafka removes such a follower from the ISR only after 30 to 45 s, and never if it misses no
 //! records. This file looks at one partition at a time; `copying` says which broker is to blame.
+//! The same records give the [`Gap`] of each follower.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,15 +13,15 @@ use super::{BrokerLogEnds, Readings, is_led_by};
 use tanist_failover::timing::{COPIED_WITHIN, STILL_MIN, STOPPED_AFTER};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::gap::{Gap, partition_limit};
 use tanist_model::failover::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
 use tanist_model::kafka::topology::{Partition, Topology};
 
 /// Log ends are read every 5 s. A broker whose disk hangs does not answer.
 const LOG_ENDS_READ_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(2);
 
-/// A failover may always delete this many records that followers have not copied. Producers with
-/// acks=all that write rarely add them too, one request each.
-const WAITING_RECORDS_MAX: u64 = 1000;
+/// The requests of one sample leave within this time, in any order.
+const SENT_TOGETHER_WITHIN: Duration = COPIED_WITHIN.saturating_sub(STILL_MIN);
 
 /// A partition whose writes with acks=all wait.
 #[derive(Debug)]
@@ -69,7 +70,12 @@ struct WaitingWrite {
     /// The leader's log end in the first and in the last reading with this high watermark.
     first_log_end: Offset,
     log_end: Offset,
-    backlog: Backlog,
+    /// Whether the leader has told the high watermark. Only then all followers have reached it.
+    is_told: bool,
+    /// See [`partition_limit`]. It stays until the followers have caught up with a reading.
+    limit_records: u64,
+    /// By follower. Empty while no more records than the limit follow the high watermark.
+    lags: BTreeMap<BrokerId, MeasuredLag>,
     /// When a reading last showed a longer log.
     grew_at: Timestamp,
     /// When the request was sent whose answer was the first with this high watermark.
@@ -107,27 +113,11 @@ impl Conditions {
     }
 }
 
-/// What is known about the time in which followers have not kept up with a leader. Unlike the rest
-/// of a [`WaitingWrite`], this outlasts a high watermark that moves a little.
+/// What a follower lacked in its first reading after one of its leader.
 #[derive(Debug, Clone, Copy, PartialEq)]
-struct Backlog {
-    /// How fast the log grew before the interval in which the backlog began.
-    earlier_records_per_s: u64,
-    /// Whether the high watermark has stood still in this time.
-    has_stalled: bool,
-    /// Earlier log ends with the times of their requests, newest first, and about a second or more
-    /// apart. Brokers are read at different times, so a follower's last reading can be as old as
-    /// the first of them, and must then be compared with the second.
-    earlier_ends: [Option<(Offset, Timestamp)>; 2],
-}
-
-/// What the next leader of a partition would lack.
-enum Lack {
-    /// Enough followers keep up, and a failover would elect one of them.
-    Nothing,
-    /// No follower has been read since it had time to copy.
-    NotKnown,
-    Records(u64),
+struct MeasuredLag {
+    records: u64,
+    leader_read_at: Timestamp,
 }
 
 /// A partition with records after its high watermark. On a busy partition, that is normal for some
@@ -141,6 +131,8 @@ pub(crate) struct UncopiedRecords {
     pub(crate) still_for: Duration,
     pub(crate) is_regular: bool,
     pub(crate) records: u64,
+    /// Whether a follower may lag beyond the limit, and has not been read since its leader.
+    pub(crate) has_unmeasured_lag: bool,
 }
 
 impl WaitingWrites {
@@ -173,16 +165,12 @@ impl WaitingWrites {
                 high_watermark,
                 first_log_end: log_end,
                 log_end,
-                backlog: match self.0.get(id) {
-                    Some(known) if high_watermark < known.log_end => {
-                        known.backlog_at(high_watermark, reading.sent_at)
-                    }
-                    _ => Backlog {
-                        earlier_records_per_s: logs.earlier_records_per_s(id),
-                        has_stalled: false,
-                        earlier_ends: [None; 2],
-                    },
+                is_told: reading.high_watermarks.contains_key(id),
+                limit_records: match self.0.get(id) {
+                    Some(known) if high_watermark < known.log_end => known.limit_records,
+                    _ => partition_limit(logs.earlier_records_per_s(id)),
                 },
+                lags: BTreeMap::new(),
                 grew_at: reading.sent_at,
                 since: reading.sent_at,
                 confirmed_at: reading.sent_at,
@@ -190,6 +178,12 @@ impl WaitingWrites {
                 unchanged_since: reading.sent_at,
                 is_regular,
             };
+            if let Some(known) = self.0.get(id)
+                && write.may_exceed_limit()
+            {
+                write.lags.clone_from(&known.lags);
+            }
+
             // The time without enough replicas is no evidence against a follower that has just joined.
             if let Some(known) = self.0.get(id)
                 && known.high_watermark == high_watermark
@@ -246,47 +240,45 @@ impl WaitingWrites {
             still_for: write.confirmed_at.since(write.since),
             is_regular: write.is_regular,
             records: write.records_after_high_watermark(),
+            has_unmeasured_lag: write.unmeasured_followers(leader).next().is_some(),
         })
     }
 
-    /// Returns how many records a new leader would delete, if producers with acks=1 may have been
-    /// told that they are stored. `None` if they are few enough for a failover without a person.
-    ///
-    /// Kafka does not tell which `acks` producers use. But a broker reads no further request of a
-    /// producer with acks=all while one waits, so all of them together add about what they write in
-    /// a second, or less. More than that counts until followers have copied it: also if the log has
-    /// stopped growing because a producer pauses, and also while the leader does not answer.
-    pub(super) fn acks_one_records(
-        &self,
-        topology: &Topology,
+    /// Notes the lag of the followers that have been read since their leader.
+    pub(super) fn measure_lags(
+        &mut self,
+        leader: BrokerId,
         log_ends: &BTreeMap<BrokerId, BrokerLogEnds>,
-    ) -> Option<u64> {
-        let mut records: u64 = 0;
-        let mut earlier_records_per_s: u64 = 0;
-        let mut is_any_lack_known = false;
-        let has_stalled = self.0.values().any(|write| write.backlog.has_stalled);
-        for (id, write) in &self.0 {
-            let lacked = match write.lack_of_next_leader(id, topology, log_ends) {
-                Lack::Nothing => continue,
-                // Samples cover only some partitions of a leader, but its failover moves all.
-                Lack::NotKnown => {
-                    // A burst to an idle partition may first show in the last reading before the
-                    // failover. If other writes stand still, it must not count as copied.
-                    is_any_lack_known |= has_stalled && write.backlog.earlier_records_per_s == 0;
-                    write.records_after_high_watermark()
+    ) {
+        for (id, write) in &mut self.0 {
+            for follower in Vec::from_iter(write.unmeasured_followers(leader)) {
+                if let Some((end, read_at)) = log_ends.get(&follower).and_then(|own| own.get(id))
+                    && read_at.plus(SENT_TOGETHER_WITHIN) >= write.confirmed_at
+                {
+                    let lag = MeasuredLag {
+                        records: write.records_lacked_at(Some(end)),
+                        leader_read_at: write.confirmed_at,
+                    };
+                    write.lags.insert(follower, lag);
                 }
-                Lack::Records(lacked) => {
-                    is_any_lack_known = true;
-                    lacked
-                }
-            };
-            records = records.saturating_add(lacked);
-            earlier_records_per_s =
-                earlier_records_per_s.saturating_add(write.backlog.earlier_records_per_s);
+            }
         }
+    }
 
-        let may_go = earlier_records_per_s.max(WAITING_RECORDS_MAX);
-        (is_any_lack_known && records > may_go).then_some(records)
+    /// Returns the gap of a follower with this log end, or `None` if it lacks nothing.
+    pub(super) fn gap(
+        &self,
+        id: &PartitionId,
+        follower: BrokerId,
+        end: Option<LogEnd>,
+    ) -> Option<Gap> {
+        let write = self.0.get(id)?;
+        let gap = Gap {
+            records: write.records_lacked_at(end),
+            lag_records: write.lags.get(&follower).map_or(0, |lag| lag.records),
+            limit_records: write.limit_records,
+        };
+        (gap.records > 0 || gap.lag_records > 0).then_some(gap)
     }
 
     /// Returns the partitions whose high watermark has not moved for seconds, although their log
@@ -354,69 +346,34 @@ impl WaitingWrite {
         self.log_end.0.saturating_sub(self.high_watermark.0)
     }
 
-    /// Returns the backlog after a later reading, in which the followers still lack records of this
-    /// one.
-    fn backlog_at(&self, high_watermark: Offset, sent_at: Timestamp) -> Backlog {
-        let mut backlog = self.backlog;
-        backlog.has_stalled |=
-            high_watermark == self.high_watermark && sent_at.since(self.since) >= STILL_MIN;
-
-        let [newest, _] = backlog.earlier_ends;
-        if newest.is_none_or(|(_, at)| self.confirmed_at.since(at) >= STILL_MIN) {
-            backlog.earlier_ends = [Some((self.log_end, self.confirmed_at)), newest];
-        }
-        backlog
+    fn may_exceed_limit(&self) -> bool {
+        !self.is_told || self.records_after_high_watermark() > self.limit_records
     }
 
-    /// Returns the newest log end that a working follower has reached by this time.
-    fn due_end(&self, at: Timestamp) -> Option<Offset> {
-        [(self.log_end, self.confirmed_at)]
-            .into_iter()
-            .chain(self.backlog.earlier_ends.into_iter().flatten())
-            .find(|(_, read_at)| at.since(*read_at) >= STILL_MIN)
-            .map(|(end, _)| end)
+    fn unmeasured_followers(&self, leader: BrokerId) -> impl Iterator<Item = BrokerId> {
+        self.conditions.isr.iter().copied().filter(move |member| {
+            let measured_for = self.lags.get(member).map(|lag| lag.leader_read_at);
+            self.may_exceed_limit() && *member != leader && measured_for != Some(self.confirmed_at)
+        })
     }
 
-    /// Judges by the best of the followers that have stopped copying, or have not caught up since.
-    fn lack_of_next_leader(
-        &self,
-        id: &PartitionId,
-        topology: &Topology,
-        log_ends: &BTreeMap<BrokerId, BrokerLogEnds>,
-    ) -> Lack {
-        let Some(partition) = topology.partitions.get(id) else {
-            return Lack::Nothing;
+    /// Returns how many records an in-sync follower with this log end is not known to have.
+    fn records_lacked_at(&self, end: Option<LogEnd>) -> u64 {
+        let Some(end) = end else {
+            return self.records_after_high_watermark();
         };
-        if partition.isr.len() < 2 {
-            return Lack::Nothing;
-        }
 
-        let mut keeping_up = 0;
-        let mut longest_behind = None;
-        for follower in &partition.isr {
-            // A follower without a late enough reading may have failed, and is then no candidate.
-            if Some(*follower) != partition.leader
-                && let Some(logs) = log_ends.get(follower)
-                && let Some((end, read_at)) = logs.get(id)
-                && let Some(due_end) = self.due_end(read_at)
-            {
-                let stands_still = logs.still_for(id).is_some_and(|time| time >= STILL_MIN);
-                if end.offset < due_end && (stands_still || self.backlog.has_stalled) {
-                    longest_behind = longest_behind.max(Some(end.offset));
-                } else {
-                    keeping_up += 1;
-                }
-            }
-        }
-
-        // A stuck partition gets a follower that does not copy as its leader, if it is needed.
-        let min_isr = partition.min_isr(topology.topics.get(&id.topic));
-        let are_enough = keeping_up > 0 && min_isr.is_none_or(|min_isr| keeping_up + 1 >= min_isr);
-        match longest_behind {
-            Some(end) if !are_enough => Lack::Records(self.log_end.0.saturating_sub(end.0)),
-            None if keeping_up == 0 => Lack::NotKnown,
-            _ => Lack::Nothing,
-        }
+        let may_have_diverged = end
+            .leader_epoch
+            .is_some_and(|epoch| epoch < self.conditions.leader_epoch);
+        let copied = if !self.is_told {
+            end.offset
+        } else if may_have_diverged {
+            self.high_watermark
+        } else {
+            self.high_watermark.max(end.offset)
+        };
+        self.log_end.0.saturating_sub(copied.0)
     }
 
     fn is_lacked_at(&self, log_end: Option<(LogEnd, Timestamp)>) -> bool {

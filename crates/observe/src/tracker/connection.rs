@@ -163,7 +163,6 @@ impl BrokerConnection {
             failed_while_active: self.failed_while_active,
             was_closed: self.was_closed,
             gray_failure: None,
-            acks_one_records: 0,
             healthy_for: self
                 .steady_since(now)
                 .map(|since| ago(since.max(self.recovered_at))),

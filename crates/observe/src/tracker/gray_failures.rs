@@ -52,8 +52,6 @@ pub(super) struct GrayFailures {
     without_writes: BTreeMap<BrokerId, GrayEvidence>,
     current: BTreeMap<BrokerId, GrayEvidence>,
     last_seen_at: BTreeMap<BrokerId, Timestamp>,
-    /// By leader. They are counted together with `current`, so that no vote is sent without them.
-    acks_one_records: BTreeMap<BrokerId, u64>,
 }
 
 impl GrayFailures {
@@ -67,14 +65,6 @@ impl GrayFailures {
                     rules::stopped_writes(reading.broker, is_known, observation.at, readings);
                 if let Some(evidence) = stopped {
                     self.without_writes.insert(reading.broker, evidence);
-                }
-            }
-            // A failover may wait only for this reading of its leader. A count falls only together
-            // with the vote, or the plan would run just when the followers have caught up.
-            Fact::Sample(_) => {
-                for (leader, records) in readings.acks_one_records() {
-                    let count = self.acks_one_records.entry(leader).or_default();
-                    *count = records.max(*count);
                 }
             }
             Fact::Forwarded { broker, sent_at } => {
@@ -177,7 +167,6 @@ impl GrayFailures {
             self.last_seen_at.insert(*broker, now);
         }
         self.current = evidence;
-        self.acks_one_records = readings.acks_one_records();
 
         TrackerUpdate {
             changed,
@@ -349,6 +338,7 @@ impl GrayFailures {
         }
 
         let mut sample = samples::of_high_watermarks(now, &self.partitions_settled_at, readings);
+        samples::add_unmeasured_lags(&mut sample, &self.partitions_settled_at, now, readings);
         let mut probes = Vec::new();
         for (broker, lag) in &self.lags {
             if !answers(*broker, signs) || !lag.is_suspicious(now) {
@@ -388,11 +378,6 @@ impl GrayFailures {
             is_certain,
             is_overdue,
         })
-    }
-
-    /// See [`Readings::acks_one_records`].
-    pub(super) fn acks_one_records(&self, leader: BrokerId) -> u64 {
-        self.acks_one_records.get(&leader).copied().unwrap_or(0)
     }
 
     /// Returns how long ago the broker last had a gray failure.

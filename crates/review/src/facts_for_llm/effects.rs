@@ -278,8 +278,7 @@ fn records_at_risk(plan: &Plan) -> String {
     let known = match (records, is_complete) {
         (0, false) => "It is not known how many records only the old leaders have".to_owned(),
         _ => format!(
-            "In the last readings, which can be seconds apart, the old leaders had {}{} more than \
-             the new ones",
+            "In the last readings, the old leaders had {}{} more than the new ones",
             if is_complete { "" } else { "at least " },
             count_text(records, "record")
         ),

@@ -89,17 +89,6 @@ fn about_gray_failure(finding: &Finding, snapshot: &Snapshot) -> Vec<String> {
             "These signs do not prove that {broker} is the cause."
         ));
     }
-    match finding.acks_one_records() {
-        0 if finding.kind.lacks_followers() => {
-            statements.push("Nothing shows producers with acks=1 in these partitions.".to_owned());
-        }
-        0 => {}
-        records => statements.push(format!(
-            "Producers seem to write to {broker} with acks=1. No follower has the last {}, and \
-             another leader deletes them.",
-            count_text(records, "record")
-        )),
-    }
     statements
 }
 

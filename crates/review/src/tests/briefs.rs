@@ -76,7 +76,6 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
 
     let vote = Vote {
         gray_failure: None,
-        acks_one_records: 0,
         ballot: Ballot::Unreachable,
         age: Duration::from_millis(40),
         reachability: Some(Reachability::Refused),

@@ -66,6 +66,7 @@ impl BugInjector {
                 double_refusal(observation)
             }
             (InjectedBug::HidesLag, Event::Observed(observation)) => hide_lag(observation),
+            (InjectedBug::HidesGaps, Event::Observed(observation)) => hide_gaps(observation),
             (InjectedBug::HidesMetadataLag, Event::Observed(mut observation)) => {
                 self.hide_metadata_lag(&mut observation);
                 vec![Event::Observed(observation)]
@@ -294,6 +295,18 @@ fn hide_lag(mut observation: Observation) -> Vec<Event> {
     if let Fact::FreshLogEnds(reading) = &mut observation.fact {
         for end in reading.log_ends.values_mut() {
             end.offset = Offset(u32::MAX.into());
+        }
+    }
+    vec![Event::Observed(observation)]
+}
+
+fn hide_gaps(mut observation: Observation) -> Vec<Event> {
+    if let Fact::Offsets(reading) | Fact::Sample(reading) = &mut observation.fact {
+        for (id, end) in &mut reading.log_ends {
+            if let Some(high_watermark) = reading.high_watermarks.get(id) {
+                // One record still waits, so that stuck writes are found as before.
+                end.offset = end.offset.min(Offset(high_watermark.0 + 1));
+            }
         }
     }
     vec![Event::Observed(observation)]

@@ -210,6 +210,8 @@ pub enum Ineligible {
     /// A follower does not copy, and an election would restart Kafka's wait for it. The old
     /// leader may only be pausing.
     FollowerStalled,
+    /// The leader may only be pausing, and was not read shortly before it fell silent.
+    GapUnknown,
     /// A replication throttle would keep a follower from copying from a new leader. The old leader
     /// may only be pausing.
     FollowerThrottled,

@@ -88,6 +88,29 @@ pub(super) fn of_high_watermarks(
     sample
 }
 
+/// Adds the partitions in which a follower may lag beyond the limit for elections. A high watermark
+/// does not show which one it is, and regular readings of two brokers are seconds apart.
+pub(super) fn add_unmeasured_lags(
+    sample: &mut Sample,
+    settled_at: &BTreeMap<PartitionId, Timestamp>,
+    now: Timestamp,
+    readings: &Readings,
+) {
+    let Some(topology) = readings.topology() else {
+        return;
+    };
+
+    for uncopied in readings.uncopied_records() {
+        // Brokers are busy after an election, and their followers need a moment.
+        let has_settled = settled_at.get(&uncopied.id).is_none_or(|at| now >= *at);
+        if uncopied.has_unmeasured_lag && has_settled {
+            for broker in isr_of(uncopied.id, topology) {
+                sample.entry(broker).or_default().insert(uncopied.id);
+            }
+        }
+    }
+}
+
 /// Returns whether the high watermark can move. With too few replicas in sync, it stands still
 /// although all of them copy (KIP-966). An unknown minimum counts as met.
 fn may_move(uncopied: &UncopiedRecords, topology: &Topology) -> bool {

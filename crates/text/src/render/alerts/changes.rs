@@ -64,8 +64,13 @@ pub fn held_change(change: ChangeId, followers: &BlockingFollowers) -> AlertText
             actions::show_change(change)
         ),
     ];
+    let harm = if followers.has_gap() {
+        "delete records"
+    } else {
+        "stop writes"
+    };
     AlertText::new(
-        text!("{change} waits, because new leaders could stop writes"),
+        text!("{change} waits, because new leaders could {harm}"),
         details,
     )
 }

@@ -53,6 +53,9 @@ pub fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::FailedBroker => "it is the failed broker",
         Ineligible::NotInIsr => "it was not in the ISR",
         Ineligible::LogEndUnknown => "its log end offset was unknown",
+        Ineligible::GapUnknown => {
+            "the silent leader could have had records that Tanist had not counted"
+        }
         Ineligible::Unreachable => "a majority of the Tanist nodes could not reach it",
         Ineligible::MetadataLagging => "it lagged in the metadata log",
         Ineligible::GrayFailure => "it answered, but did not do its work",

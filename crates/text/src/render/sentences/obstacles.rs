@@ -203,26 +203,8 @@ pub(in crate::render) fn objection(objection: &Objection, names: &TopicNames) ->
                 count_text(*moves, "partition")
             )
         }
-        Objection::AtRisk {
-            partitions,
-            records: Some(records),
-            limit,
-        } => {
-            let set = names.partitions(partitions);
-            format!(
-                "{} of {set} could be lost, and the limit is {limit}",
-                count_text(*records, "acks=1 record")
-            )
-        }
-        Objection::AtRisk {
-            partitions,
-            records: None,
-            ..
-        } => {
-            format!(
-                "an unknown number of acks=1 records of {} could be lost",
-                names.partitions(partitions)
-            )
+        Objection::GapUnknown(broker) => {
+            format!("{broker} may still run, and may have acks=1 records that its followers lack")
         }
         Objection::ProcessEnded(broker) => {
             format!(
@@ -372,21 +354,25 @@ pub(in crate::render) fn brokers_too_slow() -> String {
     )
 }
 
-/// Says why new leaders would stop writes, and what helps. Has no final full stop.
+/// Says why new leaders would do harm, and what helps. Has no final full stop.
 pub(in crate::render) fn blocking_followers(followers: &BlockingFollowers) -> String {
     let brokers = join_and(&followers.brokers);
     let advice = match followers.cause {
         CopyObstacle::Throttle => "raise or remove that throttle".to_owned(),
         CopyObstacle::Finding(_) | CopyObstacle::Stalled => format!("repair {brokers}"),
+        CopyObstacle::Gap if followers.records.is_none() => "check the present leaders".to_owned(),
+        CopyObstacle::Gap => format!("let {brokers} catch up"),
         CopyObstacle::LeftIsrs => {
             format!("an election helps only while clients cannot use {brokers}")
         }
     };
 
-    format!(
-        "after an election, acks=all writes could stop, because {}: {advice}",
-        copy_obstacle(followers)
-    )
+    let harm = if followers.has_gap() {
+        "an election could delete acks=1 records"
+    } else {
+        "after an election, acks=all writes could stop"
+    };
+    format!("{harm}, because {}: {advice}", copy_obstacle(followers))
 }
 
 /// Says why followers cannot copy.
@@ -408,6 +394,10 @@ pub(in crate::render) fn copy_obstacle(followers: &BlockingFollowers) -> String 
                 .iter()
                 .map(|broker| problem(kind, *broker)),
         ),
+        CopyObstacle::Gap => match followers.records {
+            Some(records) => format!("{brokers} lacked {}", count_text(records, "record")),
+            None => format!("Tanist could not read the lag of {brokers}"),
+        },
         CopyObstacle::Stalled => format!("{brokers} {does} not copy from several leaders"),
         CopyObstacle::LeftIsrs => format!("{brokers} {does} not seem to copy from other brokers"),
     }

@@ -1,0 +1,92 @@
+//! Reads the log ends of a step's partitions just before it replaces leaders that still take
+//! records. A follower can have fallen behind since the regular readings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::context::StepContext;
+use crate::event::Effect;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::observation::{LOG_END_INTERVAL, ProbeKind, ProbeRequest};
+use tanist_model::failover::plan::{Plan, Step};
+
+#[derive(Debug)]
+pub(super) struct GapRead {
+    pub(super) began_at: Timestamp,
+    /// Each partition with its old and its new leader.
+    elections: Vec<(PartitionId, BrokerId, BrokerId)>,
+}
+
+impl GapRead {
+    /// Asks the ISRs. Returns `None` if the step replaces no such leader.
+    pub(super) fn begin(context: &mut StepContext<'_>, plan: &Plan, step: &Step) -> Option<Self> {
+        let lacks_followers = plan
+            .failed_brokers()
+            .any(|(_, kind)| kind.lacks_followers());
+        if !plan.origin.can_wait() && !lacks_followers {
+            return None;
+        }
+
+        let topology = context.topology()?;
+        let mut elections = Vec::new();
+        let mut sample: BTreeMap<BrokerId, BTreeSet<PartitionId>> = BTreeMap::new();
+        for election in step.elections(topology) {
+            let id = election.partition;
+            if let Some(leader) = election.present_leader(topology)
+                && let Some(partition) = topology.partitions.get(&id)
+            {
+                elections.push((id, leader, election.new_leader));
+                for member in &partition.isr {
+                    sample.entry(*member).or_default().insert(id);
+                }
+            }
+        }
+        if elections.is_empty() {
+            return None;
+        }
+
+        context
+            .effects
+            .push(Effect::Probe(ProbeRequest::Sample(sample)));
+        Some(Self {
+            began_at: context.now.at,
+            elections,
+        })
+    }
+
+    /// Returns whether the old and the new leaders have answered, or are not worth waiting for.
+    /// People move leadership away from slow brokers, so these get some seconds.
+    pub(super) fn has_ended(&self, context: &StepContext<'_>) -> bool {
+        if context.now.at.since(self.began_at) >= LOG_END_INTERVAL {
+            return true;
+        }
+
+        let tracker = &context.observations.tracker;
+        let errors = &tracker.readings().broker_probe_errors;
+        let unreachable: BTreeSet<BrokerId> = tracker.unreachable_brokers().collect();
+        self.elections
+            .iter()
+            .flat_map(|&(id, old_leader, new_leader)| [(id, old_leader), (id, new_leader)])
+            .all(|(id, broker)| {
+                self.has_answer(context, &id, broker)
+                    || unreachable.contains(&broker)
+                    || errors.contains_key(&(ProbeKind::Offsets, broker))
+            })
+    }
+
+    /// Returns the partitions whose leaders have not answered.
+    pub(super) fn unanswered(&self, context: &StepContext<'_>) -> Vec<PartitionId> {
+        self.elections
+            .iter()
+            .filter(|(id, leader, _)| !self.has_answer(context, id, *leader))
+            .map(|(id, ..)| *id)
+            .collect()
+    }
+
+    fn has_answer(&self, context: &StepContext<'_>, id: &PartitionId, broker: BrokerId) -> bool {
+        // This node may have been suspended since the answer.
+        let oldest = self.began_at.max(context.now.at.minus(LOG_END_INTERVAL));
+        let reading = context.observations.tracker.readings().log_end(id, broker);
+        reading.is_some_and(|(_, requested_at)| requested_at >= oldest)
+    }
+}
