@@ -4,6 +4,7 @@
 //! step fails, the plan stops, and the leader makes a new plan from a new snapshot (invariant 9).
 
 mod gap_read;
+mod loss_count;
 pub(super) mod verification;
 
 use std::collections::BTreeSet;
@@ -13,8 +14,9 @@ use super::context::StepContext;
 use super::event::{Effect, OperationId, ReadBackResult, StepResult};
 use super::state::returns_leadership;
 use gap_read::GapRead;
+use loss_count::LossCount;
 use tanist_failover::guard::recheck;
-use tanist_failover::timing::TRIAL_TIMEOUT;
+use tanist_failover::timing::{COPIED_WITHIN, TRIAL_TIMEOUT};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, IncidentId, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
@@ -30,6 +32,7 @@ use tanist_model::failover::plan::{
     Action, HEAD_START, Origin, Plan, PlanDigest, Step, StepCondition,
 };
 use tanist_model::failover::ruling::Objection;
+use tanist_model::kafka::lost_records::EpochEndsReading;
 use tanist_model::kafka::topology::{PartitionSet, Topology};
 use verification::{MissingEffects, missing_effects, outcome_status};
 
@@ -96,6 +99,7 @@ pub(super) struct PlanExecution {
     /// Whether a person has approved the plan after seeing what it deletes. That lifts the limit for
     /// all its steps.
     is_gap_approved: bool,
+    loss_count: LossCount,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -118,6 +122,11 @@ enum ExecutionPhase {
     /// The record that extends the intent is being committed.
     AwaitingExtension,
     Extended,
+    /// All steps are verified, and the new leaders are asked what they have deleted.
+    CountingLoss {
+        since: Timestamp,
+        due_at: Timestamp,
+    },
     RecordingOutcome,
 }
 
@@ -165,6 +174,7 @@ impl PlanExecution {
             suspected_at,
             delays_a_failover: false,
             gap_read: None,
+            loss_count: LossCount::default(),
             is_gap_approved: decision.followers_with_gap().is_some(),
         };
 
@@ -187,6 +197,9 @@ impl PlanExecution {
             } if now >= due_at => {
                 self.read_back(context, since);
                 None
+            }
+            ExecutionPhase::CountingLoss { since, due_at } => {
+                self.count_loss(context, since, due_at)
             }
             ExecutionPhase::ReadingGaps => self.continue_after_gap_read(context),
             ExecutionPhase::AwaitingTrial(since) => self.continue_after_trial(context, since),
@@ -447,6 +460,8 @@ impl PlanExecution {
             return self.stop(context, step.number, StepStatus::NotSent(reason));
         }
 
+        let readings = context.observations.tracker.readings();
+        self.loss_count.begin_step(step, &snapshot, readings);
         self.mark(now, FailoverStage::Sent(step.number));
         let operation = context.next_operation();
         self.phase = ExecutionPhase::AwaitingStep(operation);
@@ -558,6 +573,8 @@ impl PlanExecution {
                 return Some(self.give_way());
             }
 
+            self.loss_count.ask(context.effects);
+
             // The trial begins when this node's metadata shows the new leader.
             context.effects.push(Effect::Probe(ProbeRequest::Topology {
                 excluded: BTreeSet::new(),
@@ -567,7 +584,41 @@ impl PlanExecution {
             return None;
         }
 
+        if self.next_step().is_none() {
+            return self.count_loss(context, context.now.at, context.now.at);
+        }
+
+        // The plan may have to give way before its last step.
+        self.loss_count.ask(context.effects);
         Some(self.continue_or_finish())
+    }
+
+    /// Ends the plan once its loss is counted. A new leader that does not answer soon, or a
+    /// failover that waits, leaves the count incomplete.
+    fn count_loss(
+        &mut self,
+        context: &mut StepContext<'_>,
+        since: Timestamp,
+        due_at: Timestamp,
+    ) -> Option<Body> {
+        let now = context.now.at;
+        if self.loss_count.is_complete()
+            || self.delays_a_failover
+            || now.since(since) >= COPIED_WITHIN
+        {
+            return Some(self.finish(None));
+        }
+
+        if now >= due_at {
+            self.loss_count.ask(context.effects);
+            let due_at = now.plus(VERIFY_INTERVAL);
+            self.phase = ExecutionPhase::CountingLoss { since, due_at };
+        }
+        None
+    }
+
+    pub(super) fn receive_epoch_ends(&mut self, reading: &EpochEndsReading) {
+        self.loss_count.note(reading);
     }
 
     fn continue_or_finish(&mut self) -> Body {
@@ -717,6 +768,7 @@ impl PlanExecution {
             steps: self.step_outcomes.clone(),
             timeline: self.timeline.clone(),
             open_requests: self.open_requests.clone(),
+            deleted: self.loss_count.deleted(),
         })
     }
 
@@ -738,6 +790,7 @@ impl PlanExecution {
 
     fn finish_step(&mut self, step: u16, status: StepStatus) {
         self.gap_read = None;
+        self.loss_count.finish_step(&status);
         self.step_outcomes.push(StepOutcome {
             step,
             status,

@@ -46,6 +46,7 @@ use tanist_model::failover::outcome::{JointFailover, Outcome, OutcomeStatus};
 use tanist_model::failover::plan::PlanDigest;
 use tanist_model::failover::review::Review;
 use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::lost_records::EpochEndsReading;
 use tanist_model::kafka::topology::Topology;
 use tanist_model::operator::notification::Notification;
 use tanist_model::operator::request::OperatorRequest;
@@ -363,6 +364,13 @@ impl Leader {
         } else if let Some(execution) = self.execution.as_mut() {
             let record = execution.receive_read_back(context, operation, result);
             self.write_for_plan(context, record);
+        }
+        Changed::RunningPlan
+    }
+
+    pub(super) fn receive_epoch_ends(&mut self, reading: &EpochEndsReading) -> Changed {
+        if let Some(execution) = &mut self.execution {
+            execution.receive_epoch_ends(reading);
         }
         Changed::RunningPlan
     }

@@ -451,6 +451,7 @@ fn outcome() -> Outcome {
     };
 
     Outcome {
+        deleted: None,
         plan: PLAN,
         steps: vec![done(
             1,
@@ -553,6 +554,7 @@ impl ChangeSummary {
             throttle_bytes_per_s: None,
             by_assistant: false,
             replaced_by: None,
+            deleted_records: 0,
         }
     }
 }

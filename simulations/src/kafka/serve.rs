@@ -416,7 +416,8 @@ impl Kafka {
             .filter_map(|(partition, query)| {
                 let index = self.index_at_broker(id, partition)?;
                 let replica = self.partition(index)?.replica(id)?;
-                if replica.leader_state.as_ref()?.epoch != query.current {
+                let epoch = replica.leader_state.as_ref()?.epoch;
+                if query.current.is_some_and(|current| current != epoch) {
                     return None;
                 }
                 Some((partition, replica.log.end_of_earlier_epoch(query.earlier)?))

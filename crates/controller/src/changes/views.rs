@@ -30,6 +30,7 @@ pub(crate) fn summary(
         seconds_left: copying.and_then(|(left, all)| change.seconds_left(left, all)),
         waits: waits_for(context, id, change),
         throttle_bytes_per_s: change.throttle_bytes_per_s,
+        deleted_records: change.deleted_records,
         by_assistant: change.by_assistant,
         replaced_by: id.and_then(|id| state.replacement_of(id)),
     }

@@ -277,6 +277,7 @@ pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Top
 
     let open_requests = possible_requests(plan, topology);
     Outcome {
+        deleted: None,
         plan: digest,
         status: outcome_status(&steps),
         steps,

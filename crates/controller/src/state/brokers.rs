@@ -598,7 +598,7 @@ impl State {
             trial.is_taken_back |= outcome.changed_something();
             // An election without an answer may have deleted them too.
             if !outcome.changed_nothing()
-                && let Some(loss) = plan.trial_loss()
+                && let Some(loss) = outcome.loss(plan)
             {
                 trial.loss = Some(loss.clone());
             }

@@ -363,6 +363,9 @@ impl State {
             return;
         };
 
+        change.deleted_records = change
+            .deleted_records
+            .saturating_add(outcome.deleted_records());
         match stage {
             ChangeStage::Throttle { bytes_per_s } => {
                 // The leader tries again if this has failed. It is no reason to end the change.

@@ -49,6 +49,9 @@ pub struct ChangeSummary {
     /// The newer change for the same request, if the plan of this one was out of date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_by: Option<ChangeId>,
+    /// How many records its elections have deleted at least.
+    #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
+    pub deleted_records: u64,
 }
 
 /// Why an open change makes no progress at the moment.

@@ -44,6 +44,9 @@ pub struct Change {
     /// The causes despite which a person lets it move leaders, although followers cannot copy.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub accepted_obstacles: BTreeSet<CopyObstacle>,
+    /// How many records its elections have deleted at least.
+    #[serde(default, skip_serializing_if = "crate::basics::json::is_default")]
+    pub deleted_records: u64,
     /// The brokers that were demoted when it was planned. Its plan makes one of them a preferred
     /// leader only on purpose: to promote it, because a person says so, or for lack of another.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -222,6 +225,7 @@ impl Change {
             reviewed_at: None,
             waived_rules: BTreeSet::new(),
             accepted_obstacles: BTreeSet::new(),
+            deleted_records: 0,
             known_demotions: BTreeSet::new(),
             steps_done: 0,
             needs_cleanup: false,

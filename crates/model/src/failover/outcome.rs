@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::fast_failover::OpenRequest;
-use super::plan::{Move, Plan, PlanDigest};
+use super::plan::{Move, Plan, PlanDigest, RecordsAtRisk};
 use crate::basics::ids::{BrokerId, IncidentId};
 use crate::basics::time::truncate_to_ms;
 use crate::kafka::topology::PartitionSet;
@@ -22,6 +22,9 @@ pub struct Outcome {
     /// The requests of the plan that can still change Kafka.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub open_requests: Vec<OpenRequest>,
+    /// What its elections have deleted at least. `None` if the readings show nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleted: Option<RecordsAtRisk>,
 }
 
 /// What the plan of another incident has done for the broker of this one.
@@ -33,6 +36,20 @@ pub struct JointFailover {
 }
 
 impl Outcome {
+    /// Returns the number in [`Self::deleted`], or 0.
+    pub fn deleted_records(&self) -> u64 {
+        self.deleted
+            .as_ref()
+            .and_then(|loss| loss.records)
+            .unwrap_or(0)
+    }
+
+    /// Returns what the plan has deleted. Taking a trial back also has a loss if it could not be
+    /// counted, because no follower copied.
+    pub fn loss<'a>(&'a self, plan: &'a Plan) -> Option<&'a RecordsAtRisk> {
+        self.deleted.as_ref().or(plan.trial_loss())
+    }
+
     /// Returns `true` if Kafka was certainly not changed, because nothing was sent or Kafka refused
     /// every step. Such a plan does not count as an attempt.
     pub fn changed_nothing(&self) -> bool {

@@ -39,7 +39,7 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// The original assignment of each partition, from before Tanist first changed it.
     pub undo: Vec<OriginalAssignment>,
-    /// acks=1 records that are lost if a live leader is moved.
+    /// What the new leaders lacked when the plan was made, by topic.
     pub records_at_risk: Vec<RecordsAtRisk>,
     /// The partitions that get no fast failover, by reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -102,7 +102,7 @@ impl Plan {
 
     /// Returns the records that only the broker on trial had, if this plan takes its partition back.
     /// `None` if there were none.
-    pub fn trial_loss(&self) -> Option<&RecordsAtRisk> {
+    pub(super) fn trial_loss(&self) -> Option<&RecordsAtRisk> {
         if !matches!(self.origin, Origin::FailedTrial { .. }) {
             return None;
         }
@@ -119,7 +119,8 @@ impl Plan {
     }
 }
 
-/// acks=1 records of one topic that may be lost because the new leader does not have them.
+/// Records that the new leaders of some partitions do not have. Only those with acks=1 were
+/// acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecordsAtRisk {
     pub partitions: PartitionSet,

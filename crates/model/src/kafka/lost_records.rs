@@ -28,8 +28,8 @@ pub fn brokers_with_lost_records(lost: &BTreeMap<PartitionId, LostRecords>) -> B
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochQuery {
     pub earlier: LeaderEpoch,
-    /// The broker answers only if it leads in this epoch.
-    pub current: LeaderEpoch,
+    /// The broker answers only if it leads in this epoch, or with `None` in any.
+    pub current: Option<LeaderEpoch>,
 }
 
 /// A leader's answer to an [`EpochQuery`].

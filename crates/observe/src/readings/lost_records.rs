@@ -112,7 +112,7 @@ impl Acknowledged {
     fn open_query(&self, id: &PartitionId) -> Option<EpochQuery> {
         Some(EpochQuery {
             earlier: self.unchecked.get(id)?.epoch,
-            current: self.newest.get(id)?.epoch,
+            current: Some(self.newest.get(id)?.epoch),
         })
     }
 

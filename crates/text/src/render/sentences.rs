@@ -15,7 +15,8 @@ pub use obstacles::{inaction, observe_only, pause_file, unfit_to_lead};
 pub use outcomes::{not_sent, outcome, refusal, resolution, withdrawal};
 
 pub(super) use candidates::{
-    NO_ACKS_ALL_LOSS, candidate, deleted_records, few_brokers, unknown_acks_one_loss,
+    NO_ACKS_ALL_LOSS, candidate, deleted_records, deleted_suffix, few_brokers,
+    unknown_acks_one_loss,
 };
 pub(super) use findings::{diagnosis, evidence, finding, gray_vote, problem, unreachable_votes};
 pub(super) use obstacles::{

@@ -35,7 +35,7 @@ fn request(queries: &[(TopicPartition, EpochQuery)]) -> OffsetForLeaderEpochRequ
         by_topic.entry(topic).or_default().push(
             OffsetForLeaderPartition::default()
                 .with_partition(*partition)
-                .with_current_leader_epoch(query.current.0)
+                .with_current_leader_epoch(query.current.map_or(-1, |epoch| epoch.0))
                 .with_leader_epoch(query.earlier.0),
         );
     }

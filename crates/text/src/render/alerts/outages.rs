@@ -191,12 +191,17 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
             )),
             Failback::Runs => details.push(text!("The failback of {} is running.", failed.broker)),
         }
-        if let Some(loss) = failed.trial_loss {
+        // While the broker is down, the text about its takeover has the loss.
+        let deleted = match failed.takeovers {
+            Some(takeovers) if failed.recovery != Recovery::Down => takeovers.deleted(),
+            _ => None,
+        };
+        if let Some(loss) = deleted.as_ref().or(failed.trial_loss) {
             let names = names_of(&loss.partitions, outage.topology);
             details.push(text!(
                 "{}. Records with acks=1 among them are lost; those with acks=all were not \
                  acknowledged.",
-                capitalized(&sentences::deleted_records(failed.broker, loss, &names))
+                capitalized(&sentences::deleted_records(loss, &names))
             ));
         }
     }

@@ -240,8 +240,9 @@ fn outcome_summary(outcome: &Outcome) -> Text {
     };
 
     text!(
-        "{}: {result}{}",
+        "{}: {result}{}{}",
         plan_name(&outcome.plan),
+        sentences::deleted_suffix(outcome.deleted_records()),
         open.collect::<String>()
     )
 }

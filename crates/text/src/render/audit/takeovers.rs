@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::outcome::{Outcome, StepStatus};
-use tanist_model::failover::plan::{Origin, Plan, RecordsAtRisk};
+use tanist_model::failover::plan::{Plan, RecordsAtRisk};
 use tanist_model::kafka::topology::{PartitionSet, Topology};
 
 use crate::render::failover::choices::Reasons;
@@ -29,8 +29,7 @@ impl Takeovers {
     pub fn note_own_plan(&mut self, broker: BrokerId, plan: &Plan, outcome: &Outcome) {
         if !outcome.changed_nothing() {
             self.note_elections(broker, plan, outcome);
-            self.deleted
-                .extend(uncopied_records(plan).into_iter().cloned());
+            self.deleted.extend(outcome.loss(plan).cloned());
         }
     }
 
@@ -111,24 +110,30 @@ impl Takeovers {
         sentences
     }
 
+    /// Returns what the failovers and failbacks have deleted together.
+    pub(in crate::render) fn deleted(&self) -> Option<RecordsAtRisk> {
+        let losses = self.deleted.iter();
+        (!self.deleted.is_empty()).then(|| RecordsAtRisk {
+            partitions: losses
+                .clone()
+                .flat_map(|loss| loss.partitions.iter())
+                .collect(),
+            records: losses
+                .filter_map(|loss| loss.records)
+                .reduce(u64::saturating_add),
+        })
+    }
+
     /// Returns `None` if no plan has counted lost records.
     pub(in crate::render) fn acks_one_loss(
         &self,
         broker: BrokerId,
         names: &TopicNames,
     ) -> Option<String> {
-        if !self.deleted.is_empty() {
-            let all = RecordsAtRisk {
-                partitions: self
-                    .deleted
-                    .iter()
-                    .flat_map(|loss| loss.partitions.iter())
-                    .collect(),
-                records: self.deleted.iter().map(|loss| loss.records).sum(),
-            };
+        if let Some(all) = self.deleted() {
             Some(format!(
                 "acks=1: {}. It is not known whether any were acknowledged.",
-                sentences::deleted_records(broker, &all, names)
+                sentences::deleted_records(&all, names)
             ))
         } else if self.records_given_up > 0 {
             Some(format!(
@@ -196,17 +201,4 @@ pub(super) fn by_leader(
         sentences::few_brokers(shares.keys()),
         names.partitions(&partitions)
     )
-}
-
-/// Returns the records that followers could not copy. After other failures, they may have copied
-/// the records at risk since the last reading.
-fn uncopied_records(plan: &Plan) -> Vec<&RecordsAtRisk> {
-    match plan.origin {
-        Origin::Finding { kind, .. } if kind.lacks_followers() => plan
-            .records_at_risk
-            .iter()
-            .filter(|risk| risk.records != Some(0))
-            .collect(),
-        _ => Vec::from_iter(plan.trial_loss()),
-    }
 }

@@ -217,6 +217,14 @@ fn name(id: Option<ChangeId>) -> String {
 
 /// Says how far a change is: "is running; 3 of 12 partitions are copied".
 pub fn change_status(change: &ChangeSummary) -> Text {
+    text!(
+        "{}{}",
+        progress(change),
+        sentences::deleted_suffix(change.deleted_records)
+    )
+}
+
+fn progress(change: &ChangeSummary) -> Text {
     let copied = change.copying.map(|(left, total)| {
         format!(
             "; {} of {total} partitions are copied",

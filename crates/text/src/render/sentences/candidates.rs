@@ -28,23 +28,26 @@ pub(in crate::render) fn few_brokers<'a>(
     }
 }
 
-/// Says what replacing a leader without followers has cost. Has no final full stop.
-pub(in crate::render) fn deleted_records(
-    broker: BrokerId,
-    loss: &RecordsAtRisk,
-    names: &TopicNames,
-) -> String {
+/// Says what elections have cost. Has no final full stop.
+pub(in crate::render) fn deleted_records(loss: &RecordsAtRisk, names: &TopicNames) -> String {
     let amount = match loss.records {
-        Some(records) => format!(
-            "{} at the last reading, and any later ones",
-            count_text(records, "record")
-        ),
+        Some(records) => format!("at least {}", count_text(records, "record")),
         None => "an unknown number of records".to_owned(),
     };
-
     format!(
-        "electing another leader for {} deleted what only {broker} had: {amount}",
+        "electing another leader for {} deleted {amount}",
         names.partitions(&loss.partitions)
+    )
+}
+
+/// Returns a clause about the loss of a plan or a change, or nothing if none was counted.
+pub(in crate::render) fn deleted_suffix(records: u64) -> String {
+    if records == 0 {
+        return String::new();
+    }
+    format!(
+        "; its elections deleted at least {}, which Kafka may have acknowledged with acks=1",
+        count_text(records, "record")
     )
 }
 

@@ -83,8 +83,10 @@ fn change_story(
     let mut approved = BTreeSet::new();
     let mut needed = usize::MAX;
     let mut end = None;
+    let mut deleted: u64 = 0;
     for record in own {
         match &record.body {
+            Body::Outcome(outcome) => deleted = deleted.saturating_add(outcome.deleted_records()),
             Body::Change(ChangeRecord::Requested {
                 reason,
                 replaces,
@@ -145,7 +147,7 @@ fn change_story(
         lines.push(text!("  approved by {}", join_and(approved)));
     }
 
-    lines.push(match end {
+    let ending = match end {
         Some((at, ChangeStatus::Done)) => text!("  done at {}", time(at)),
         Some((at, ChangeStatus::Rejected { by, reason })) => {
             text!(
@@ -166,7 +168,8 @@ fn change_story(
             time(at)
         ),
         Some((at, status)) => text!("  stopped at {}: {}", time(at), why_stopped(status)),
-    });
+    };
+    lines.push(text!("{}{}", ending, sentences::deleted_suffix(deleted)));
 
     let more = match end {
         Some((

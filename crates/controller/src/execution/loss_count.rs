@@ -1,0 +1,129 @@
+//! Counts the records that the elections of a plan have deleted.
+//!
+//! New records soon take the offsets of deleted ones. But the end of the old leader's epoch in the
+//! new leader's log does not move (KIP-101), and all that the old leader had beyond it is gone. That
+//! is a lower bound, because the old leader may have written more after its last reading.
+
+use std::collections::BTreeMap;
+
+use crate::event::Effect;
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use tanist_model::failover::observation::ProbeRequest;
+use tanist_model::failover::outcome::StepStatus;
+use tanist_model::failover::plan::{RecordsAtRisk, Step};
+use tanist_model::failover::snapshot::Snapshot;
+use tanist_model::kafka::lost_records::{EpochEndsReading, EpochQuery};
+use tanist_observe::readings::Readings;
+
+#[derive(Debug, Default)]
+pub(super) struct LossCount {
+    /// The elections of the step that is being sent.
+    sending: BTreeMap<PartitionId, ReplacedLog>,
+    uncounted: BTreeMap<PartitionId, ReplacedLog>,
+    deleted: BTreeMap<PartitionId, u64>,
+}
+
+/// What is known of an old leader's log.
+#[derive(Debug)]
+struct ReplacedLog {
+    epoch: LeaderEpoch,
+    end: Offset,
+    new_leader: BrokerId,
+}
+
+impl LossCount {
+    /// Notes the partitions whose new leaders lack records just before their step.
+    pub(super) fn begin_step(&mut self, step: &Step, snapshot: &Snapshot, readings: &Readings) {
+        for election in step.elections(&snapshot.topology) {
+            let id = election.partition;
+            let Some(partition) = snapshot.topology.partitions.get(&id) else {
+                continue;
+            };
+
+            let epoch = partition.leader_epoch;
+            let known_end = |broker: BrokerId| {
+                let regular = readings.log_end(&id, broker).map(|(end, _)| end);
+                regular
+                    .into_iter()
+                    .chain(snapshot.fresh_log_ends.get(&id, broker))
+                    .filter(|end| end.leader_epoch == Some(epoch))
+                    .map(|end| end.offset)
+                    .max()
+            };
+
+            // The old leader had at least the records of its best follower.
+            let new_leader = election.new_leader;
+            if let Some(end) = partition.isr.iter().copied().filter_map(known_end).max()
+                && known_end(new_leader).is_none_or(|own| own < end)
+            {
+                self.sending.insert(
+                    id,
+                    ReplacedLog {
+                        epoch,
+                        end,
+                        new_leader,
+                    },
+                );
+            }
+        }
+    }
+
+    /// Keeps the elections that Kafka may have carried out.
+    pub(super) fn finish_step(&mut self, status: &StepStatus) {
+        self.sending.retain(|id, _| match status {
+            StepStatus::Done { applied, .. } => applied.contains(id),
+            other => *other == StepStatus::Unanswered,
+        });
+        self.uncounted.append(&mut self.sending);
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.uncounted.is_empty()
+    }
+
+    /// Sends the open questions. A broker answers only once it leads.
+    pub(super) fn ask(&self, effects: &mut Vec<Effect>) {
+        let mut by_leader: BTreeMap<BrokerId, BTreeMap<_, _>> = BTreeMap::new();
+        for (id, log) in &self.uncounted {
+            by_leader
+                .entry(log.new_leader)
+                .or_default()
+                .insert(*id, log.query());
+        }
+        for (leader, queries) in by_leader {
+            effects.push(Effect::Probe(ProbeRequest::LeaderEpochEnds {
+                leader,
+                queries,
+            }));
+        }
+    }
+
+    pub(super) fn note(&mut self, reading: &EpochEndsReading) {
+        for (id, answer) in &reading.ends {
+            if let Some(log) = self.uncounted.get(id)
+                && reading.queries.get(id) == Some(&log.query())
+            {
+                if answer.end < log.end {
+                    self.deleted.insert(*id, log.end.0 - answer.end.0);
+                }
+                self.uncounted.remove(id);
+            }
+        }
+    }
+
+    pub(super) fn deleted(&self) -> Option<RecordsAtRisk> {
+        (!self.deleted.is_empty()).then(|| RecordsAtRisk {
+            partitions: self.deleted.keys().copied().collect(),
+            records: Some(self.deleted.values().copied().fold(0, u64::saturating_add)),
+        })
+    }
+}
+
+impl ReplacedLog {
+    fn query(&self) -> EpochQuery {
+        EpochQuery {
+            earlier: self.epoch,
+            current: None,
+        }
+    }
+}
