@@ -316,6 +316,7 @@ proptest! {
 
 fn recorded(snapshot: &Snapshot, evaluation: &EvaluatedFinding) -> Decision {
     Decision {
+        is_earlier_plan: false,
         finding: Some(evaluation.finding.clone()),
         snapshot: Box::new(prune(snapshot, evaluation)),
         plan: evaluation.planned.plan().map(|(plan, _)| plan.clone()),
@@ -408,6 +409,7 @@ fn failback_decision_can_be_repeated_from_its_record() {
     assert_eq!(pruned.topology.partitions.len(), 100);
 
     let decision = Decision {
+        is_earlier_plan: false,
         finding: None,
         plan_digest: Some(plan_digest(&plan)),
         ruling: Some(guard(&plan, None, &snapshot, &policy)),

@@ -623,6 +623,13 @@ impl State {
                 let pending = PendingApproval {
                     incident,
                     plan: plan.clone(),
+                    known_partitions: decision
+                        .snapshot
+                        .topology
+                        .partitions
+                        .keys()
+                        .copied()
+                        .collect(),
                     expires_at: *expires_at,
                     approvals_required: *approvals_needed,
                     blocking_followers: decision.blocking_followers().cloned(),

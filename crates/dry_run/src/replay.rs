@@ -278,6 +278,10 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
 /// Returns no result if detection finds nothing now.
 fn decide_again(decision: &Decision, policy: &Policy) -> (Option<Finding>, Option<PlanningResult>) {
     match (&decision.finding, &decision.plan) {
+        (finding, Some(plan)) if decision.is_earlier_plan => {
+            let planned = apply_guard(plan.clone(), finding.as_ref(), &decision.snapshot, policy);
+            (finding.clone(), Some(planned))
+        }
         (Some(finding), _) => evaluate_broker(finding.broker, &decision.snapshot, policy)
             .map(|again| (again.finding, again.planned))
             .unzip(),

@@ -414,6 +414,7 @@ pub fn plan() -> Plan {
 
 fn acted() -> Decision {
     Decision {
+        is_earlier_plan: false,
         finding: Some(finding(FindingKind::LeaderUnreachable, b(1))),
         snapshot: Box::new(snapshot()),
         plan: Some(plan()),
@@ -429,6 +430,7 @@ fn acted() -> Decision {
 
 fn nothing(why: Inaction) -> Decision {
     Decision {
+        is_earlier_plan: false,
         finding: Some(unresponsive()),
         snapshot: Box::new(snapshot()),
         plan: None,

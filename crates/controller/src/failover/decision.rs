@@ -8,6 +8,7 @@ use super::review::{
     PlanContext, ReviewWait, awaited_outcome, failovers_wait, review_outcome, urgent_plan_wait,
 };
 use super::story::{count_inaction, is_would_act_recorded, parent_plan};
+use super::waiting_plan;
 use crate::context::StepContext;
 use crate::event::Effect;
 use crate::records::{IncidentRef, RecordWriter};
@@ -56,6 +57,11 @@ pub(crate) enum Proposal {
     FromFinding(EvaluatedFinding),
     /// A failback, a step of a change, or a plan that a person has asked for.
     Other(GuardedPlan),
+    /// A plan that waits for a person, and stands in for the newest one (`waiting_plan.rs`).
+    Earlier {
+        waiting: GuardedPlan,
+        newest: Box<Proposal>,
+    },
 }
 
 impl Proposal {
@@ -73,20 +79,27 @@ impl Proposal {
         match self {
             Self::FromFinding(evaluated) => Some(&evaluated.finding),
             Self::Other(_) => None,
+            Self::Earlier { newest, .. } => newest.finding(),
         }
     }
 
     pub(crate) fn plan(&self) -> Option<(&Plan, PlanDigest)> {
         match self {
             Self::FromFinding(evaluated) => evaluated.planned.plan(),
-            Self::Other(guarded) => Some((&guarded.plan, guarded.digest)),
+            Self::Other(guarded)
+            | Self::Earlier {
+                waiting: guarded, ..
+            } => Some((&guarded.plan, guarded.digest)),
         }
     }
 
     pub(crate) fn ruling(&self) -> Option<&GuardRuling> {
         match self {
             Self::FromFinding(evaluated) => evaluated.planned.ruling(),
-            Self::Other(guarded) => Some(&guarded.ruling),
+            Self::Other(guarded)
+            | Self::Earlier {
+                waiting: guarded, ..
+            } => Some(&guarded.ruling),
         }
     }
 
@@ -104,6 +117,14 @@ impl Proposal {
         }
     }
 
+    fn pruned(&self, snapshot: &Snapshot) -> Snapshot {
+        match self {
+            Self::FromFinding(evaluated) => prune(snapshot, evaluated),
+            Self::Other(guarded) => prune_to_plan(snapshot, &guarded.plan),
+            Self::Earlier { newest, .. } => newest.pruned(snapshot),
+        }
+    }
+
     /// Returns the decision for the audit log, with the part of the snapshot that it depends on.
     ///
     /// `parent` is the earlier plan of the same incident.
@@ -114,14 +135,10 @@ impl Proposal {
         review: Option<ReviewOutcome>,
         parent: Option<PlanDigest>,
     ) -> Decision {
-        let pruned = match self {
-            Self::FromFinding(evaluated) => prune(snapshot, evaluated),
-            Self::Other(guarded) => prune_to_plan(snapshot, &guarded.plan),
-        };
-
         Decision {
             finding: self.finding().cloned(),
-            snapshot: Box::new(pruned),
+            snapshot: Box::new(self.pruned(snapshot)),
+            is_earlier_plan: matches!(self, Self::Earlier { .. }),
             plan: self.plan().map(|(plan, _)| Plan {
                 parent,
                 ..plan.clone()
@@ -320,6 +337,15 @@ impl DecisionContext<'_, '_> {
             let watch = ProbeRequest::Watch(ReadScope::Cluster);
             return self.step.effects.push(Effect::Probe(watch));
         }
+
+        let policy = &self.step.options.policy;
+        let earlier = state
+            .pending_approvals
+            .iter()
+            .find_map(|(digest, pending)| {
+                waiting_plan::instead_of(proposal, *digest, pending, snapshot, policy)
+            });
+        let proposal = earlier.as_ref().unwrap_or(proposal);
 
         let proposed = proposal.plan().map(|(_, digest)| digest);
         let executable = proposal.executable_plan();

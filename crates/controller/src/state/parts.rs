@@ -9,6 +9,7 @@ use tanist_model::audit::chunk::ChunkError;
 use tanist_model::basics::canonical_json::CanonicalError;
 use tanist_model::failover::copying::BlockingFollowers;
 use tanist_model::failover::ruling::GuardRuling;
+use tanist_model::kafka::topology::PartitionSet;
 
 use tanist_model::audit::record::{RECORD_VERSION, Withdrawal};
 use tanist_model::basics::ids::{
@@ -34,6 +35,9 @@ pub struct OperatorPause {
 pub struct PendingApproval {
     pub incident: IncidentId,
     pub plan: Plan,
+    /// The partitions in the snapshot of its decision.
+    #[serde(default)]
+    pub known_partitions: PartitionSet,
     /// When it stops waiting.
     pub expires_at: LogTime,
     /// How many different people have to approve it.

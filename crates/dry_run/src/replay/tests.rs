@@ -26,6 +26,7 @@ fn incident(snapshots: &[(u64, &str)]) -> Vec<AuditEntry> {
         snapshot.taken_at = snapshot.taken_at.plus(Duration::from_secs(*seconds));
         let evaluation = evaluate(&snapshot, &policy).remove(0);
         Body::Decided(Box::new(Decision {
+            is_earlier_plan: false,
             snapshot: Box::new(prune(&snapshot, &evaluation)),
             finding: Some(evaluation.finding),
             plan_digest: evaluation.planned.plan().map(|(_, digest)| digest),

@@ -20,6 +20,7 @@ pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &
 
     for (index, step) in plan.steps.iter().enumerate() {
         check_size(index, step, plan, context, objections);
+        check_any_partition_exists(step, context, objections);
         for moved in step.action.moves() {
             check_move(moved, &step.action, &earlier, context, objections);
         }
@@ -123,6 +124,21 @@ fn check_only_stuck_partitions_move(
     }
 }
 
+/// A topic can be deleted while a plan waits for a person. The actuator leaves its partitions out,
+/// but a step without any would stop the plan.
+fn check_any_partition_exists(
+    step: &Step,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
+    let moves = step.action.moves();
+    let mut partitions = moves.iter().flat_map(|moved| moved.partitions.iter());
+    let existing = &context.snapshot.topology.partitions;
+    if !moves.is_empty() && !partitions.any(|id| existing.contains_key(&id)) {
+        objections.insert(Objection::ClusterStateChanged);
+    }
+}
+
 fn check_size(
     index: usize,
     step: &Step,
@@ -172,7 +188,6 @@ fn check_move(
 
     for id in moved.partitions.iter() {
         let Some(partition) = context.snapshot.topology.partitions.get(&id) else {
-            objections.insert(Objection::ClusterStateChanged);
             continue;
         };
         if !is_reordered || !elects_new_leader {

@@ -27,6 +27,10 @@ pub struct Decision {
     pub snapshot: Box<Snapshot>,
     pub plan: Option<Plan>,
     pub plan_digest: Option<PlanDigest>,
+    /// Whether the plan was made earlier, and has waited for a person since. Only the guard has
+    /// judged it on this snapshot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_earlier_plan: bool,
     pub ruling: Option<GuardRuling>,
     /// The result of the review, also if none was requested. `None` until the review arrives.
     pub review: Option<ReviewOutcome>,

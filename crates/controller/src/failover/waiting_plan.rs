@@ -1,0 +1,103 @@
+//! Keeps the plan that a person was asked about while topics come and go.
+//!
+//! Each round plans anew, and each new or deleted partition gives another digest. On a cluster in
+//! use, every approval would come too late. So the waiting plan stands for the partitions that still
+//! exist, and new ones get a later plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::decision::Proposal;
+use crate::state::PendingApproval;
+use tanist_failover::evaluate::GuardedPlan;
+use tanist_failover::guard::guard;
+use tanist_failover::policy::Policy;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::plan::{Action, Origin, Plan, PlanDigest};
+use tanist_model::failover::ruling::GuardRuling;
+use tanist_model::failover::snapshot::Snapshot;
+
+/// Returns the waiting plan with a new ruling, if it can stand in for a different new one.
+pub(crate) fn instead_of(
+    new: &Proposal,
+    digest: PlanDigest,
+    pending: &PendingApproval,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<Proposal> {
+    let (new_plan, new_digest) = new.plan()?;
+    if new_digest == digest || !does_the_same(pending, new_plan, snapshot) {
+        return None;
+    }
+
+    // An objection to both plans, such as a pause, is no reason to ask again.
+    let ruling = guard(&pending.plan, new.finding(), snapshot, policy);
+    if matches!(ruling, GuardRuling::Held(_)) && new.ruling() != Some(&ruling) {
+        return None;
+    }
+
+    let plan = pending.plan.clone();
+    Some(Proposal::Earlier {
+        waiting: GuardedPlan {
+            plan,
+            digest,
+            ruling,
+        },
+        newest: Box::new(new.clone()),
+    })
+}
+
+/// Returns whether two plans differ only in new and deleted partitions, and in leaders between
+/// which the load has decided.
+fn does_the_same(pending: &PendingApproval, new: &Plan, snapshot: &Snapshot) -> bool {
+    let old = &pending.plan;
+    if old.origin != new.origin || old.also_failed != new.also_failed || old.risk != new.risk {
+        return false;
+    }
+
+    let mut old_effects = effects(old);
+    old_effects.retain(|(id, _)| snapshot.topology.partitions.contains_key(id));
+    let mut new_effects = effects(new);
+    if let Origin::Finding { .. } = old.origin {
+        new_effects.retain(|(id, _)| pending.known_partitions.contains(id));
+    }
+    !old_effects.is_empty() && old_effects == new_effects && are_leaders_as_good(old, new)
+}
+
+/// Returns the partitions that a plan changes, also with each broker that it takes out of their ISR.
+fn effects(plan: &Plan) -> BTreeSet<(PartitionId, Option<BrokerId>)> {
+    let mut effects = BTreeSet::new();
+    for step in &plan.steps {
+        for id in step
+            .action
+            .moves()
+            .iter()
+            .flat_map(|moved| moved.partitions.iter())
+        {
+            effects.insert((id, None));
+            if let Action::RemoveFromIsr { broker, .. } = step.action {
+                effects.insert((id, Some(broker)));
+            }
+        }
+    }
+    effects
+}
+
+fn are_leaders_as_good(old: &Plan, new: &Plan) -> bool {
+    let old_leaders: BTreeMap<PartitionId, BrokerId> = old
+        .elections()
+        .flat_map(|moved| moved.partitions.iter().map(|id| (id, moved.new_leader)))
+        .collect();
+
+    new.choices.iter().all(|choice| {
+        let rank = |broker: BrokerId| {
+            let score = choice.candidate(broker)?.score()?;
+            Some((score.standing(), score.lag, score.has_failed_recently))
+        };
+        let best = choice.chosen.and_then(rank);
+        choice
+            .partitions
+            .iter()
+            .filter_map(|id| old_leaders.get(&id).copied())
+            .all(|leader| choice.chosen == Some(leader) || (best.is_some() && rank(leader) == best))
+    })
+}
