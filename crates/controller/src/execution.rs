@@ -32,6 +32,7 @@ use tanist_model::failover::plan::{
     Action, HEAD_START, Origin, Plan, PlanDigest, Step, StepCondition,
 };
 use tanist_model::failover::ruling::Objection;
+use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::lost_records::EpochEndsReading;
 use tanist_model::kafka::topology::{PartitionSet, Topology};
 use verification::{MissingEffects, missing_effects, outcome_status};
@@ -100,6 +101,8 @@ pub(super) struct PlanExecution {
     /// all its steps.
     is_gap_approved: bool,
     loss_count: LossCount,
+    /// The brokers whose throttles the planner knew to be below their traffic.
+    known_throttles: BTreeSet<BrokerId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -174,6 +177,12 @@ impl PlanExecution {
             suspected_at,
             delays_a_failover: false,
             gap_read: None,
+            known_throttles: decision
+                .snapshot
+                .exhausted_throttles
+                .keys()
+                .copied()
+                .collect(),
             loss_count: LossCount::default(),
             is_gap_approved: decision.followers_with_gap().is_some(),
         };
@@ -444,6 +453,9 @@ impl PlanExecution {
             snapshot.unknown_gaps = snapshot.unknown_gaps.iter().chain(unanswered).collect();
         }
         let mut objections = recheck(step, &self.plan, &snapshot, &context.options.policy);
+        if self.meets_new_throttle(step, &snapshot) {
+            objections.push(Objection::ClusterStateChanged);
+        }
         if self.is_gap_approved {
             objections.retain(|objection| !objection.is_about_gap());
         }
@@ -474,6 +486,30 @@ impl PlanExecution {
         });
 
         None
+    }
+
+    /// Returns whether a step of a failover would begin a leader epoch under a throttle that its plan
+    /// did not know. The actuator notices a lower rate only once, in an earlier step.
+    fn meets_new_throttle(&self, step: &Step, snapshot: &Snapshot) -> bool {
+        if self.failed.is_empty() {
+            return false;
+        }
+
+        let shortens_isr = matches!(step.action, Action::RemoveFromIsr { .. });
+        let mut partitions = step
+            .action
+            .moves()
+            .iter()
+            .filter(|moved| shortens_isr || moved.leader != Some(moved.new_leader))
+            .flat_map(|moved| moved.partitions.iter());
+        partitions.any(|id| {
+            snapshot
+                .exhausted_throttles
+                .iter()
+                .any(|(broker, throttle)| {
+                    !self.known_throttles.contains(broker) && throttle.partitions.contains(&id)
+                })
+        })
     }
 
     fn continue_after_gap_read(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
