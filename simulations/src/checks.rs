@@ -43,7 +43,7 @@ use tanist_model::failover::review;
 use super::consumers::Consumers;
 use super::inbox::Inbox;
 use super::kafka::Kafka;
-use super::kafka::fault::FaultKind;
+use super::kafka::fault::{AffectedListeners, FaultKind, Listener};
 use super::net::Net;
 use super::node::Machine;
 use super::process_io::CheckEvent;
@@ -316,6 +316,20 @@ pub(crate) struct BrokerFault {
 }
 
 impl BrokerFault {
+    /// Returns whether the fault can leave Tanist without any answer of the broker.
+    fn stops_answers(&self) -> bool {
+        match self.kind {
+            FaultKind::ClientCut(listeners) | FaultKind::ClientFreeze(listeners, _) => {
+                listeners != AffectedListeners::Only(Listener::Clients)
+            }
+            FaultKind::Kill
+            | FaultKind::Hang
+            | FaultKind::HangAtFailover
+            | FaultKind::DiskStall => true,
+            _ => false,
+        }
+    }
+
     /// Returns whether the fault had begun at this time, and had not been over for `span`.
     pub(crate) fn is_recent_at(&self, at: Timestamp, span: Duration) -> bool {
         self.began_at <= at

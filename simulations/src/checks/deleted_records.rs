@@ -17,7 +17,7 @@ use tanist_model::failover::plan::{Action, Origin, PlanDigest, Step};
 use super::kafka_requests::{SentRequest, new_leaders};
 use super::{Checks, Scene, Violation};
 use crate::kafka::Kafka;
-use crate::kafka::fault::{AffectedListeners, FaultKind, Listener};
+use crate::kafka::fault::FaultKind;
 use crate::kafka::truth::Truncation;
 
 /// The limit that docs/guides/failures.md promises: each partition may lose a second of its traffic
@@ -217,13 +217,7 @@ fn lost_at(scene: Scene<'_>, broker: BrokerId) -> Option<Timestamp> {
     scene
         .fault_history
         .recent(broker, scene.now, UNSEEN_BEFORE_STEP)
-        .filter(|fault| match fault.kind {
-            FaultKind::ClientCut(listeners) | FaultKind::ClientFreeze(listeners, _) => {
-                listeners != AffectedListeners::Only(Listener::Clients)
-            }
-            FaultKind::Kill | FaultKind::Hang | FaultKind::HangAtFailover => true,
-            _ => false,
-        })
+        .filter(|fault| fault.stops_answers())
         .map(|fault| fault.began_at)
         .min()
 }

@@ -12,7 +12,7 @@ use tanist_model::failover::plan::{Origin, Plan, PlanDigest};
 use super::{BrokerFault, Checks, Scene, Violation};
 use crate::kafka::fault::FaultKind;
 
-/// A fault that begins after a rejection ends it when it has lasted this long.
+/// A broker that becomes unreachable after a rejection gets its failover after this time.
 const NEW_FAULT_MIN: Duration = Duration::from_secs(10);
 
 /// Tanist has found a fault after this time. Until then, a person can reject without knowing of it.
@@ -87,7 +87,8 @@ impl Rejections {
 
             let mut faults = scene.fault_history.of_brokers.iter();
             let has_ended = faults.any(|fault| {
-                fault.broker == question.broker() && ends_rejection(fault, rejected_at, scene.now)
+                fault.broker == question.broker()
+                    && ends_rejection(question, fault, rejected_at, scene.now)
             });
             if !has_ended {
                 let what = format!("a plan runs although a person has rejected {question:?}");
@@ -105,10 +106,17 @@ impl Question {
     }
 }
 
-fn ends_rejection(fault: &BrokerFault, rejected_at: Timestamp, now: Timestamp) -> bool {
+fn ends_rejection(
+    question: Question,
+    fault: &BrokerFault,
+    rejected_at: Timestamp,
+    now: Timestamp,
+) -> bool {
     let is_new = fault.began_at.plus(FOUND_WITHIN) > rejected_at;
     let lasted = fault.ended_at.unwrap_or(now).since(fault.began_at);
-    is_new && (fault.kind == FaultKind::Kill || lasted >= NEW_FAULT_MIN)
+    let has_crashed = matches!(fault.kind, FaultKind::Kill | FaultKind::DiskFail);
+    let stays_unreachable = fault.stops_answers() && lasted >= NEW_FAULT_MIN;
+    is_new && (has_crashed || (stays_unreachable && matches!(question, Question::FailOver(_))))
 }
 
 /// Returns nothing for a plan that a person has asked for.
