@@ -43,7 +43,7 @@ use tanist_model::failover::review;
 use super::consumers::Consumers;
 use super::inbox::Inbox;
 use super::kafka::Kafka;
-use super::kafka::fault::{AffectedListeners, FaultKind, Listener};
+use super::kafka::fault::{AffectedListeners, FaultKind};
 use super::net::Net;
 use super::node::Machine;
 use super::process_io::CheckEvent;
@@ -316,11 +316,11 @@ pub(crate) struct BrokerFault {
 }
 
 impl BrokerFault {
-    /// Returns whether the fault can leave Tanist without any answer of the broker.
+    /// Returns whether the fault can leave all Tanist nodes without any answer of the broker.
     fn stops_answers(&self) -> bool {
         match self.kind {
             FaultKind::ClientCut(listeners) | FaultKind::ClientFreeze(listeners, _) => {
-                listeners != AffectedListeners::Only(Listener::Clients)
+                !matches!(listeners, AffectedListeners::Only(_))
             }
             FaultKind::Kill
             | FaultKind::Hang

@@ -523,6 +523,12 @@ impl Checks {
                 .iter()
                 .flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
             {
+                // A topic can be deleted while its plan waits for a person.
+                let is_listed = snapshot.topology.partitions.contains_key(&id);
+                if !is_listed && scene.kafka.truth().partition(id).is_none() {
+                    continue;
+                }
+
                 self.count_check("7");
                 let target = &one.new_leader;
                 let is_eligible = snapshot
