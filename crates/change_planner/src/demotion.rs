@@ -13,10 +13,12 @@ use tanist_model::basics::risk::Risk;
 use tanist_model::change::demotion::with_demoted_last;
 use tanist_model::change::plan::{ChangePlan, ChangeWarning, ReplicaChange};
 use tanist_model::change::refusal::ChangeRefusal;
+use tanist_model::failover::gap::Gap;
 use tanist_model::kafka::topology::has_same_brokers;
 
 impl Planner<'_> {
-    /// Gives each partition of the brokers to the in-sync replica that leads the fewest partitions.
+    /// Gives each partition of the brokers to the in-sync replica that leads the fewest partitions,
+    /// among those that have the records.
     pub(super) fn demote(&self, brokers: &BTreeSet<BrokerId>) -> Result<ChangePlan, ChangeRefusal> {
         self.check_brokers(brokers)?;
         let topology = self.cluster.topology;
@@ -29,6 +31,7 @@ impl Planner<'_> {
             }
         }
 
+        let gaps = self.cluster.readings.gaps(&Default::default());
         let mut changes = Vec::new();
         let mut kept = Vec::new();
         for (id, partition) in &topology.partitions {
@@ -53,6 +56,7 @@ impl Planner<'_> {
                     let is_counted = led.contains_key(broker);
                     (
                         !is_leader,
+                        gaps.get(id, *broker).is_some_and(Gap::lags_beyond_limit),
                         !is_preferred,
                         partitions_led,
                         is_counted,

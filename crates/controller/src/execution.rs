@@ -15,7 +15,7 @@ use super::event::{Effect, OperationId, ReadBackResult, StepResult};
 use super::state::returns_leadership;
 use gap_read::GapRead;
 use loss_count::LossCount;
-use tanist_failover::guard::recheck;
+use tanist_failover::guard::{GapBudget, recheck};
 use tanist_failover::timing::{COPIED_WITHIN, TRIAL_TIMEOUT};
 use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::{BrokerId, IncidentId, Term, TopicId};
@@ -97,9 +97,7 @@ pub(super) struct PlanExecution {
     delays_a_failover: bool,
     /// The read for the next step, once it has begun.
     gap_read: Option<GapRead>,
-    /// Whether a person has approved the plan after seeing what it deletes. That lifts the limit for
-    /// all its steps.
-    is_gap_approved: bool,
+    gap_budget: GapBudget,
     loss_count: LossCount,
     /// The brokers whose throttles the planner knew to be below their traffic.
     known_throttles: BTreeSet<BrokerId>,
@@ -184,7 +182,7 @@ impl PlanExecution {
                 .copied()
                 .collect(),
             loss_count: LossCount::default(),
-            is_gap_approved: decision.followers_with_gap().is_some(),
+            gap_budget: GapBudget::new(decision.blocking_followers()),
         };
 
         execution.mark(suspected_at, FailoverStage::Suspected);
@@ -456,20 +454,27 @@ impl PlanExecution {
         if self.meets_new_throttle(step, &snapshot) {
             objections.push(Objection::ClusterStateChanged);
         }
-        if self.is_gap_approved {
-            objections.retain(|objection| !objection.is_about_gap());
-        }
         if !objections.is_empty() {
             let reason = if objections.contains(&Objection::Paused) {
                 NotSentReason::Paused
             } else if objections.contains(&Objection::ControllerUnreachable) {
                 NotSentReason::Unreachable
-            } else if objections.iter().all(Objection::is_about_gap) {
-                NotSentReason::Gap
             } else {
                 NotSentReason::PreconditionFailed
             };
             return self.stop(context, step.number, StepStatus::NotSent(reason));
+        }
+        let policy = &context.options.policy;
+        if self
+            .gap_budget
+            .spend(step, &self.plan, &snapshot, policy)
+            .is_some()
+        {
+            return self.stop(
+                context,
+                step.number,
+                StepStatus::NotSent(NotSentReason::Gap),
+            );
         }
 
         let readings = context.observations.tracker.readings();

@@ -8,4 +8,4 @@ pub(super) mod probe_requests;
 pub(super) mod review;
 pub(super) mod story;
 pub(super) mod trial;
-pub(super) mod waiting_plan;
+mod waiting_plan;

@@ -13,19 +13,19 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use self::context::{
     GuardContext, blast_radius_objection, reported_unreachable, unreachable_brokers,
 };
-use self::gaps::GapRuling;
+use self::gaps::{GapRuling, PlanGaps};
 use super::policy::{Mode, Policy};
 use super::timing::{COPIED_WITHIN, FENCED_WITHIN};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::risk::Risk;
 use tanist_model::change::plan::ChangeStep;
 use tanist_model::failover::broker_record::Suspicion;
-use tanist_model::failover::copying::BlockingFollowers;
+use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
@@ -60,7 +60,8 @@ type Objections = BTreeSet<Objection>;
 /// and [`GuardRuling::NeedsApproval`]. In mode `observe`, the ruling says what mode `auto` would
 /// do, so `Allowed` alone does not mean that the plan runs.
 ///
-/// The ruling is valid only for this snapshot. Call [`recheck`] before sending each step.
+/// The ruling is valid only for this snapshot. Call [`recheck`] and [`GapBudget::spend`] before
+/// sending each step.
 pub fn guard(
     plan: &Plan,
     finding: Option<&Finding>,
@@ -127,7 +128,6 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
     }
 
     moves::recheck_moves(step, &context, &mut objections);
-    objections.extend(gaps::objection(plan, Some(step), &context));
     objections.extend(copying::objection(
         std::slice::from_ref(step),
         plan,
@@ -137,6 +137,39 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
     steps::check_broker_step(step, &context, &mut objections);
     steps::check_change_step(step, &context, &mut objections);
     objections.into_iter().collect()
+}
+
+/// What is left of the limit for deleted records while a plan runs.
+#[derive(Debug)]
+pub struct GapBudget {
+    approved: Option<CopyObstacle>,
+    /// What the plan has used up to each step. A step is checked again if its intent has expired.
+    excess_by_step: BTreeMap<u16, u64>,
+}
+
+impl GapBudget {
+    /// `approved` is what a person was shown before approving the plan.
+    pub fn new(approved: Option<&BlockingFollowers>) -> Self {
+        Self {
+            approved: approved.map(|followers| followers.cause),
+            excess_by_step: BTreeMap::new(),
+        }
+    }
+
+    /// Checks what the step would delete, together with the steps before it.
+    pub fn spend(
+        &mut self,
+        step: &Step,
+        plan: &Plan,
+        snapshot: &Snapshot,
+        policy: &Policy,
+    ) -> Option<Objection> {
+        let before = self.excess_by_step.range(..step.number).next_back();
+        let mut gaps = PlanGaps::of(plan, Some(step), &GuardContext { snapshot, policy });
+        let used = gaps.add_excess(before.map_or(0, |(_, records)| *records));
+        self.excess_by_step.insert(step.number, used);
+        gaps.objection(plan, self.approved)
+    }
 }
 
 /// Returns an objection if too many brokers are unreachable.
@@ -212,7 +245,7 @@ fn approvals_needed(plan: &Plan, risk: Risk, context: &GuardContext<'_>) -> u8 {
 /// Returns how many records a plan would delete at least. `None` unless that is known to exceed the
 /// limit.
 pub fn gap_beyond_limit(plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Option<u64> {
-    match gaps::objection(plan, None, &GuardContext { snapshot, policy })? {
+    match PlanGaps::of(plan, None, &GuardContext { snapshot, policy }).objection(plan, None)? {
         Objection::CannotCopy(followers) => followers.records,
         _ => None,
     }

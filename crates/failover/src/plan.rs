@@ -523,6 +523,7 @@ fn no_eligible_replica(chosen: &LeaderChoices<'_>, snapshot: &Snapshot) -> NoPla
             .no_eligible_replica
             .iter()
             .copied()
+            .filter(|id| !chosen.with_unknown_gap.contains(id))
             .chain(unmoved)
             .collect::<PartitionSet>(),
     )

@@ -61,11 +61,6 @@ impl VoteCount {
         self.is_unreachable_for_majority() && !self.mostly_refused()
     }
 
-    /// Returns `true` if the broker is only silent, and Kafka would still wait for it.
-    pub fn may_only_pause(&self) -> bool {
-        self.is_only_silent() && self.unreachable_for < FENCED_WITHIN
-    }
-
     /// Returns `true` if there is no majority without the nodes that see [`Reachability::Closed`].
     pub(super) fn needs_second_sign(&self) -> bool {
         self.closed > 0 && self.unreachable.minus(self.closed) < self.needed
@@ -235,6 +230,15 @@ fn ballot(observation: &BrokerObservation, age: Duration, unreachable_for: Durat
             Ballot::Undecided
         }
     }
+}
+
+/// Returns `true` if the broker is only silent, and Kafka would still wait for it. A single node may
+/// have lost it long before.
+pub fn may_only_pause(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let votes = count_votes(broker, snapshot, policy);
+    let lost_long_ago = broker_observations(broker, snapshot, policy)
+        .filter(|seen| seen.reachability.is_unreachable() && seen.unchanged_for >= FENCED_WITHIN);
+    votes.is_only_silent() && lost_long_ago.count() < votes.needed
 }
 
 /// Returns how long ago a node sent the last request that the broker has answered. `None` if no

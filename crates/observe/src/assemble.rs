@@ -119,7 +119,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
 fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Policy) -> PartitionSet {
     let mut unknown = Vec::new();
     for &leader in snapshot.loads.keys() {
-        if !votes::count_votes(leader, snapshot, policy).may_only_pause() {
+        if !votes::may_only_pause(leader, snapshot, policy) {
             continue;
         }
 

@@ -367,7 +367,8 @@ impl BrokerTracker {
     }
 
     fn start_traffic_check(&mut self, broker: BrokerId, at: Timestamp) -> Vec<ProbeRequest> {
-        let check = ClientTrafficCheck::new(broker, at, self.readings.topology());
+        let mut check = ClientTrafficCheck::new(broker, at, self.readings.topology());
+        check.note_lags(&self.readings.gaps(&Default::default()));
         self.metadata_lags.became_unreachable(broker, at);
         let excluded = self.brokers_to_skip(broker);
         let mut probes = vec![ProbeRequest::Quorum {

@@ -634,9 +634,8 @@ fn steady_count(recorded: u64, current: u64) -> u64 {
 
 /// A follower that does not copy for another cause has an alert of its own.
 fn waits_for_throttle_or_gap(why: &Inaction) -> bool {
-    why.blocking_followers().is_some_and(|followers| {
-        matches!(followers.cause, CopyObstacle::Throttle | CopyObstacle::Gap)
-    })
+    why.blocking_followers()
+        .is_some_and(|followers| followers.cause == CopyObstacle::Throttle || followers.has_gap())
 }
 
 fn is_rejected_failback(why: &Inaction) -> bool {

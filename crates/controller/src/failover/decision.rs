@@ -12,7 +12,7 @@ use super::waiting_plan;
 use crate::context::StepContext;
 use crate::event::Effect;
 use crate::records::{IncidentRef, RecordWriter};
-use crate::state::State;
+use crate::state::{PendingApproval, State};
 use tanist_failover::detect::ClusterHealth;
 use tanist_failover::evaluate::{EvaluatedFinding, GuardedPlan, prune, prune_to_plan};
 use tanist_failover::guard::guard;
@@ -72,6 +72,36 @@ impl Proposal {
             digest: plan_digest(&plan),
             plan,
             ruling,
+        })
+    }
+
+    /// Returns the waiting plan with a new ruling, if it differs from this one but can stand in.
+    pub(crate) fn earlier(
+        &self,
+        digest: PlanDigest,
+        pending: &PendingApproval,
+        snapshot: &Snapshot,
+        policy: &Policy,
+    ) -> Option<Self> {
+        let (new_plan, new_digest) = self.plan()?;
+        if new_digest == digest || !waiting_plan::does_the_same(pending, new_plan, snapshot) {
+            return None;
+        }
+
+        // An objection to both plans, such as a pause, is no reason to ask again.
+        let ruling = guard(&pending.plan, self.finding(), snapshot, policy);
+        if matches!(ruling, GuardRuling::Held(_)) && self.ruling() != Some(&ruling) {
+            return None;
+        }
+
+        let plan = pending.plan.clone();
+        Some(Self::Earlier {
+            waiting: GuardedPlan {
+                plan,
+                digest,
+                ruling,
+            },
+            newest: Box::new(self.clone()),
         })
     }
 
@@ -342,9 +372,7 @@ impl DecisionContext<'_, '_> {
         let earlier = state
             .pending_approvals
             .iter()
-            .find_map(|(digest, pending)| {
-                waiting_plan::instead_of(proposal, *digest, pending, snapshot, policy)
-            });
+            .find_map(|(digest, pending)| proposal.earlier(*digest, pending, snapshot, policy));
         let proposal = earlier.as_ref().unwrap_or(proposal);
 
         let proposed = proposal.plan().map(|(_, digest)| digest);

@@ -184,11 +184,10 @@ fn judge_trial(
     if !is_idle && now.since(since) < TRIAL_TIMEOUT {
         if now >= memory.trial_probe_due_at {
             memory.trial_probe_due_at = now.plus(VERIFY_INTERVAL);
-            let asked = partition
-                .replicas
-                .iter()
-                .filter(|replica| !failing.contains(replica));
-            let probe = ProbeRequest::Sample(asked.map(|broker| (*broker, [id].into())).collect());
+            let probe = ProbeRequest::Offsets {
+                excluded: failing.iter().copied().collect(),
+                partitions: [id].into(),
+            };
             round.step.effects.push(Effect::Probe(probe));
         }
         return None;

@@ -6,49 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::decision::Proposal;
 use crate::state::PendingApproval;
-use tanist_failover::evaluate::GuardedPlan;
-use tanist_failover::guard::guard;
-use tanist_failover::policy::Policy;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
-use tanist_model::failover::plan::{Action, Origin, Plan, PlanDigest};
-use tanist_model::failover::ruling::GuardRuling;
+use tanist_model::failover::plan::{Action, Origin, Plan};
 use tanist_model::failover::snapshot::Snapshot;
-
-/// Returns the waiting plan with a new ruling, if it can stand in for a different new one.
-pub(crate) fn instead_of(
-    new: &Proposal,
-    digest: PlanDigest,
-    pending: &PendingApproval,
-    snapshot: &Snapshot,
-    policy: &Policy,
-) -> Option<Proposal> {
-    let (new_plan, new_digest) = new.plan()?;
-    if new_digest == digest || !does_the_same(pending, new_plan, snapshot) {
-        return None;
-    }
-
-    // An objection to both plans, such as a pause, is no reason to ask again.
-    let ruling = guard(&pending.plan, new.finding(), snapshot, policy);
-    if matches!(ruling, GuardRuling::Held(_)) && new.ruling() != Some(&ruling) {
-        return None;
-    }
-
-    let plan = pending.plan.clone();
-    Some(Proposal::Earlier {
-        waiting: GuardedPlan {
-            plan,
-            digest,
-            ruling,
-        },
-        newest: Box::new(new.clone()),
-    })
-}
 
 /// Returns whether two plans differ only in new and deleted partitions, and in leaders between
 /// which the load has decided.
-fn does_the_same(pending: &PendingApproval, new: &Plan, snapshot: &Snapshot) -> bool {
+pub(super) fn does_the_same(pending: &PendingApproval, new: &Plan, snapshot: &Snapshot) -> bool {
     let old = &pending.plan;
     if old.origin != new.origin || old.also_failed != new.also_failed || old.risk != new.risk {
         return false;

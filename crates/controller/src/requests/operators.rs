@@ -13,7 +13,6 @@ use crate::failover::decision::{Proposal, act_verdict};
 use crate::failover::memory::IncidentMemories;
 use crate::failover::review::{PlanContext, review_outcome};
 use crate::failover::story::parent_plan;
-use crate::failover::waiting_plan;
 use crate::planning::{NewPlan, RequestSender};
 use crate::records::{IncidentRef, RecordWriter};
 use crate::state::{PendingApproval, new_maintenance};
@@ -303,9 +302,9 @@ impl<'b> RequestContext<'_, 'b> {
         }
 
         let snapshot = self.step.assemble();
-        let new = self.plan_again(pending, &snapshot).map(|new| {
-            waiting_plan::instead_of(&new, plan, pending, &snapshot, policy).unwrap_or(new)
-        });
+        let new = self
+            .plan_again(pending, &snapshot)
+            .map(|new| new.earlier(plan, pending, &snapshot, policy).unwrap_or(new));
         let Some(proposal) = new
             .as_ref()
             .filter(|new| new.plan().is_some_and(|(_, digest)| digest == plan))

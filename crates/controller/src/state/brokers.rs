@@ -416,6 +416,9 @@ impl State {
         let (Some(plan), Some(followers)) = (&decision.plan, decision.followers_with_gap()) else {
             return;
         };
+        if followers.records.is_none() {
+            return;
+        }
 
         for (broker, kind) in plan.failed_brokers() {
             if let Some(record) = self.brokers.get_mut(&broker)

@@ -132,7 +132,8 @@ impl PendingApproval {
         let followers = ruling.blocking_followers()?;
         let shown = self.blocking_followers.as_ref();
         let is_unseen = if followers.has_gap() {
-            !shown.is_some_and(BlockingFollowers::has_gap)
+            // A person who was shown a number has accepted more than one who was not.
+            shown.is_none_or(|shown| shown.records.is_none() && shown.cause != followers.cause)
         } else {
             matches!(self.plan.origin, Origin::Undo { .. }) && shown != Some(followers)
         };

@@ -448,7 +448,7 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         S10 The logs of 6 partitions were read together after the failure. Healthy followers differ by up to 100 records in such a reading.
         S11 Afterwards, the weakest ISR has 2 replicas that can store new records. That is enough for min.insync.replicas=2.
         S12 A broker that is taken out of an ISR stays a replica, and rejoins by itself when it copies again.
-        S13 In the last readings, which can be seconds apart, the old leaders had 0 records more than the new ones. Any election loses the acks=1 records that are not copied by then.
+        S13 In the last readings, the old leaders had 0 records more than the new ones. Any election loses the acks=1 records that are not copied by then.
         Statements from now:
         S14 The plan was made at least 3 s ago. Its result: done and verified.
         S15 The partitions take acks=all writes again. Over the whole incident, writes stopped for 265 ms.
@@ -464,9 +464,9 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         "These brokers get leadership: b1 (rack a)"
         "Topics: t1"
         Statements:
-        S1 13 s ago, Tanist found that b1 crashed.
+        S1 12.2 s ago, Tanist found that b1 crashed.
         S2 For 1 min, a majority of the nodes has seen no sign of a failure of b1. b1 leads 0 partitions, has 6 replicas, and is in 6 ISRs with other brokers.
-        S3 Pings to the client port of b1: answered again for n1 (last answer 0 ms ago); answered so far for n2 and n3 (last answer 350 ms ago).
+        S3 Pings to the client port of b1: answered again for n1 (last answer 0 ms ago); answered so far for n2 and n3 (last answer 100 ms ago).
         S4 b1 runs and reaches the controllers: it keeps storing new records of Kafka's metadata log on disk.
         S5 The logs of the plan's partitions have not grown lately on b1.
         S6 b1 first gets one partition as a trial. That partition is idle, so the trial can pass without proving anything.
@@ -474,10 +474,10 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         S8 This is the only known outage of b1 in the last 24 h.
         S9 Cost of waiting: little. Other brokers keep the extra load of 6 partitions (no known traffic).
         S10 The nodes get answers from the 2 other brokers, and see no failure there.
-        S11 For 6 partitions, the plan chooses b1. b1: in sync, 0 records behind, leads 0 partitions, no outage before this one. b2: in sync, 0 records behind, leads 3 partitions, no earlier outage. b3: in sync, 0 records behind, leads 3 partitions, no earlier outage.
+        S11 For 6 partitions, the plan chooses b1. b1: in sync, lag not known, leads 0 partitions, no outage before this one. b2: in sync, 0 records behind, leads 3 partitions, no earlier outage. b3: in sync, 0 records behind, leads 3 partitions, no earlier outage.
         S12 The logs of 6 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
         S13 Afterwards, the weakest ISR has 3 replicas that can store new records. That is enough for min.insync.replicas=2.
-        S14 In the last readings, which can be seconds apart, the old leaders had 0 records more than the new ones. Any election loses the acks=1 records that are not copied by then.
+        S14 In the last readings, the old leaders had 0 records more than the new ones. Any election loses the acks=1 records that are not copied by then.
 
     "#]]
     .assert_eq(&briefs.map(|(.., brief)| user_message(&brief) + "\n\n").collect::<String>());

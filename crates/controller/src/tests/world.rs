@@ -12,6 +12,7 @@ use crate::event::{
 use crate::planning::PlanningJob;
 use crate::state::State;
 use crate::{Controller, ControllerOptions, LlmReview, Now};
+use tanist_failover::fixture::offsets_reading;
 use tanist_failover::fixture::{PLAIN, parse};
 use tanist_failover::policy::Policy;
 use tanist_model::answer::response::OperatorResponse;
@@ -77,6 +78,8 @@ pub(super) struct World {
     pub(super) topology_requests: Vec<(usize, BTreeSet<BrokerId>)>,
     /// The answers that followers have not sent yet, because they are in `late_ends`.
     held_log_ends: Vec<FreshLogEndsReading>,
+    /// The brokers that have yet to answer a sample.
+    sampled: Vec<BrokerId>,
     /// The other extra probes.
     pub(super) probes: Vec<ProbeRequest>,
     /// The requests to the language model.
@@ -170,6 +173,7 @@ impl World {
             pinged: Vec::new(),
             topology_requests: Vec::new(),
             held_log_ends: Vec::new(),
+            sampled: Vec::new(),
             probes: Vec::new(),
             briefs: Vec::new(),
             planning_jobs: Vec::new(),
@@ -227,6 +231,10 @@ impl World {
         for answer in answers {
             self.fact(Fact::FreshLogEnds(answer));
         }
+        while let Some(broker) = self.sampled.pop() {
+            let reading = offsets_reading(broker.0, self.now().at, self.log_ends_of(broker));
+            self.fact(Fact::Sample(reading));
+        }
     }
 
     fn note_probe(&mut self, probe: ProbeRequest) {
@@ -244,6 +252,9 @@ impl World {
                 follower: *follower,
                 log_ends,
             });
+        }
+        if let ProbeRequest::Sample(sample) = &probe {
+            self.sampled.extend(sample.keys());
         }
         self.probes.push(probe);
     }

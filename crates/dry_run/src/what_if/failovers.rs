@@ -378,7 +378,43 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
         }
     }
 
+    freeze_lags(&mut snapshot);
     snapshot
+}
+
+/// Stands in for the read of all followers after a failure: each lacks what it lags by. Their regular
+/// readings are seconds apart, and can make a healthy follower look worse than one that lags.
+fn freeze_lags(snapshot: &mut Snapshot) {
+    let mut gaps = Vec::new();
+    let mut ends = Vec::new();
+    for (id, partition) in &snapshot.topology.partitions {
+        if snapshot
+            .gaps
+            .replica_values(*id)
+            .all(|(_, gap)| gap.lag_records == 0)
+        {
+            continue;
+        }
+        let Some(leader_end) = partition
+            .leader
+            .and_then(|leader| snapshot.log_ends.get(id, leader))
+        else {
+            continue;
+        };
+
+        for &member in &partition.isr {
+            let mut gap = snapshot.gaps.get(id, member).unwrap_or_default();
+            gap.records = gap.lag_records;
+            let mut end = leader_end;
+            end.offset.0 = end.offset.0.saturating_sub(gap.records);
+            gaps.push((*id, member, gap));
+            ends.push((*id, member, end));
+        }
+    }
+
+    snapshot.gaps = gaps.into_iter().collect();
+    snapshot.log_ends.extend(ends.iter().copied());
+    snapshot.fresh_log_ends.extend(ends);
 }
 
 /// Returns the log ends for which a real failover would wait: those of new replicas, which the

@@ -10,18 +10,20 @@
 //! | has crashed | nothing, because Kafka would delete the same records |
 //!
 //! Above the limit, a person decides about a failover or an undo. A failback or a change waits until
-//! the followers have caught up, or a person insists as in `copying`. Taking a trial back never
-//! waits, because the gap only grows.
+//! the followers have caught up, or a person insists as in `copying`. The same holds if the old
+//! leader takes records but cannot be read. Taking a trial back never waits: its gap only grows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::GuardContext;
 use crate::timing::FENCED_WITHIN;
 use tanist_model::basics::ids::BrokerId;
+use tanist_model::change::plan::{ChangeStep, ReplicaChange};
 use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::gap::{Gap, PLAN_EXCESS_RECORDS_MAX};
-use tanist_model::failover::plan::{Origin, Plan, Step};
+use tanist_model::failover::observation::ClientTraffic;
+use tanist_model::failover::plan::{Action, Origin, Plan, Step};
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::MissingData;
 
@@ -34,7 +36,10 @@ pub(super) enum GapRuling {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum OldLeader {
     Works,
-    HasGrayFailure,
+    /// It has a gray failure, and its logs can still grow.
+    LacksFollowers,
+    /// It has another gray failure.
+    TakesNoRecords,
     /// It has written more since its last reading, and may only be pausing.
     NewlyUnreachable,
     /// Its last lag must not count for ever, or a broker that only its clients have lost would
@@ -55,7 +60,7 @@ struct Total {
 pub(super) fn check_plan(plan: &Plan, context: &GuardContext<'_>) -> GapRuling {
     let asks_person = matches!(plan.origin, Origin::Finding { .. } | Origin::Undo { .. });
     match (
-        objection(plan, None, context),
+        PlanGaps::of(plan, None, context).objection(plan, None),
         earlier_question(plan, context),
     ) {
         (Some(Objection::CannotCopy(followers)), _) if asks_person => {
@@ -63,7 +68,9 @@ pub(super) fn check_plan(plan: &Plan, context: &GuardContext<'_>) -> GapRuling {
         }
         (_, Some(followers)) => GapRuling::LeftToPerson(followers),
         (Some(objection), None) => GapRuling::Held(objection),
-        (None, None) => GapRuling::WithinLimit,
+        (None, None) => {
+            lag_objection(plan, context).map_or(GapRuling::WithinLimit, GapRuling::Held)
+        }
     }
 }
 
@@ -76,83 +83,177 @@ fn earlier_question(plan: &Plan, context: &GuardContext<'_>) -> Option<BlockingF
         .find_map(|broker| context.snapshot.outage(broker)?.gap_left_to_person.clone())
 }
 
-/// Checks all elections of a plan, or those of the step that is about to be sent.
-pub(super) fn objection(
-    plan: &Plan,
-    next_step: Option<&Step>,
-    context: &GuardContext<'_>,
-) -> Option<Objection> {
-    match &plan.origin {
-        Origin::FailedTrial { .. } => return None,
-        Origin::Change { despite, .. } if despite.contains(&CopyObstacle::Gap) => return None,
-        _ => {}
+/// What the elections of a plan or of one step would delete.
+#[derive(Debug, Default)]
+pub(super) struct PlanGaps {
+    known: Total,
+    /// The lag behind leaders that are newly unreachable.
+    likely: Total,
+    unread_leaders: BTreeSet<BrokerId>,
+    /// A leader about which more will be known in some seconds.
+    awaited_leader: Option<BrokerId>,
+}
+
+impl PlanGaps {
+    /// Looks at the whole plan, or only at the step that is about to be sent.
+    pub(super) fn of(plan: &Plan, next_step: Option<&Step>, context: &GuardContext<'_>) -> Self {
+        let snapshot = context.snapshot;
+        let topology = &snapshot.topology;
+        let steps = next_step.map_or(plan.steps.as_slice(), std::slice::from_ref);
+        let can_wait = plan.origin.can_wait();
+        let mut leaders = BTreeMap::new();
+        let mut gaps = Self::default();
+
+        for election in steps.iter().flat_map(|step| step.elections(topology)) {
+            let Some(leader) = election.present_leader(topology) else {
+                continue;
+            };
+            let follower = election.new_leader;
+            let reading = snapshot.gap(&election.partition, leader, follower);
+            let gap = reading.unwrap_or_default();
+            let is_outdated = snapshot.unknown_gaps.contains(&election.partition);
+            let is_unread = is_outdated || snapshot.missing.contains(&MissingData::LogEnds(leader));
+
+            let state = *leaders
+                .entry(leader)
+                .or_insert_with(|| old_leader(leader, plan, context));
+            match state {
+                OldLeader::Crashed => continue,
+                OldLeader::Works if is_unread => {
+                    gaps.unread_leaders.insert(leader);
+                    continue;
+                }
+                // Until the read before a step, the follower's reading can be seconds older or newer.
+                OldLeader::Works if next_step.is_none() => {
+                    gaps.known.add(gap.lag_records, gap, follower);
+                    continue;
+                }
+                OldLeader::LacksFollowers if is_unread => {
+                    gaps.unread_leaders.insert(leader);
+                }
+                OldLeader::LacksFollowers | OldLeader::TakesNoRecords
+                    if reading.is_none() && !is_unread && !can_wait =>
+                {
+                    gaps.awaited_leader = Some(leader);
+                }
+                OldLeader::NewlyUnreachable => {
+                    gaps.likely
+                        .add(gap.records.max(gap.lag_records), gap, follower);
+                    if is_outdated || can_wait || gaps.likely.exceeds_limit() {
+                        gaps.awaited_leader = Some(leader);
+                    }
+                }
+                _ => {}
+            }
+            gaps.known.add(gap.records, gap, follower);
+        }
+
+        // Kafka elects when a copy has replaced the leader's replica. Tanist cannot choose that
+        // moment, but it begins no such copy while the next leader lags.
+        for change in steps.iter().flat_map(copies) {
+            if let Some(leader) = topology
+                .partitions
+                .get(&change.partition)
+                .and_then(|known| known.leader)
+                && !change.to.contains(&leader)
+                && let Some(&follower) = change.to.first()
+                && let Some(gap) = snapshot.gaps.get(&change.partition, follower)
+                && old_leader(leader, plan, context) == OldLeader::Works
+            {
+                gaps.known.add(gap.lag_records, gap, follower);
+            }
+        }
+        gaps
     }
 
-    let snapshot = context.snapshot;
-    let steps = next_step.map_or(plan.steps.as_slice(), std::slice::from_ref);
-    let mut leaders = BTreeMap::new();
-    let mut known = Total::default();
-    let mut likely = Total::default();
-    let mut unmeasured_followers = BTreeSet::new();
-    let mut awaited_leader = None;
+    /// Adds what earlier steps have used of the plan's limit, and returns the sum.
+    pub(super) fn add_excess(&mut self, records: u64) -> u64 {
+        self.known.excess_records = self.known.excess_records.saturating_add(records);
+        self.known.excess_records
+    }
 
-    for election in steps
-        .iter()
-        .flat_map(|step| step.elections(&snapshot.topology))
-    {
-        let Some(leader) = election.present_leader(&snapshot.topology) else {
-            continue;
+    /// `approved` is the cause that a person has accepted with this plan. Only one who has seen a
+    /// number lifts the limit.
+    pub(super) fn objection(
+        self,
+        plan: &Plan,
+        approved: Option<CopyObstacle>,
+    ) -> Option<Objection> {
+        let is_accepted = |cause| match &plan.origin {
+            Origin::FailedTrial { .. } => true,
+            Origin::Change { despite, .. } => despite.contains(&cause),
+            _ => approved == Some(cause),
         };
-        let follower = election.new_leader;
-        let reading = snapshot.gap(&election.partition, leader, follower);
-        let gap = reading.unwrap_or_default();
-        let is_outdated = snapshot.unknown_gaps.contains(&election.partition);
-        let tells_log_ends = !snapshot.missing.contains(&MissingData::LogEnds(leader));
+        let wait_for = |cause, brokers, records| {
+            Some(Objection::CannotCopy(BlockingFollowers {
+                cause,
+                brokers,
+                records,
+            }))
+        };
 
-        let state = leaders
-            .entry(leader)
-            .or_insert_with(|| old_leader(leader, plan, context));
-        match state {
-            OldLeader::Works if is_outdated || !tells_log_ends => {
-                unmeasured_followers.insert(follower);
-            }
-            // Until the read before a step, the follower's reading can be seconds older or newer.
-            OldLeader::Works if next_step.is_none() => known.add(gap.lag_records, gap, follower),
-            OldLeader::HasGrayFailure
-                if reading.is_none() && tells_log_ends && !plan.origin.can_wait() =>
-            {
-                awaited_leader = Some(leader);
-            }
-            OldLeader::Works | OldLeader::HasGrayFailure | OldLeader::LongUnreachable => {
-                known.add(gap.records, gap, follower);
-            }
-            OldLeader::NewlyUnreachable => {
-                known.add(gap.records, gap, follower);
-                likely.add(gap.records.max(gap.lag_records), gap, follower);
-                if is_outdated || likely.exceeds_limit() {
-                    awaited_leader = Some(leader);
-                }
-            }
-            OldLeader::Crashed => {}
+        if is_accepted(CopyObstacle::Gap) {
+            None
+        } else if self.known.exceeds_limit() {
+            wait_for(
+                CopyObstacle::Gap,
+                self.known.followers,
+                Some(self.known.records),
+            )
+        } else if !self.unread_leaders.is_empty() && !is_accepted(CopyObstacle::UnreadLeader) {
+            wait_for(CopyObstacle::UnreadLeader, self.unread_leaders, None)
+        } else {
+            self.awaited_leader.map(Objection::GapUnknown)
         }
     }
+}
 
-    if known.exceeds_limit() {
-        Some(lack_of(known.followers, Some(known.records)))
-    } else if !unmeasured_followers.is_empty() {
-        Some(lack_of(unmeasured_followers, None))
-    } else {
-        awaited_leader.map(Objection::GapUnknown)
+fn copies(step: &Step) -> impl Iterator<Item = &ReplicaChange> {
+    let partitions = match &step.action {
+        Action::Change(ChangeStep::Reassign { partitions }) => partitions.as_slice(),
+        _ => &[],
+    };
+    partitions.iter().filter(|change| change.copies_data())
+}
+
+/// Objects to an early failover of a broker that Kafka would keep, while any of its followers lags.
+///
+/// In a new leader epoch, writes with acks=all pause until the slowest follower has fetched, and
+/// again for the failback. A short fault of the client network costs less.
+fn lag_objection(plan: &Plan, context: &GuardContext<'_>) -> Option<Objection> {
+    let mut lag = Total::default();
+    for (broker, _) in plan.failed_brokers() {
+        if old_leader(broker, plan, context) != OldLeader::NewlyUnreachable
+            || context.is_unreachable_and_lagging(broker)
+        {
+            continue;
+        }
+
+        let taken = plan
+            .elections()
+            .filter(|moved| moved.leader == Some(broker));
+        for id in taken.flat_map(|moved| moved.partitions.iter()) {
+            for (follower, gap) in context.snapshot.gaps.replica_values(id) {
+                lag.add(gap.lag_records, gap, follower);
+            }
+        }
     }
+    lag.exceeds_limit()
+        .then_some(Objection::FollowersLag(lag.followers))
 }
 
 fn old_leader(broker: BrokerId, plan: &Plan, context: &GuardContext<'_>) -> OldLeader {
     let in_plan = plan.failed_brokers().find(|(failed, _)| *failed == broker);
     let Some(unreachable_for) = context.unreachable_for(broker) else {
         // The first steps of a failover can end the signs of the failure.
-        let votes = context.gray_votes(broker, |seen| seen.kind != FindingKind::SlowFollower);
-        return if in_plan.is_some() || votes >= context.votes_needed() {
-            OldLeader::HasGrayFailure
+        let fails_as = |matches: fn(FindingKind) -> bool| {
+            in_plan.is_some_and(|(_, kind)| matches(kind))
+                || context.gray_votes(broker, |seen| matches(seen.kind)) >= context.votes_needed()
+        };
+        return if fails_as(FindingKind::lacks_followers) {
+            OldLeader::LacksFollowers
+        } else if fails_as(|kind| kind != FindingKind::SlowFollower) {
+            OldLeader::TakesNoRecords
         } else {
             OldLeader::Works
         };
@@ -166,17 +267,12 @@ fn old_leader(broker: BrokerId, plan: &Plan, context: &GuardContext<'_>) -> OldL
         OldLeader::Crashed
     } else if unreachable_for < FENCED_WITHIN {
         OldLeader::NewlyUnreachable
+    } else if let ClientTraffic::Active(_) = context.client_traffic(broker) {
+        // Only Tanist has lost it.
+        OldLeader::Works
     } else {
         OldLeader::LongUnreachable
     }
-}
-
-fn lack_of(brokers: BTreeSet<BrokerId>, records: Option<u64>) -> Objection {
-    Objection::CannotCopy(BlockingFollowers {
-        cause: CopyObstacle::Gap,
-        brokers,
-        records,
-    })
 }
 
 impl Total {

@@ -2,6 +2,7 @@
 
 use expect_test::expect;
 
+use super::GapBudget;
 use super::{guard, recheck};
 use crate::detect::detect;
 use crate::fixture::{crashed, parse, partition, refused};
@@ -582,7 +583,9 @@ fn test_of(objection: &Objection) -> fn() {
         Objection::NamesCordoned(_) => names_cordoned,
         Objection::OnlyMember { .. } => only_member,
         Objection::TooManyMoves { .. } => too_many_moves,
-        Objection::GapUnknown(_) => lag_holds_a_failover_only_while_kafka_would_wait,
+        Objection::GapUnknown(_) | Objection::FollowersLag(_) => {
+            lag_holds_a_failover_only_while_kafka_would_wait
+        }
         Objection::ProcessEnded(_) => process_ended,
         Objection::PlanInFlight(_) => plan_in_flight,
         Objection::ClusterStateChanged => cluster_state_changed,
@@ -646,11 +649,30 @@ fn lag_holds_a_failover_only_while_kafka_would_wait() {
         objections(&refused(""), lag),
         [Objection::GapUnknown(BrokerId(1))]
     );
-    assert_eq!(objections(&refused(""), &lag.replace("1101", "1100")), []);
+    assert_eq!(
+        names(&objections(&refused(""), &lag.replace("1101", "1100"))),
+        ["FollowersLag"]
+    );
+    assert_eq!(objections(&refused(""), &lag.replace("1101", "600")), []);
     assert_eq!(objections(&crashed(""), lag), []);
 
-    let later = format!("{lag}n1 sees b1 refused 10s\nn2 sees b1 refused 10s\n");
+    let later =
+        format!("{lag}n1 sees b1 refused 10s\nn2 sees b1 refused 10s\nn3 sees b1 refused 10s\n");
     assert_eq!(objections(&refused(""), &later), []);
+}
+
+#[test]
+fn steps_share_the_limit_of_their_plan() {
+    let (plan, _, snapshot, policy) =
+        allowed_plan(&refused("gap p0 b2 700 lag 0\ngap p0 b3 700 lag 0\n"));
+    let mut step = plan.steps[0].clone();
+    let mut budget = GapBudget::new(None);
+    for _ in 0..2 {
+        assert_eq!(budget.spend(&step, &plan, &snapshot, &policy), None);
+    }
+
+    step.number += 1;
+    assert!(budget.spend(&step, &plan, &snapshot, &policy).is_some());
 }
 
 #[test]

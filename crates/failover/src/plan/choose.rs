@@ -40,6 +40,8 @@ pub(super) enum TopicKind {
 pub(super) struct LeaderChoices<'a> {
     pub(super) targets: Vec<Target<'a>>,
     pub(super) no_eligible_replica: Vec<PartitionId>,
+    /// Those of them that have a candidate, and only wait for [`Ineligible::GapUnknown`].
+    pub(super) with_unknown_gap: BTreeSet<PartitionId>,
     pub(super) choices: Vec<LeaderChoice>,
 }
 
@@ -132,7 +134,8 @@ pub(super) fn choose_leaders<'a>(
         if let Some(why) = obstacles.iter().find_map(|found| not_copying.get(found)) {
             leader = None;
             rule_out(&mut candidates, *why);
-        } else if snapshot.unknown_gaps.contains(id) {
+        } else if leader.is_some() && snapshot.unknown_gaps.contains(id) {
+            chosen.with_unknown_gap.insert(*id);
             leader = None;
             rule_out(&mut candidates, Ineligible::GapUnknown);
         }

@@ -69,6 +69,10 @@ pub(super) fn restore(
     steps.push_elections(StepCondition::Immediately, [first], &preconditions);
     steps.push_elections(StepCondition::AfterPreviousStep, rest, &preconditions);
 
+    let lacking = changes
+        .iter()
+        .map(|change| (change.id, lag_of_new_leader(change, &origin, snapshot)));
+    let records_at_risk = records_at_risk(lacking);
     let moved: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
     Ok(Plan {
         parent: None,
@@ -77,9 +81,7 @@ pub(super) fn restore(
         risk: Risk::Reversible,
         steps: steps.finish(),
         undo: restricted(undo, &moved),
-        records_at_risk: records_at_risk(
-            changes.iter().map(|change| leader_change(change, snapshot)),
-        ),
+        records_at_risk,
         left_in_isr: Vec::new(),
         choices: choices(&changes),
     })
@@ -147,11 +149,25 @@ fn recovered_broker(origin: &Origin, snapshot: &Snapshot) -> Option<BrokerId> {
     }
 }
 
-fn leader_change(change: &PartitionMove<'_>, snapshot: &Snapshot) -> (PartitionId, Option<u64>) {
-    let gap = change
-        .leader
-        .and_then(|leader| snapshot.gap(&change.id, leader, change.new_leader));
-    (change.id, gap.map(|gap| gap.lag_records))
+/// Returns `None` if the old leader has not been read.
+fn lag_of_new_leader(
+    change: &PartitionMove<'_>,
+    origin: &Origin,
+    snapshot: &Snapshot,
+) -> Option<u64> {
+    let leader = change.leader?;
+    if !matches!(origin, Origin::FailedTrial { .. }) {
+        return Some(
+            snapshot
+                .gap(&change.id, leader, change.new_leader)?
+                .lag_records,
+        );
+    }
+
+    // A trial reads all replicas together, and can end before a regular reading shows its gap.
+    let old_end = snapshot.log_ends.get(&change.id, leader)?;
+    let new_end = snapshot.log_ends.get(&change.id, change.new_leader)?;
+    Some(old_end.offset.0.saturating_sub(new_end.offset.0))
 }
 
 fn preconditions(origin: &Origin) -> Vec<Precondition> {

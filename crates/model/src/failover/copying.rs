@@ -29,8 +29,10 @@ pub enum CopyObstacle {
     Stalled,
     /// It leads the partition now, and has dropped out of the ISRs of other leaders.
     LeftIsrs,
-    /// It would lead, and lacks more records than [the limit](super::gap), or an unknown number.
+    /// It would lead, and lacks more records than [the limit](super::gap).
     Gap,
+    /// It leads the partition now and may take records, but Tanist cannot read how many.
+    UnreadLeader,
 }
 
 /// Members of an ISR for which an election should wait, all for the same cause.
@@ -38,19 +40,20 @@ pub enum CopyObstacle {
 pub struct BlockingFollowers {
     pub cause: CopyObstacle,
     pub brokers: BTreeSet<BrokerId>,
-    /// For [`CopyObstacle::Gap`]: how many records they lack together, if that is known.
+    /// For [`CopyObstacle::Gap`]: how many records they lack together.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<u64>,
 }
 
 impl BlockingFollowers {
+    /// Returns whether the election could delete too many records, or an unknown number.
     pub fn has_gap(&self) -> bool {
-        self.cause == CopyObstacle::Gap
+        matches!(self.cause, CopyObstacle::Gap | CopyObstacle::UnreadLeader)
     }
 
     /// Returns all but the number of records, which changes with each reading.
-    pub fn without_number(&self) -> (CopyObstacle, &BTreeSet<BrokerId>, bool) {
-        (self.cause, &self.brokers, self.records.is_some())
+    pub fn without_number(&self) -> (CopyObstacle, &BTreeSet<BrokerId>) {
+        (self.cause, &self.brokers)
     }
 }
 

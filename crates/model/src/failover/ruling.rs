@@ -144,6 +144,8 @@ pub enum Objection {
     },
     /// This leader may still run, and may have too many records that its followers lack.
     GapUnknown(BrokerId),
+    /// Writes would wait for these followers after an election, and the failure may end sooner.
+    FollowersLag(BTreeSet<BrokerId>),
     /// The process of the broker has ended. `isolate.command` could end the one that is starting.
     ProcessEnded(BrokerId),
     PlanInFlight(IncidentId),
@@ -164,15 +166,6 @@ impl Objection {
                 | Self::MayHaltControllers(_)
                 | Self::OpenRequest { .. }
         )
-    }
-
-    /// Returns whether the objection is about records that an election would delete.
-    pub fn is_about_gap(&self) -> bool {
-        match self {
-            Self::CannotCopy(followers) => followers.has_gap(),
-            Self::GapUnknown(_) => true,
-            _ => false,
-        }
     }
 
     /// Returns the kind of the objection as one word, without its data.

@@ -76,6 +76,8 @@ struct WaitingWrite {
     limit_records: u64,
     /// By follower. Empty while no more records than the limit follow the high watermark.
     lags: BTreeMap<BrokerId, MeasuredLag>,
+    /// Since when the readings have shown more records than the limit.
+    exceeds_limit_since: Timestamp,
     /// When a reading last showed a longer log.
     grew_at: Timestamp,
     /// When the request was sent whose answer was the first with this high watermark.
@@ -171,6 +173,7 @@ impl WaitingWrites {
                     _ => partition_limit(logs.earlier_records_per_s(id)),
                 },
                 lags: BTreeMap::new(),
+                exceeds_limit_since: reading.sent_at,
                 grew_at: reading.sent_at,
                 since: reading.sent_at,
                 confirmed_at: reading.sent_at,
@@ -180,7 +183,9 @@ impl WaitingWrites {
             };
             if let Some(known) = self.0.get(id)
                 && write.may_exceed_limit()
+                && known.may_exceed_limit()
             {
+                write.exceeds_limit_since = known.exceeds_limit_since;
                 write.lags.clone_from(&known.lags);
             }
 
@@ -273,9 +278,19 @@ impl WaitingWrites {
         end: Option<LogEnd>,
     ) -> Option<Gap> {
         let write = self.0.get(id)?;
+        let records = write.records_lacked_at(end);
+        let lag = write.lags.get(&follower);
+
+        // A follower that never answers in time must not pass for one that keeps up.
+        let measured_at = lag.map_or(write.exceeds_limit_since, |lag| lag.leader_read_at);
+        let is_overdue = write.confirmed_at.since(measured_at) > LOG_ENDS_READ_WITHIN;
         let gap = Gap {
-            records: write.records_lacked_at(end),
-            lag_records: write.lags.get(&follower).map_or(0, |lag| lag.records),
+            records,
+            lag_records: if is_overdue {
+                records
+            } else {
+                lag.map_or(0, |lag| lag.records)
+            },
             limit_records: write.limit_records,
         };
         (gap.records > 0 || gap.lag_records > 0).then_some(gap)

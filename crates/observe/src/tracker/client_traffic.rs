@@ -8,11 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::readings::ReplicaLogEnd;
+use tanist_failover::timing::FENCED_WITHIN;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
+use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::{
     ClientTraffic, LOG_END_INTERVAL, LogEnd, OffsetsReading, Reachability,
 };
+use tanist_model::kafka::per_replica::PerReplica;
 use tanist_model::kafka::topology::Topology;
 
 /// If two readings are closer together and equal, they do not show yet that writing has stopped.
@@ -43,6 +46,9 @@ pub(super) struct ClientTrafficCheck {
     /// Their replicas outside of the ISR.
     out_of_sync: BTreeSet<(PartitionId, BrokerId)>,
     replicas: BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>,
+    /// Followers that lag keep growing without clients, so they do not count before `caught_up_at`.
+    lagging: BTreeSet<(PartitionId, BrokerId)>,
+    caught_up_at: Timestamp,
     probed_at: Timestamp,
     probes: u32,
     /// Cached, because it is read at every event.
@@ -87,12 +93,29 @@ impl ClientTrafficCheck {
                 .unwrap_or_default(),
             led_partitions,
             replicas: BTreeMap::new(),
+            lagging: BTreeSet::new(),
+            caught_up_at: unreachable_at,
             probed_at: unreachable_at,
             probes: 0,
             progress: ClientTraffic::Unknown,
             looks_for_stop: false,
             was_busy: false,
             still_for: Duration::ZERO,
+        }
+    }
+
+    /// Notes how long the followers need for the records from before the failure.
+    pub(super) fn note_lags(&mut self, gaps: &PerReplica<Gap>) {
+        for &id in &self.led_partitions {
+            for (follower, gap) in gaps.replica_values(id) {
+                if gap.lags_beyond_limit() {
+                    // The limit is a second of the traffic.
+                    let lag = Duration::from_secs(gap.lag_records / gap.limit_records.max(1) + 1);
+                    let caught_up_at = self.unreachable_at.plus(lag.min(FENCED_WITHIN));
+                    self.caught_up_at = self.caught_up_at.max(caught_up_at);
+                    self.lagging.insert((id, follower));
+                }
+            }
         }
     }
 
@@ -133,7 +156,11 @@ impl ClientTrafficCheck {
 
         if due {
             self.probed_at = now;
-            self.probes += 1;
+            self.probes = if now < self.caught_up_at {
+                1
+            } else {
+                self.probes + 1
+            };
         }
         due
     }
@@ -182,6 +209,12 @@ impl ClientTrafficCheck {
         for (partition, end) in &reading.log_ends {
             while led.next_if(|id| *id < partition).is_some() {}
             if led.next_if_eq(&partition).is_none() {
+                continue;
+            }
+
+            if reading.sent_at < self.caught_up_at
+                && self.lagging.contains(&(*partition, reading.broker))
+            {
                 continue;
             }
 

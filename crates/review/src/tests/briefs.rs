@@ -209,7 +209,7 @@ fn prompt_for_a_crash_states_what_tanist_measured() {
             S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
             S11 Afterwards, the weakest ISR has 1 replica that can store new records. That is below min.insync.replicas=2, so acks=all fails.
             S12 b1 must restart before it can serve again.
-            S13 In the last readings, which can be seconds apart, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
+            S13 In the last readings, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
     );
 }
 
@@ -242,7 +242,7 @@ fn prompt_states_facts_against_the_plan() {
             S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
             S11 Afterwards, the weakest ISR has 0 replicas that can store new records. That is below min.insync.replicas=2, so acks=all fails.
             S12 b1 must restart before it can serve again.
-            S13 In the last readings, which can be seconds apart, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
+            S13 In the last readings, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
     );
 }
 
@@ -271,7 +271,7 @@ fn prompt_says_which_facts_are_unknown() {
             S10 The logs of 2 partitions were read up to 5 s apart, so the traffic of 5 s can look like lag.
             S11 Afterwards, the weakest ISR has 1 replica that can store new records. That is below min.insync.replicas=2, so acks=all fails.
             S12 b1 must restart before it can serve again.
-            S13 In the last readings, which can be seconds apart, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
+            S13 In the last readings, the old leaders had 17 records more than the new ones. Any election loses the acks=1 records that are not copied by then."#]],
     );
 }
 

@@ -203,6 +203,10 @@ pub(in crate::render) fn objection(objection: &Objection, names: &TopicNames) ->
                 count_text(*moves, "partition")
             )
         }
+        Objection::FollowersLag(followers) => format!(
+            "an election would pause writes for the lag of {}, and the failure may end sooner",
+            join_and(followers)
+        ),
         Objection::GapUnknown(broker) => {
             format!("{broker} may still run, and may have acks=1 records that its followers lack")
         }
@@ -360,19 +364,21 @@ pub(in crate::render) fn blocking_followers(followers: &BlockingFollowers) -> St
     let advice = match followers.cause {
         CopyObstacle::Throttle => "raise or remove that throttle".to_owned(),
         CopyObstacle::Finding(_) | CopyObstacle::Stalled => format!("repair {brokers}"),
-        CopyObstacle::Gap if followers.records.is_none() => "check the present leaders".to_owned(),
-        CopyObstacle::Gap => format!("let {brokers} catch up"),
+        CopyObstacle::Gap | CopyObstacle::UnreadLeader => {
+            return format!(
+                "an election could delete acks=1 records, because {}",
+                copy_obstacle(followers)
+            );
+        }
         CopyObstacle::LeftIsrs => {
             format!("an election helps only while clients cannot use {brokers}")
         }
     };
 
-    let harm = if followers.has_gap() {
-        "an election could delete acks=1 records"
-    } else {
-        "after an election, acks=all writes could stop"
-    };
-    format!("{harm}, because {}: {advice}", copy_obstacle(followers))
+    format!(
+        "after an election, acks=all writes could stop, because {}: {advice}",
+        copy_obstacle(followers)
+    )
 }
 
 /// Says why followers cannot copy.
@@ -394,10 +400,11 @@ pub(in crate::render) fn copy_obstacle(followers: &BlockingFollowers) -> String 
                 .iter()
                 .map(|broker| problem(kind, *broker)),
         ),
-        CopyObstacle::Gap => match followers.records {
-            Some(records) => format!("{brokers} lacked {}", count_text(records, "record")),
-            None => format!("Tanist could not read the lag of {brokers}"),
-        },
+        CopyObstacle::Gap => {
+            let records = count_text(followers.records.unwrap_or_default(), "record");
+            format!("{brokers} had fallen behind by {records}")
+        }
+        CopyObstacle::UnreadLeader => format!("Tanist cannot read the log ends of {brokers}"),
         CopyObstacle::Stalled => format!("{brokers} {does} not copy from several leaders"),
         CopyObstacle::LeftIsrs => format!("{brokers} {does} not seem to copy from other brokers"),
     }

@@ -279,6 +279,7 @@ fn refused_step_says_how_to_get_the_missing_right() {
     }];
 
     let denied = Outcome {
+        deleted: None,
         plan: PLAN,
         steps,
         status: OutcomeStatus::NotDone,

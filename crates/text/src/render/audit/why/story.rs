@@ -67,6 +67,32 @@ fn time(wall_ms: u64) -> String {
     format!("{} UTC", utc_seconds(wall_ms))
 }
 
+/// `end` is the last status of a change, with its time.
+fn change_ending(end: Option<(u64, &ChangeStatus)>) -> Text {
+    match end {
+        Some((at, ChangeStatus::Done)) => text!("  done at {}", time(at)),
+        Some((at, ChangeStatus::Rejected { by, reason })) => {
+            text!(
+                "  rejected by {} at {}: {}",
+                escape(&by.0),
+                time(at),
+                quoted(reason)
+            )
+        }
+        None | Some((_, ChangeStatus::Running | ChangeStatus::AwaitingApproval { .. })) => {
+            "  not ended yet".into()
+        }
+        Some((_, ChangeStatus::Paused { by, reason })) => {
+            text!("  paused by {}: {}", escape(&by.0), quoted(reason))
+        }
+        Some((at, ChangeStatus::Expired)) => text!(
+            "  expired at {}, because too few people approved it",
+            time(at)
+        ),
+        Some((at, status)) => text!("  stopped at {}: {}", time(at), why_stopped(status)),
+    }
+}
+
 fn change_story(
     id: IncidentId,
     at: u64,
@@ -147,29 +173,11 @@ fn change_story(
         lines.push(text!("  approved by {}", join_and(approved)));
     }
 
-    let ending = match end {
-        Some((at, ChangeStatus::Done)) => text!("  done at {}", time(at)),
-        Some((at, ChangeStatus::Rejected { by, reason })) => {
-            text!(
-                "  rejected by {} at {}: {}",
-                escape(&by.0),
-                time(at),
-                quoted(reason)
-            )
-        }
-        None | Some((_, ChangeStatus::Running | ChangeStatus::AwaitingApproval { .. })) => {
-            "  not ended yet".into()
-        }
-        Some((_, ChangeStatus::Paused { by, reason })) => {
-            text!("  paused by {}: {}", escape(&by.0), quoted(reason))
-        }
-        Some((at, ChangeStatus::Expired)) => text!(
-            "  expired at {}, because too few people approved it",
-            time(at)
-        ),
-        Some((at, status)) => text!("  stopped at {}: {}", time(at), why_stopped(status)),
-    };
-    lines.push(text!("{}{}", ending, sentences::deleted_suffix(deleted)));
+    lines.push(text!(
+        "{}{}",
+        change_ending(end),
+        sentences::deleted_suffix(deleted)
+    ));
 
     let more = match end {
         Some((
