@@ -127,13 +127,11 @@ fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Polic
         let oldest = inputs
             .now
             .minus(silent_for + LOG_END_INTERVAL + COPIED_WITHIN);
+        let log_ends = inputs.readings.log_ends.get(&leader);
         for (id, partition) in &snapshot.topology.partitions {
             if partition.leader == Some(leader)
                 && partition.isr.len() > 1
-                && inputs
-                    .readings
-                    .log_end(id, leader)
-                    .is_none_or(|(_, at)| at < oldest)
+                && log_ends.is_none_or(|known| known.counted_until(id) < oldest)
             {
                 unknown.push(*id);
             }
@@ -382,7 +380,10 @@ fn missing(
             .loads
             .get(broker)
             .is_some_and(|load| load.replicas > 0);
-        if holds && !answered.contains(broker) {
+        let awaits_first_round = inputs.readings.log_ends.get(broker).is_some_and(|known| {
+            known.was_empty_since(inputs.now.minus(LOG_END_INTERVAL + COPIED_WITHIN))
+        });
+        if holds && !answered.contains(broker) && !awaits_first_round {
             missing.insert(MissingData::LogEnds(*broker));
         }
     }

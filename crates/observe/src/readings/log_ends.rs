@@ -26,6 +26,7 @@ pub struct BrokerLogEnds {
     requested_at: Vec<Timestamp>,
     growth: Vec<Growth>,
     oldest: Timestamp,
+    /// When the newest reading was requested, also if the broker had no replicas then.
     newest: Timestamp,
     /// Only replicas that are not idle.
     records_per_s: BrokerValues<u64>,
@@ -171,6 +172,7 @@ impl BrokerLogEnds {
         }
 
         merged.extend(fresh);
+        self.newest = self.newest.max(requested_at);
         self.replace(&merged);
     }
 
@@ -223,11 +225,7 @@ impl BrokerLogEnds {
                 .map(|row| row.requested_at)
                 .min()
                 .unwrap_or_default(),
-            newest: rows
-                .iter()
-                .map(|row| row.requested_at)
-                .max()
-                .unwrap_or_default(),
+            newest: self.newest,
             records_per_s: rates,
         };
     }
@@ -257,6 +255,17 @@ impl BrokerLogEnds {
     pub fn get(&self, partition: &PartitionId) -> Option<(LogEnd, Timestamp)> {
         let index = self.index_of(partition)?;
         Some((self.log_ends.get(index)?.1, *self.requested_at.get(index)?))
+    }
+
+    /// Returns up to when the records of one replica have been counted. Each round reads all new
+    /// replicas, so one that was never read did not exist at the newest reading.
+    pub(crate) fn counted_until(&self, partition: &PartitionId) -> Timestamp {
+        self.get(partition).map_or(self.newest, |(_, at)| at)
+    }
+
+    /// Returns whether the broker had no replicas in a reading of this time or a later one.
+    pub(crate) fn was_empty_since(&self, time: Timestamp) -> bool {
+        self.log_ends.is_empty() && self.newest >= time
     }
 
     /// Returns for how long the readings have shown the same end of one replica.
