@@ -166,7 +166,7 @@ pub(crate) async fn failed_trial_ends_early_and_reports_its_loss(testbed: &AutoT
         alert
             .details
             .iter()
-            .any(|line| line.contains("records at the last reading"))
+            .any(|line| line.contains("deleted at least"))
     };
     let status = testbed
         .await_status("the ticket about the loss", |status| {

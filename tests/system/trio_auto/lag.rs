@@ -1,12 +1,22 @@
-//! A leader dies under acks=1 traffic. A follower that lags must not lead, and healthy followers
-//! must share the partitions.
+//! A leader is replaced under acks=1 traffic. A follower that lags must not lead, and healthy
+//! followers must share the partitions.
 
-use tanist_lab::client::{BatchLoad, SurvivingLog, Traffic};
-use tanist_lab::{BrokerId, Fault};
+use tanist_lab::client::{BatchLoad, Producers, SurvivingLog, Traffic, final_read};
+use tanist_lab::{BrokerId, Fault, TopicPlan};
+use tanist_model::audit::record::Body;
+use tanist_model::failover::decision::{DecidedAction, Inaction};
 use tanist_model::failover::outcome::OutcomeStatus;
+use tanist_model::failover::plan::Origin;
+use tanist_model::failover::ruling::Objection;
 
-use crate::gray::{SEEN_TO_GROW, spread_load};
-use crate::testbed::{AutoTestbed, LoadedTopic, intents};
+use crate::gray::{SEEN_TO_GROW, inject, spread_load};
+use crate::shapes::start_producers;
+use crate::testbed::{AutoTestbed, LoadedTopic, VICTIM, intents, until};
+
+const RECORDS_PER_S: u32 = 2_000;
+
+/// 2.5 s of that traffic. The follower is still in sync by then.
+const LAG_RECORDS: usize = 5_000;
 
 pub(crate) async fn b2_lags_so_b3_leads_everything(testbed: &AutoTestbed) {
     other_follower_leads(testbed, BrokerId(2)).await;
@@ -52,6 +62,186 @@ pub(crate) async fn healthy_followers_share_bursty_partitions(testbed: &AutoTest
     }
 
     end(testbed, loaded).await;
+}
+
+/// By the number of leaders, b2 would take over.
+pub(crate) async fn manual_failover_avoids_the_lagging_follower(testbed: &AutoTestbed) {
+    let [slow, healthy] = BatchLoad::FOLLOWERS;
+    let beside = TopicPlan::led_by("beside-manual", healthy, 12, &[VICTIM]);
+    let loaded = testbed.load_topic_as_planned(beside).await;
+    let producer = start_acks_one(testbed, "manual", &[slow, healthy]).await;
+
+    let freeze = fall_behind(testbed, slow, &producer).await;
+    let (_, leader) = tokio::join!(testbed.says(&["failover", "b1"]), async {
+        let leader = await_other_leader(testbed, "manual", VICTIM).await;
+        testbed.cluster.heal(&freeze).unwrap();
+        leader
+    });
+
+    assert_eq!(leader, healthy);
+    assert!(lost_since(testbed, "manual", producer, 0).await < LAG_RECORDS / 5);
+    testbed.says(&["failback", "b1"]).await;
+    testbed.failed_back(&loaded).await;
+    testbed.end(loaded).await;
+}
+
+/// The only follower lags, so the change waits. A person insists, and Tanist's count of the deleted
+/// records must be a lower bound that is worth telling.
+pub(crate) async fn person_who_insists_is_told_the_loss(testbed: &AutoTestbed) {
+    let [slow, healthy] = BatchLoad::FOLLOWERS;
+    let beside = TopicPlan::led_by("beside-insist", healthy, 1, &[VICTIM]);
+    let loaded = testbed.load_topic_as_planned(beside).await;
+    let producer = start_acks_one(testbed, "insist", &[slow]).await;
+
+    let freeze = fall_behind(testbed, slow, &producer).await;
+    let held = testbed
+        .trio
+        .run_command(1, &["failover", "b1"])
+        .await
+        .unwrap();
+    println!("{}", held.stdout);
+    let status = testbed
+        .await_status("a change that waits", |status| {
+            status
+                .changes
+                .iter()
+                .any(|change| change.blocking_followers().is_some())
+        })
+        .await;
+    let change = status.changes[0].id.unwrap().to_string();
+    testbed
+        .says(&["approve", &change, "--reason", "a test"])
+        .await;
+    await_other_leader(testbed, "insist", VICTIM).await;
+    testbed.cluster.heal(&freeze).unwrap();
+
+    testbed
+        .await_words(&["why", &change], "deleted at least")
+        .await;
+    let counted: u64 = intents(&testbed.records(1, &loaded).await)
+        .iter()
+        .filter_map(|intent| Some(intent.outcome.as_ref()?.deleted_records()))
+        .sum();
+    let lost = lost_since(testbed, "insist", producer, 0).await;
+    let counted = usize::try_from(counted).unwrap();
+    assert!((lost / 2..=lost).contains(&counted), "{counted} of {lost}");
+
+    testbed.says(&["failback", "b1"]).await;
+    testbed.failed_back(&loaded).await;
+    testbed.end(loaded).await;
+}
+
+/// Tanist is paused until the failback is due, so that it begins while b1 lags.
+pub(crate) async fn failback_waits_until_the_broker_has_caught_up(testbed: &AutoTestbed) {
+    let [one, other] = BatchLoad::FOLLOWERS;
+    let beside = TopicPlan::led_by("beside-failback", one, 1, &[other]);
+    let loaded = testbed.load_topic_as_planned(beside).await;
+    let producer = start_acks_one(testbed, "failback", &[one, other]).await;
+
+    let (kill, _) = inject(testbed, "kill b1");
+    let substitute = await_other_leader(testbed, "failback", VICTIM).await;
+    testbed.says(&["pause", "--reason", "until b1 lags"]).await;
+    testbed.cluster.heal(&kill).unwrap();
+    testbed.cluster.await_ready(VICTIM).await.unwrap();
+    await_held_failback(testbed, &loaded, |why| {
+        *why == Inaction::Held(vec![Objection::Paused])
+    })
+    .await;
+
+    // The crash may have lost earlier records.
+    let first_record = producer.acknowledged_min();
+    let freeze = fall_behind(testbed, VICTIM, &producer).await;
+    testbed.says(&["resume"]).await;
+    await_held_failback(testbed, &loaded, |why| {
+        let is_paused = matches!(why, Inaction::Held(all) if all.contains(&Objection::Paused));
+        !is_paused
+            && why
+                .blocking_followers()
+                .is_some_and(|followers| followers.has_gap())
+    })
+    .await;
+    testbed.cluster.heal(&freeze).unwrap();
+
+    assert_eq!(
+        await_other_leader(testbed, "failback", substitute).await,
+        VICTIM
+    );
+    testbed.await_calm().await;
+    assert!(lost_since(testbed, "failback", producer, first_record).await < LAG_RECORDS / 5);
+    testbed.end(loaded).await;
+}
+
+async fn await_held_failback(
+    testbed: &AutoTestbed,
+    loaded: &LoadedTopic,
+    matches: fn(&Inaction) -> bool,
+) {
+    testbed
+        .await_records(1, loaded, "a failback that is held", |records| {
+            records.iter().find_map(|entry| {
+                let Body::Decided(decision) = &entry.record.body else {
+                    return None;
+                };
+                let is_failback = matches!(decision.plan.as_ref()?.origin, Origin::Failback { .. });
+                let is_held =
+                    matches!(&decision.verdict, DecidedAction::DoNothing(why) if matches(why));
+                (is_failback && is_held).then_some(())
+            })
+        })
+        .await;
+}
+
+/// Starts librdkafka with acks=1 on one partition that b1 leads.
+async fn start_acks_one(testbed: &AutoTestbed, topic: &str, followers: &[BrokerId]) -> Producers {
+    let plan = TopicPlan::led_by(topic, VICTIM, 1, followers);
+    let (_, producer) = start_producers(testbed, &plan, 1, RECORDS_PER_S, &[("acks", "1")]).await;
+    tokio::time::sleep(SEEN_TO_GROW).await;
+    producer
+}
+
+async fn fall_behind(testbed: &AutoTestbed, follower: BrokerId, producer: &Producers) -> Fault {
+    let (freeze, _) = inject(testbed, &format!("fetch-freeze {follower}"));
+    let enough = producer.acknowledged_min() + LAG_RECORDS;
+    until("the follower to lag", async || {
+        (producer.acknowledged_min() >= enough).then_some(())
+    })
+    .await;
+    freeze
+}
+
+async fn await_other_leader(testbed: &AutoTestbed, topic: &str, old: BrokerId) -> BrokerId {
+    until("another leader", async || {
+        let view = testbed.cluster.topic(topic).await.ok()?;
+        view.partitions[0]
+            .leader
+            .map(BrokerId)
+            .filter(|leader| *leader != old)
+    })
+    .await
+}
+
+/// Returns how many acknowledged records from this one on a consumer does not find, and deletes the
+/// topic. Any election loses those of the moment in which the old leader does not know of it yet.
+async fn lost_since(
+    testbed: &AutoTestbed,
+    topic: &str,
+    producer: Producers,
+    first: usize,
+) -> usize {
+    // A consumer reads only what the followers have copied from the new leader.
+    let enough = producer.acknowledged_min() + LAG_RECORDS;
+    until("more writes", async || {
+        (producer.acknowledged_min() >= enough).then_some(())
+    })
+    .await;
+
+    let written = producer.stop().unwrap().remove(0).acknowledged;
+    let written = written.into_iter().skip(first).collect();
+    let read = final_read(&testbed.cluster, topic, &written).await.unwrap();
+    println!("{topic}: {} acknowledged records are lost", read.lost.len());
+
+    testbed.cluster.delete_topic(topic).await.unwrap();
+    read.lost.len()
 }
 
 /// Starts clients with acks=all on one topic and with acks=1 on another.
