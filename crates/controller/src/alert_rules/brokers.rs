@@ -377,7 +377,7 @@ fn is_still_back(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> boo
 
 /// Like `BrokerHealth::answers`, but nodes that abstain count too. An overloaded node can miss an
 /// answer, but does not invent one.
-fn answers_most_nodes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+pub(super) fn answers_most_nodes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let answered = snapshot
         .reports
         .values()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::all_problems::{JudgedTopology, problems};
+use super::brokers::answers_most_nodes;
 use super::problem::{AlertProblem, END_AFTER, Situation};
 use crate::broker_views::observed_brokers;
 use crate::changes::lost_replicas::unexplained_losses;
@@ -77,7 +78,7 @@ impl Reach {
         let mut brokers = snapshot.topology.brokers.keys();
         if snapshot.controller.is_some() {
             Self::Controller
-        } else if brokers.any(|broker| situation.health.of(*broker).answers()) {
+        } else if brokers.any(|broker| answers_most_nodes(*broker, snapshot, situation.policy)) {
             Self::NoController
         } else {
             Self::NoBroker
