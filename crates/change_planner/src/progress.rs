@@ -144,10 +144,12 @@ fn progress(
     // although all wanted ones are in sync, somebody else has assigned them.
     let is_copying =
         change.copies_data() && wanted.is_subset(&current) && !wanted.is_subset(&partition.isr);
-    if current == wanted
-        && change.added().all(|broker| partition.isr.contains(&broker))
-        && !partition.reassigning
-    {
+    // Kafka removes old replicas only after the copy. If the partition has lost its leader since,
+    // it may need a person, and must not keep all other changes waiting.
+    let has_moved = !broker_set(&change.from).is_subset(&current);
+    let is_copied = (has_moved && partition.leader.is_none())
+        || change.added().all(|broker| partition.isr.contains(&broker));
+    if current == wanted && is_copied && !partition.reassigning {
         CopyState::Done
     } else if is_copying || partition.reassigning || reassigning.contains(&change.partition) {
         CopyState::Copying
