@@ -375,7 +375,10 @@ fn without_ended_plans(why: Inaction, state: &State) -> Option<Inaction> {
     };
 
     objections.retain(|objection| match objection {
-        Objection::PlanInFlight(other) => state.has_intent(*other),
+        Objection::PlanInFlight(other) => state
+            .intents
+            .values()
+            .any(|intent| intent.incident == *other),
         _ => true,
     });
     (!objections.is_empty()).then_some(Inaction::Held(objections))
