@@ -410,22 +410,22 @@ impl State {
         }
     }
 
-    /// Notes that a failover is left to a person, because it would delete too many records. If the
-    /// leader had no followers, such a gap is also the sign of producers with acks=1.
+    /// Notes that a failover is left to a person, because it would delete too many records or an
+    /// unknown number. If the leader had no followers, a counted gap is also the sign of producers
+    /// with acks=1.
     pub(super) fn note_gap(&mut self, decision: &Decision, at: LogTime) {
         let (Some(plan), Some(followers)) = (&decision.plan, decision.followers_with_gap()) else {
             return;
         };
-        if followers.records.is_none() {
-            return;
-        }
+        let is_counted = followers.records.is_some();
 
         for (broker, kind) in plan.failed_brokers() {
             if let Some(record) = self.brokers.get_mut(&broker)
                 && let Some(outage) = &mut record.outage
+                && (is_counted || outage.gap_left_to_person.is_none())
             {
                 outage.gap_left_to_person = Some(followers.clone());
-                if kind.lacks_followers() {
+                if is_counted && kind.lacks_followers() {
                     record
                         .suspicions
                         .insert(Suspicion::FollowersCutOffWithAcksOne, at);

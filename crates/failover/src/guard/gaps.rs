@@ -74,13 +74,19 @@ pub(super) fn check_plan(plan: &Plan, context: &GuardContext<'_>) -> GapRuling {
     }
 }
 
-/// Returns the gap for which the failover of one of these leaders already waits for a person.
+/// Returns the gap for which the failover of one of these leaders already waits for a person. If
+/// that gap was unknown, a reading of the leader settles the question.
 fn earlier_question(plan: &Plan, context: &GuardContext<'_>) -> Option<BlockingFollowers> {
+    let snapshot = context.snapshot;
     plan.failed_brokers()
         .map(|(broker, _)| broker)
         .filter(|broker| plan.elections().any(|moved| moved.leader == Some(*broker)))
         .filter(|broker| old_leader(*broker, plan, context) != OldLeader::Crashed)
-        .find_map(|broker| context.snapshot.outage(broker)?.gap_left_to_person.clone())
+        .find_map(|broker| {
+            let gap = snapshot.outage(broker)?.gap_left_to_person.clone()?;
+            let is_unread = snapshot.missing.contains(&MissingData::LogEnds(broker));
+            (gap.records.is_some() || is_unread).then_some(gap)
+        })
 }
 
 /// What the elections of a plan or of one step would delete.
