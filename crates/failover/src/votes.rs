@@ -369,7 +369,7 @@ pub(super) fn caught_up_since_failure(
 
 /// Returns the gray failure that a majority sees, and for how long that majority has seen its
 /// signs.
-pub(super) fn gray_failure(
+pub fn gray_failure(
     broker: BrokerId,
     snapshot: &Snapshot,
     policy: &Policy,

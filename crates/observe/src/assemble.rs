@@ -17,6 +17,7 @@ use tanist_model::basics::time::{LogTime, Timestamp, truncate_to_ms};
 use tanist_model::failover::copying::{CopyObstacle, StuckRemedy};
 use tanist_model::failover::fast_failover::KafkaRelease;
 use tanist_model::failover::finding_kind::FindingKind;
+use tanist_model::failover::gap::Gap;
 use tanist_model::failover::observation::{
     BrokerObservation, LOG_END_INTERVAL, LogEnd, ProbeError, ProbeKind, Report,
 };
@@ -109,6 +110,8 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
     snapshot.just_unfenced = just_unfenced(&snapshot, readings, inputs.now, policy);
     snapshot.missing = missing(&snapshot, inputs, policy);
     snapshot.unknown_gaps = unknown_gaps(&snapshot, inputs, policy);
+    let without_logs = gaps_without_logs(&snapshot, inputs, policy);
+    snapshot.gaps.extend(without_logs);
     drop_accepted_stops(&mut snapshot);
     snapshot.not_copying = not_copying(&snapshot, policy);
     snapshot
@@ -138,6 +141,33 @@ fn unknown_gaps(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Polic
         }
     }
     unknown.into_iter().collect()
+}
+
+/// Returns empty gaps for the partitions of which a leader with a gray failure has no log. With a
+/// stalled disk, it cannot create those of a new topic, and its failover must not wait for them.
+fn gaps_without_logs(
+    snapshot: &Snapshot,
+    inputs: &SnapshotInputs<'_>,
+    policy: &Policy,
+) -> Vec<(PartitionId, BrokerId, Gap)> {
+    let oldest = inputs.now.minus(policy.limits.log_end_age_max);
+    let mut gaps = Vec::new();
+    for (&leader, logs) in &inputs.readings.log_ends {
+        if votes::gray_failure(leader, snapshot, policy).is_none() {
+            continue;
+        }
+
+        for (id, partition) in &snapshot.topology.partitions {
+            if partition.leader == Some(leader)
+                && logs.get(id).is_none()
+                && logs.counted_until(id) >= oldest
+            {
+                let followers = partition.isr.iter().filter(|member| **member != leader);
+                gaps.extend(followers.map(|follower| (*id, *follower, Gap::default())));
+            }
+        }
+    }
+    gaps
 }
 
 /// Removes the votes about writes that have stopped on purpose, according to a person.

@@ -86,7 +86,12 @@ impl GapRead {
     fn has_answer(&self, context: &StepContext<'_>, id: &PartitionId, broker: BrokerId) -> bool {
         // This node may have been suspended since the answer.
         let oldest = self.began_at.max(context.now.at.minus(LOG_END_INTERVAL));
-        let reading = context.observations.tracker.readings().log_end(id, broker);
-        reading.is_some_and(|(_, requested_at)| requested_at >= oldest)
+        let logs = context
+            .observations
+            .tracker
+            .readings()
+            .log_ends
+            .get(&broker);
+        logs.is_some_and(|logs| logs.counted_until(id) >= oldest)
     }
 }

@@ -138,7 +138,7 @@ impl PlanGaps {
                     gaps.unread_leaders.insert(leader);
                 }
                 OldLeader::LacksFollowers | OldLeader::TakesNoRecords
-                    if reading.is_none() && !is_unread && !can_wait =>
+                    if reading.is_none() && !is_unread && !can_wait && next_step.is_none() =>
                 {
                     gaps.awaited_leader = Some(leader);
                 }

@@ -259,7 +259,7 @@ impl BrokerLogEnds {
 
     /// Returns up to when the records of one replica have been counted. Each round reads all new
     /// replicas, so one that was never read did not exist at the newest reading.
-    pub(crate) fn counted_until(&self, partition: &PartitionId) -> Timestamp {
+    pub fn counted_until(&self, partition: &PartitionId) -> Timestamp {
         self.get(partition).map_or(self.newest, |(_, at)| at)
     }
 
