@@ -10,6 +10,7 @@ use super::policy::Policy;
 use super::together::group;
 use super::votes::count_votes;
 use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::failover::copying::BlockingFollowers;
 use tanist_model::failover::decision::Inaction;
 use tanist_model::failover::finding::{Ballot, Finding};
 use tanist_model::failover::finding_kind::FindingKind;
@@ -149,7 +150,8 @@ fn evaluate_group(
 }
 
 /// Returns the one plan for several brokers. Returns `None` if each needs a decision of its own,
-/// because a lasting objection to one of them must not hold back the others.
+/// because a lasting objection to one of them, or its uncopied records, must not hold back the
+/// others.
 pub fn evaluate_together(
     group: &[Finding],
     snapshot: &Snapshot,
@@ -162,9 +164,13 @@ pub fn evaluate_together(
 
     let plan = plan_for_several(finding, others, snapshot, policy)?;
     let planned = apply_guard(plan, Some(finding), snapshot, policy);
-    if let Some(GuardRuling::Held(objections)) = planned.ruling()
-        && !objections.iter().all(Objection::is_temporary)
-    {
+    let holds_back_others = match planned.ruling()? {
+        GuardRuling::Held(objections) => !objections.iter().all(Objection::is_temporary),
+        ruling => ruling
+            .blocking_followers()
+            .is_some_and(BlockingFollowers::has_gap),
+    };
+    if holds_back_others {
         return None;
     }
 
