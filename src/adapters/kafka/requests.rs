@@ -339,11 +339,10 @@ impl Exchange {
             .list_offsets(hosted, ReplicaSide::OwnLog, names)
             .await?;
 
-        // Log ends are useful without high watermarks, too.
+        // A leader's log ends alone would look as if its followers had copied everything.
         let answers = self
             .list_offsets(led, ReplicaSide::HighWatermark, names)
-            .await
-            .unwrap_or_default();
+            .await?;
         let withheld = answers
             .iter()
             .filter(|end| end.end_offset == Err(ResponseError::OffsetNotAvailable))
