@@ -14,17 +14,17 @@ use tanist_model::change::request::ChangeRequest;
 use tanist_model::settings::alert_level::AlertLevel;
 use tanist_observe::throttled_copies::throttled_copies;
 use tanist_text::render::alerts::{
-    broken_rule, harmful_change, held_change, slow_copies, stopped_change,
+    broken_rule, change_with_loss, harmful_change, held_change, slow_copies, stopped_change,
 };
 
 /// How long a throttle may be too low. Sizes are read every 30 s, and a peak of the traffic passes.
 const THROTTLED_MAX: Duration = Duration::from_mins(3);
 
-/// For how long people hear about a change that has stopped or has made things worse, and about one
-/// that Tanist has undone.
+/// For how long people hear about a change that has stopped or has made things worse.
 const HARMFUL_CHANGE_ALERT_TIME: Duration = Duration::from_hours(24);
 
-const UNDONE_CHANGE_ALERT_TIME: Duration = Duration::from_hours(2);
+/// The same for a change that leaves nothing to do: it is undone, or has deleted records.
+const INFORMATION_TIME: Duration = Duration::from_hours(2);
 
 /// Returns the changes after which something is worse, unless somebody has undone them.
 pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
@@ -57,7 +57,7 @@ pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = 
         }
 
         let (level, lasts) = match by_tanist {
-            Some(_) => (AlertLevel::Information, UNDONE_CHANGE_ALERT_TIME),
+            Some(_) => (AlertLevel::Information, INFORMATION_TIME),
             None => (AlertLevel::Ticket, HARMFUL_CHANGE_ALERT_TIME),
         };
         let text = harmful_change(*id, &change.plan, effect, by_tanist);
@@ -151,6 +151,30 @@ pub(super) fn held_changes(situation: Situation<'_>) -> impl Iterator<Item = Ale
         let text = held_change(*id, change.blocking_followers()?);
         Some(AlertProblem::ticket(id.to_string(), text, THROTTLED_MAX))
     })
+}
+
+/// Returns the changes whose elections have deleted records. The owners of the topics need not be
+/// the people who have requested them.
+pub(super) fn changes_with_loss(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
+    let now = situation.snapshot.taken_at;
+    situation
+        .state
+        .changes
+        .iter()
+        .filter(|(_, change)| change.deleted_records > 0)
+        .filter(move |(_, change)| {
+            change
+                .ended_at
+                .is_none_or(|ended_at| now.since(ended_at) < INFORMATION_TIME)
+        })
+        .map(|(id, change)| {
+            AlertProblem::new(
+                format!("loss-{id}"),
+                change_with_loss(*id, change.deleted_records),
+                AlertLevel::Information,
+                Duration::ZERO,
+            )
+        })
 }
 
 /// Returns the failovers that have broken a house rule, until their incident ends. The old leaders

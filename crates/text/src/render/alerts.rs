@@ -17,7 +17,8 @@ use crate::{Text, text};
 pub use affected::AffectedPartitions;
 pub use brokers::{controllers_down, new_connections_fail, pauses, recovered, slow_brokers};
 pub use changes::{
-    broken_rule, harmful_change, held_change, slow_copies, stopped_change, stopped_restart,
+    broken_rule, change_with_loss, harmful_change, held_change, slow_copies, stopped_change,
+    stopped_restart,
 };
 pub use listing::{alert_log_line, open_alerts};
 pub use outages::{

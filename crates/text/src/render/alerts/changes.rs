@@ -75,6 +75,17 @@ pub fn held_change(change: ChangeId, followers: &BlockingFollowers) -> AlertText
     )
 }
 
+/// Describes a change whose new leaders lacked at least this many records.
+pub fn change_with_loss(change: ChangeId, records: u64) -> AlertText {
+    AlertText::new(
+        format!(
+            "{change} has moved leaders{}",
+            sentences::deleted_suffix(records)
+        ),
+        vec![text!("Details: {}", actions::show_change(change))],
+    )
+}
+
 /// Describes an approved change that has ended too early.
 /// `new_plan` is its replacement, while that waits for an approval.
 pub fn stopped_change(
