@@ -209,6 +209,7 @@ const STUCK: Group = Group {
 const SHAPES: Group = Group {
     name: "shapes",
     cases: &[
+        case!(shapes::many_producers_do_not_hold_a_manual_failover),
         case!(shapes::many_producers_with_retries_get_their_failover),
         case!(shapes::burst_of_acks_one_survives_two_pauses),
         case!(shapes::minimum_that_was_just_raised_is_kept),

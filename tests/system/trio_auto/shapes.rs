@@ -1,9 +1,10 @@
 //! Producers and topics of other shapes than the usual one: acks=1, many producers, retries, and two
 //! replicas. Tanist must do no harm that Kafka alone avoids, and still help where it can.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
-use tanist::adapters::kafka::wire::{Configured, TopicPartition, TopicView};
+use tanist::adapters::kafka::wire::{Configured, TopicPartition, TopicView, WireError};
 use tanist_lab::client::{LoadOptions, Producers, final_read, write_batches};
 use tanist_lab::{Acks, BrokerId, Listener, TopicPlan};
 use tanist_model::answer::audit::AuditEntry;
@@ -11,7 +12,7 @@ use tanist_model::audit::record::Body;
 use tanist_model::basics::ids::TopicId;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::LOG_END_INTERVAL;
-use tanist_model::failover::outcome::StepStatus;
+use tanist_model::failover::outcome::{OutcomeStatus, StepStatus};
 use tanist_model::failover::plan::Action;
 use tanist_model::failover::ruling::GuardRuling;
 use tokio::task::JoinSet;
@@ -104,6 +105,66 @@ fn decided_about_silence(records: &[AuditEntry]) -> bool {
     })
 }
 
+/// Starts 200 producers with acks=all on the first partition of a topic, which b1 leads. They stop
+/// when the result is dropped, or when b1 no longer leads.
+async fn start_many_producers(
+    testbed: &AutoTestbed,
+    topic: &str,
+) -> JoinSet<Result<Infallible, WireError>> {
+    let leader = testbed.cluster.bootstrap(Listener::Clients)[0];
+    let mut producers = JoinSet::new();
+    // All connections at once would overflow the broker's backlog.
+    let mut starts = tokio::time::interval(Duration::from_millis(20));
+    for _ in 0..200 {
+        starts.tick().await;
+        let partition = TopicPartition::new(topic, 0);
+        producers.spawn(write_batches(
+            leader,
+            partition,
+            10,
+            Duration::from_millis(500),
+        ));
+    }
+
+    // The rate before the last reading counts, so one more reading must show this traffic.
+    tokio::time::sleep(SEEN_TO_GROW + LOG_END_INTERVAL).await;
+    let failed = producers.try_join_next();
+    assert!(failed.is_none(), "{failed:?}");
+    producers
+}
+
+/// The records that 200 producers have in flight are no reason to wait. The output shows how much
+/// the read of the log ends adds to the step.
+pub(crate) async fn many_producers_do_not_hold_a_manual_failover(testbed: &AutoTestbed) {
+    let loaded = spread_load(testbed, "beside-busy").await;
+    let plan = TopicPlan::led_by("busy", VICTIM, 1, &testbed.cluster.brokers());
+    testbed.create_as_planned(&plan).await.unwrap();
+    let producers = start_many_producers(testbed, "busy").await;
+
+    testbed.says(&["failover", "b1"]).await;
+    drop(producers);
+
+    let records = testbed.records(1, &loaded).await;
+    for entry in &records {
+        if let Body::InactionRepeated { why, .. } = &entry.record.body {
+            assert_eq!(why.blocking_followers(), None);
+        }
+    }
+    let plans = intents(&records);
+    assert!(!plans.is_empty());
+    for intent in plans {
+        let outcome = intent.outcome.unwrap();
+        println!("busy: stages {:?}", outcome.timeline);
+        assert_eq!(outcome.status, OutcomeStatus::Done, "{outcome:?}");
+        assert_eq!(outcome.deleted, None);
+    }
+
+    testbed.says(&["failback", "b1"]).await;
+    testbed.failed_back(&loaded).await;
+    testbed.cluster.delete_topic("busy").await.unwrap();
+    testbed.end(loaded).await;
+}
+
 /// Each of 200 producers has a batch that waits, which makes 2,000 records. Five more producers
 /// repeat their requests every 3 s.
 pub(crate) async fn many_producers_with_retries_get_their_failover(testbed: &AutoTestbed) {
@@ -115,24 +176,7 @@ pub(crate) async fn many_producers_with_retries_get_their_failover(testbed: &Aut
         ("socket.timeout.ms", "3000"),
     ];
     let (topic, producers) = start_producers(testbed, &plan, 5, 15, &settings).await;
-    let leader = testbed.cluster.bootstrap(Listener::Clients)[0];
-    let mut others = JoinSet::new();
-    // All connections at once would overflow the broker's backlog.
-    let mut starts = tokio::time::interval(Duration::from_millis(20));
-    for _ in 0..200 {
-        starts.tick().await;
-        let partition = TopicPartition::new("many", 0);
-        others.spawn(write_batches(
-            leader,
-            partition,
-            10,
-            Duration::from_millis(500),
-        ));
-    }
-    // The rate before the last reading counts, so one more reading must show this traffic.
-    tokio::time::sleep(SEEN_TO_GROW + LOG_END_INTERVAL).await;
-    let failed = others.try_join_next();
-    assert!(failed.is_none(), "{failed:?}");
+    let others = start_many_producers(testbed, "many").await;
 
     let (cut, at) = cut_off_followers(testbed, &loaded).await;
     let plan = testbed
