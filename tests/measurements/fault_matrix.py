@@ -44,7 +44,7 @@ STOPS_ANSWERS = STOPS_PROCESS | {"client-cut {}", "client-freeze {}"}
 PARTITIONS = 6
 PLAYED_FOR_S = 90
 WORSE_BY_S = 1
-# A failover may delete 1,000 records or a second of a leader's traffic. No leader gets more than this in a second.
+# What a plan may delete beyond a second of each partition's traffic. The matrix does not allow that second.
 ACKS_ONE_LOSS_MAX = 1_000
 READING_INTERVAL_MS = 5_000
 # The wait of a partition counts after one reading and 3 s of samples, so Tanist may not see a shorter one at all.
