@@ -66,9 +66,7 @@ const THREE_BROKERS: Group = Group {
     cluster: ClusterOptions::default,
     trio: |_| mode_auto(),
     cases: &[
-        case!(gray::leader_without_followers_is_replaced),
         case!(gray::follower_that_does_not_copy_leaves_the_isrs),
-        case!(gray::without_other_traffic_a_person_decides),
         case!(gray::leader_without_clients_needs_a_person),
         case!(gray::ticket_about_a_slow_broker_demotes_it),
         case!(gray::failed_trial_ends_early_and_reports_its_loss),
@@ -222,6 +220,18 @@ const TWO_REPLICAS: Group = Group {
     cases: &[
         case!(shapes::pause_and_crash_leave_two_replicas_a_leader),
         case!(shapes::lower_minimum_ends_the_outage_of_two_replicas),
+    ],
+    ..THREE_BROKERS
+};
+
+/// These cases must see writes succeed between the failover and a trial that stops them again. The
+/// lab's usual 1 s is about as long as a follower's fetch backoff.
+const CUT_OFF: Group = Group {
+    name: "cut-off",
+    trio: |_| mode_auto().with_setting("act.failback_after", "\"5s\""),
+    cases: &[
+        case!(gray::leader_without_followers_is_replaced),
+        case!(gray::without_other_traffic_a_person_decides),
     ],
     ..THREE_BROKERS
 };
@@ -408,6 +418,7 @@ fn main() -> ExitCode {
         STUCK,
         SHAPES,
         TWO_REPLICAS,
+        CUT_OFF,
         BETWEEN_TRIALS,
         STALLED_DISK,
         LONG_HANG,
