@@ -26,7 +26,8 @@ use tanist_controller::event::{Event, NodeRole, OperationId, StepResult};
 use tanist_failover::policy::PLAN_VALID_FOR;
 use tanist_kafka::timing::PollIntervals;
 use tanist_kafka::{
-    Applied, CallError, Cause, Client, ElectionKind, Network, Purpose, Reply, Request, StepSender,
+    Applied, CallError, Cause, Client, ElectionKind, Network, Purpose, ReadSizes, Reply, Request,
+    StepSender,
 };
 use tanist_model::basics::ids::{BrokerId, Listener, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
@@ -77,11 +78,17 @@ struct WaitingCall {
 }
 
 impl KafkaRunner {
-    pub(crate) fn new(brokers: Vec<BrokerId>, intervals: PollIntervals, bug: InjectedBug) -> Self {
+    pub(crate) fn new(
+        brokers: Vec<BrokerId>,
+        intervals: PollIntervals,
+        sizes: ReadSizes,
+        bug: InjectedBug,
+    ) -> Self {
         let (sender, calls) = mpsc::channel();
         let client = Client::new(
-            SimulatedNetwork::new(brokers, sender),
+            SimulatedNetwork::new(brokers, sizes.partitions_per_page, sender),
             intervals,
+            sizes,
             Listener::clients(),
         );
         Self {

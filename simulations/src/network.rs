@@ -12,7 +12,6 @@ use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 
 use super::kafka::protocol::{Answer, ClusterRequest, Quorum};
-use tanist_kafka::timing::PARTITIONS_PER_PAGE;
 use tanist_kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request, TopicSettings};
 use tanist_model::basics::ids::{BrokerId, ControllerId, Term, TopicId};
 use tanist_model::basics::time::Timestamp;
@@ -51,6 +50,7 @@ pub(crate) enum Call {
 
 pub(crate) struct SimulatedNetwork {
     bootstrap: Vec<BrokerId>,
+    partitions_per_page: usize,
     calls: mpsc::Sender<Call>,
     last_connection: AtomicU64,
     pub(crate) now: AtomicU64,
@@ -73,10 +73,15 @@ impl Drop for SimulatedConnection {
 }
 
 impl SimulatedNetwork {
-    pub(crate) fn new(bootstrap: Vec<BrokerId>, calls: mpsc::Sender<Call>) -> Self {
+    pub(crate) fn new(
+        bootstrap: Vec<BrokerId>,
+        partitions_per_page: usize,
+        calls: mpsc::Sender<Call>,
+    ) -> Self {
         let [last_connection, now, leading_term] = [0; 3].map(AtomicU64::new);
         Self {
             bootstrap,
+            partitions_per_page,
             calls,
             last_connection,
             now,
@@ -122,6 +127,7 @@ impl SimulatedNetwork {
             let request = ClusterRequest::DescribeTopicPartitions {
                 topics: topics.clone(),
                 after,
+                partitions_max: self.partitions_per_page,
             };
             let page = match self.send(connection, Some(request), within).await?.0 {
                 Answer::Reply(Reply::Metadata(page)) => Arc::unwrap_or_clone(page),
@@ -129,7 +135,7 @@ impl SimulatedNetwork {
                 _ => return Ok(Reply::Done),
             };
 
-            let is_last = page.partitions.len() < PARTITIONS_PER_PAGE;
+            let is_last = page.partitions.len() < self.partitions_per_page;
             if after.is_none() {
                 all = page;
             } else {

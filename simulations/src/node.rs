@@ -11,6 +11,7 @@ use tanist_controller::event::PauseFile;
 use tanist_controller::state::State;
 use tanist_controller::{Controller, ControllerOptions, LlmReview};
 use tanist_failover::policy::Policy;
+use tanist_kafka::ReadSizes;
 use tanist_model::basics::ids::{BrokerId, Listener, NodeId};
 use tanist_model::basics::time::Timestamp;
 use tanist_monitor::{Monitor, SharedMonitor};
@@ -39,6 +40,7 @@ pub(crate) const ISOLATE_AFTER: Duration = Duration::from_secs(10);
 pub(crate) struct NodeSetup {
     pub(crate) voters: BTreeSet<NodeId>,
     pub(crate) policy: Policy,
+    pub(crate) read_sizes: ReadSizes,
     pub(crate) reviewer: SimulatedReviewer,
     pub(crate) isolates: bool,
     pub(crate) brokers: Vec<BrokerId>,

@@ -11,6 +11,7 @@ mod settings;
 mod story;
 #[cfg(test)]
 mod tests;
+mod thresholds;
 mod timeline;
 mod topic;
 mod validator;
@@ -29,6 +30,7 @@ pub use comparison::{Comparison, RecordedRun, TopicComparison};
 pub use parse::{CommandParser, ScenarioError};
 pub use play::Player;
 pub use settings::WorldSettings;
+pub use thresholds::Thresholds;
 pub use topic::{PartitionName, TopicChoice, TopicSettings};
 
 pub(crate) use command::{Moment, Span};

@@ -15,6 +15,7 @@ use super::claims::{Claims, Reality};
 use crate::never_worse::Experience;
 use tanist_controller::Now;
 use tanist_failover::policy::{Mode, Policy};
+use tanist_kafka::ReadSizes;
 use tanist_model::answer::response::OperatorResponse;
 use tanist_model::audit::record::Record;
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId, RecordIndex, Term, TopicId};
@@ -67,6 +68,7 @@ pub struct WorldSetup {
     pub seed: u64,
     pub kafka: ClusterSpec,
     pub policy: Policy,
+    pub read_sizes: ReadSizes,
     pub reviewer: SimulatedReviewer,
     pub consumers: bool,
     /// Whether the nodes have an `isolate.command`. It kills the broker, which starts again when
@@ -87,6 +89,7 @@ impl WorldSetup {
                 mode: Mode::Auto,
                 ..Policy::default()
             },
+            read_sizes: ReadSizes::default(),
             reviewer: SimulatedReviewer::Off,
             consumers: false,
             isolates: false,
@@ -189,6 +192,7 @@ impl World {
         let setup = NodeSetup {
             voters: voters.into_iter().collect(),
             policy: plan.policy.clone(),
+            read_sizes: plan.read_sizes,
             reviewer: plan.reviewer,
             isolates: plan.isolates,
             brokers: plan.kafka.brokers.iter().map(|broker| broker.id).collect(),

@@ -24,7 +24,7 @@ pub use self::tcp::TcpNetwork;
 use self::wire::{Endpoint, Options};
 use crate::ports::{Actuator, Probe};
 use tanist_kafka::timing::PollIntervals;
-use tanist_kafka::{Applied, Client, Network, ReadBackResult, StepSender};
+use tanist_kafka::{Applied, Client, Network, ReadBackResult, ReadSizes, StepSender};
 use tanist_model::basics::ids::{BrokerId, ClusterId, Listener, Term, TopicId};
 use tanist_model::basics::node_role::NodeRole;
 use tanist_model::failover::observation::{Observation, ProbeRequest};
@@ -80,6 +80,7 @@ impl KafkaProbe {
         let client = Client::new(
             TcpNetwork::new(options, sender, stop.clone()),
             intervals,
+            ReadSizes::default(),
             Listener::clients(),
         );
         client.start_probes();

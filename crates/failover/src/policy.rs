@@ -66,6 +66,8 @@ pub struct Limits {
     /// For one batch when a recovered broker gets its leadership back, and for other plans that are
     /// not urgent. A failover waits until the batch ends.
     pub partitions_per_batch: u32,
+    /// How many new leader epochs the brokers apply in about a second. They need about 2 ms for each.
+    pub epochs_per_second: usize,
     /// Tanist does not act if its metadata about the cluster is older than this: five readings at
     /// the usual interval.
     #[serde(with = "Millis", rename = "topology_age_max_ms")]
@@ -89,6 +91,7 @@ impl Default for Limits {
         Self {
             partitions_per_request: 2000,
             partitions_per_batch: 50,
+            epochs_per_second: 600,
             topology_age_max: secs(5),
             log_end_age_max: secs(12),
             report_age_max: ms(500),

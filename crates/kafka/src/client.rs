@@ -12,7 +12,7 @@ use futures::stream::FuturesUnordered;
 
 use super::known_cluster::KnownCluster;
 use super::network::{CallError, Cause, Network, Peer, Purpose};
-use super::read_schedule::ReadSchedule;
+use super::read_schedule::{ReadSchedule, ReadSizes};
 use super::request::{Reply, Request};
 use super::timing::PollIntervals;
 use tanist_model::basics::ids::{BrokerId, Listener};
@@ -26,6 +26,7 @@ type Connections<C> = BTreeMap<(BrokerId, Purpose), Arc<C>>;
 pub struct Client<N: Network> {
     pub network: N,
     pub(super) intervals: PollIntervals,
+    pub(super) sizes: ReadSizes,
     /// The listener that all connections use.
     pub(super) listener: Listener,
     pub(super) known: KnownCluster,
@@ -37,10 +38,16 @@ pub struct Client<N: Network> {
 
 impl<N: Network> Client<N> {
     /// Opens no connection yet.
-    pub fn new(network: N, intervals: PollIntervals, listener: Listener) -> Arc<Self> {
+    pub fn new(
+        network: N,
+        intervals: PollIntervals,
+        sizes: ReadSizes,
+        listener: Listener,
+    ) -> Arc<Self> {
         Arc::new(Self {
             network,
             intervals,
+            sizes,
             listener,
             known: KnownCluster::default(),
             schedule: Mutex::default(),

@@ -24,6 +24,7 @@ pub mod timing;
 
 pub use client::Client;
 pub use network::{CallError, Cause, Network, Peer, Pong, Purpose};
+pub use read_schedule::ReadSizes;
 pub use request::{
     ElectionKind, FetchedEpochEnd, NewSettings, OngoingReassignment, Reassignment,
     ReplicationFactorChange, Reply, Request, TopicSettings, is_denial,

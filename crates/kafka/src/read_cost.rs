@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::read_schedule::{log_dirs_interval, quiet_time, rounds_for_idle_replicas};
+use crate::read_schedule::{ReadSizes, log_dirs_interval, quiet_time};
 use crate::timing::{BROKERS_PER_QUERY, PollIntervals};
 use tanist_model::answer::checkup::ReadingLoad;
 
@@ -37,13 +37,14 @@ pub struct ClusterSize {
 /// Estimates what a trio costs an average broker while no leader or ISR changes.
 pub fn estimate(size: ClusterSize) -> ReadingLoad {
     let intervals = PollIntervals::default();
+    let read_sizes = ReadSizes::default();
     let [topics, partitions, replicas] =
         [size.topics, size.partitions, size.replicas].map(|all| all.div_ceil(size.brokers.max(1)));
 
     let topology = per_second(
         DESCRIBE_PARTITION_WORK,
         partitions * BROKERS_PER_QUERY,
-        quiet_time(size.partitions).max(intervals.metadata),
+        quiet_time(read_sizes.pages(size.partitions)).max(intervals.metadata),
     );
     let settings = per_second(TOPIC_SETTINGS_WORK, topics, intervals.background);
     let log_dirs = per_second(
@@ -61,7 +62,7 @@ pub fn estimate(size: ClusterSize) -> ReadingLoad {
     // Leaders also tell their high watermarks.
     let offsets = replicas + partitions;
     ReadingLoad {
-        idle_permille: permille_with(offsets / rounds_for_idle_replicas(replicas)),
+        idle_permille: permille_with(offsets / read_sizes.rounds_for_idle_replicas(replicas)),
         busy_permille: permille_with(offsets),
     }
 }

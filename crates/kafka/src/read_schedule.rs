@@ -39,15 +39,31 @@ const WATCHED_FOR: Duration = METADATA_INTERVAL_MAX.saturating_add(Duration::fro
 /// bursts do not make it idle.
 const BUSY_FOR: Duration = Duration::from_mins(5);
 
-/// A broker needs about 10 ms for the offsets of this many replicas.
-const IDLE_REPLICAS_PER_ROUND: usize = 1_000;
-
 /// The time between two readings of the log directories, for each replica. A broker needs 20 µs for
 /// one, so a trio costs it 0.6 % of a core.
 const LOG_DIRS_INTERVAL_PER_REPLICA: Duration = Duration::from_millis(10);
 
 /// Each idle replica is read within this many rounds, however many a broker has.
 const IDLE_ROUNDS_MAX: usize = 12;
+
+/// How much one reading covers. These are no settings. The simulator makes them small, so that a
+/// few partitions reach the code for large clusters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadSizes {
+    /// For one answer to `DescribeTopicPartitions`.
+    pub partitions_per_page: usize,
+    /// For one reading of a broker's log ends. It needs about 10 ms for the default.
+    pub idle_replicas_per_round: usize,
+}
+
+impl Default for ReadSizes {
+    fn default() -> Self {
+        Self {
+            partitions_per_page: PARTITIONS_PER_PAGE,
+            idle_replicas_per_round: 1_000,
+        }
+    }
+}
 
 /// What this node has reason to read, and until when.
 #[derive(Debug, Default)]
@@ -115,10 +131,10 @@ impl ReadSchedule {
         self.woken_until.retain(|_, until| sent_at < *until);
     }
 
-    /// Returns whether a cluster with this many partitions must be read whole.
-    pub(super) fn is_cluster_due(&self, partitions: usize, now: Timestamp) -> bool {
+    /// Returns whether a cluster with this many pages must be read whole.
+    pub(super) fn is_cluster_due(&self, pages: u32, now: Timestamp) -> bool {
         self.may_be_outdated(self.cluster_read_at, now)
-            || now.since(self.cluster_read_at) >= quiet_time(partitions)
+            || now.since(self.cluster_read_at) >= quiet_time(pages)
     }
 
     /// Lets the next readings cover these partitions. Returns whether that is new.
@@ -167,32 +183,34 @@ impl ReadSchedule {
     }
 }
 
-/// Returns how many requests a broker needs to describe this many partitions: at least one.
-pub(super) fn pages(partitions: usize) -> u32 {
-    let pages = partitions.div_ceil(PARTITIONS_PER_PAGE).max(1);
-    u32::try_from(pages).unwrap_or(u32::MAX)
+impl ReadSizes {
+    /// Returns how many requests a broker needs to describe this many partitions: at least one.
+    pub(super) fn pages(self, partitions: usize) -> u32 {
+        let pages = partitions.div_ceil(self.partitions_per_page).max(1);
+        u32::try_from(pages).unwrap_or(u32::MAX)
+    }
+
+    /// Returns over how many readings of its log ends a broker with this many replicas spreads the
+    /// idle ones: at least one.
+    pub(super) fn rounds_for_idle_replicas(self, replicas: usize) -> usize {
+        replicas
+            .div_ceil(self.idle_replicas_per_round)
+            .clamp(1, IDLE_ROUNDS_MAX)
+    }
+
+    /// Returns whether a round reads the idle replica at this position among all `replicas` of a
+    /// broker. Neighbours get different rounds, so each round sees some partitions of most topics.
+    pub(super) fn has_turn(self, position: usize, replicas: usize, round: usize) -> bool {
+        let rounds = self.rounds_for_idle_replicas(replicas);
+        position % rounds == round % rounds
+    }
 }
 
-/// Returns how long a cluster with this many partitions stays unread without a sign of a change.
-pub(super) fn quiet_time(partitions: usize) -> Duration {
+/// Returns how long a cluster with this many pages stays unread without a sign of a change.
+pub(super) fn quiet_time(pages: u32) -> Duration {
     QUIET_TIME_PER_PAGE
-        .saturating_mul(pages(partitions) - 1)
+        .saturating_mul(pages.saturating_sub(1))
         .min(QUIET_TIME_MAX)
-}
-
-/// Returns over how many readings of its log ends a broker with this many replicas spreads the idle
-/// ones: at least one.
-pub(super) fn rounds_for_idle_replicas(replicas: usize) -> usize {
-    replicas
-        .div_ceil(IDLE_REPLICAS_PER_ROUND)
-        .clamp(1, IDLE_ROUNDS_MAX)
-}
-
-/// Returns whether a round reads the idle replica at this position among all `replicas` of a
-/// broker. Neighbours get different rounds, so each round sees some partitions of most topics.
-pub(super) fn has_turn(position: usize, replicas: usize, round: usize) -> bool {
-    let rounds = rounds_for_idle_replicas(replicas);
-    position % rounds == round % rounds
 }
 
 /// Returns the shortest time between two regular readings of a broker's log directories.
@@ -224,31 +242,33 @@ mod tests {
     #[test]
     fn single_record_is_a_sign_and_empty_ones_are_not() {
         for phase_ms in (0..500).step_by(50) {
-            assert!(!schedule_after(phase_ms, u64::MAX).is_cluster_due(30_000, at(20_000)));
+            assert!(!schedule_after(phase_ms, u64::MAX).is_cluster_due(15, at(20_000)));
             for record_ms in (18_500..19_000).step_by(50) {
-                assert!(schedule_after(phase_ms, record_ms).is_cluster_due(30_000, at(20_000)));
+                assert!(schedule_after(phase_ms, record_ms).is_cluster_due(15, at(20_000)));
             }
         }
     }
 
     #[test]
     fn unreadable_metadata_log_counts_as_a_change() {
-        assert!(schedule_after(0, u64::MAX).is_cluster_due(30_000, at(22_000)));
+        assert!(schedule_after(0, u64::MAX).is_cluster_due(15, at(22_000)));
     }
 
     #[test]
     fn quiet_cluster_is_due_by_its_size() {
         let schedule = schedule_after(0, u64::MAX);
-        assert!(schedule.is_cluster_due(12_000, at(20_000)));
-        assert!(!schedule.is_cluster_due(12_001, at(20_000)));
+        let sizes = ReadSizes::default();
+        assert!(schedule.is_cluster_due(sizes.pages(12_000), at(20_000)));
+        assert!(!schedule.is_cluster_due(sizes.pages(12_001), at(20_000)));
     }
 
     #[test]
     fn each_idle_replica_gets_its_turn() {
+        let sizes = ReadSizes::default();
         for (len, rounds) in [(1_000, 1), (1_001, 2), (100_000, 12)] {
             let mut read = Vec::new();
             for round in 0..rounds {
-                read.extend((0..len).filter(|position| has_turn(*position, len, round)));
+                read.extend((0..len).filter(|position| sizes.has_turn(*position, len, round)));
             }
             read.sort_unstable();
             assert!(read.into_iter().eq(0..len));
@@ -257,8 +277,9 @@ mod tests {
 
     #[test]
     fn idle_replicas_wait_a_minute_at_most() {
+        let sizes = ReadSizes::default();
         assert_eq!(
-            [0, 1_000, 1_001, 100_000].map(rounds_for_idle_replicas),
+            [0, 1_000, 1_001, 100_000].map(|replicas| sizes.rounds_for_idle_replicas(replicas)),
             [1, 1, 2, 12]
         );
     }

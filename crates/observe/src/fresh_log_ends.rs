@@ -48,10 +48,6 @@ const NEEDED_ANSWER_MARGIN: Duration = Duration::from_millis(400);
 /// other.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Idle partitions fill the first request up to this size. They cost little, and their traffic may
-/// have begun since the last regular reading.
-const FIRST_REQUEST_PARTITIONS_MIN: usize = 200;
-
 /// The reads of one Raft leader.
 #[derive(Debug, Default)]
 pub struct FreshLogEnds {
@@ -136,7 +132,7 @@ impl FreshLogEnds {
 
             // The guard compares all logs of a leader that answers with those of its followers.
             let requests = if answering.is_empty() {
-                busy_partitions_first(partitions, follower, snapshot)
+                busy_partitions_first(partitions, follower, snapshot, policy)
             } else {
                 vec![partitions]
             };
@@ -400,11 +396,14 @@ fn busy_partitions_first(
     mut partitions: Vec<PartitionId>,
     follower: BrokerId,
     snapshot: &Snapshot,
+    policy: &Policy,
 ) -> Vec<Vec<PartitionId>> {
     partitions.sort_by_cached_key(|id| Reverse(may_have_traffic(id, follower, snapshot)));
     let busy = partitions.partition_point(|id| may_have_traffic(id, follower, snapshot));
 
-    let first_len = busy.max(FIRST_REQUEST_PARTITIONS_MIN);
+    // Some idle partitions fill up the first request. They cost little, and their traffic may have
+    // begun since the last regular reading.
+    let first_len = busy.max(policy.limits.epochs_per_second.div_ceil(3));
     if first_len >= partitions.len() {
         return vec![partitions];
     }

@@ -112,6 +112,7 @@ pub enum ClusterRequest {
         /// `None` means all.
         topics: Option<BTreeSet<TopicId>>,
         after: Option<PartitionId>,
+        partitions_max: usize,
     },
     CreateTopic(NewTopic),
     DeleteTopic(TopicId),

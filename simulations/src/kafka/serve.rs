@@ -15,7 +15,6 @@ use super::state::{Broker, DiskState, IncarnationId, PartitionIndex, ProcessStat
 use super::{Kafka, scale, timing};
 use tanist_kafka::FetchedEpochEnd;
 use tanist_kafka::read_cost;
-use tanist_kafka::timing::PARTITIONS_PER_PAGE;
 use tanist_model::basics::ids::{
     BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
 };
@@ -131,8 +130,12 @@ impl Kafka {
                 let work = scale(read_cost::METADATA_WORK, view.partitions.len());
                 self.answer_reading(socket, id, Reply::Metadata(view), work);
             }
-            ClusterRequest::DescribeTopicPartitions { topics, after } => {
-                let page = self.metadata_answer(id, topics.as_ref(), after, PARTITIONS_PER_PAGE);
+            ClusterRequest::DescribeTopicPartitions {
+                topics,
+                after,
+                partitions_max,
+            } => {
+                let page = self.metadata_answer(id, topics.as_ref(), after, partitions_max);
                 let work = scale(read_cost::DESCRIBE_PARTITION_WORK, page.partitions.len());
                 self.answer_reading(socket, id, Reply::Metadata(page), work);
             }

@@ -16,6 +16,7 @@ use crate::kafka::protocol::{
 use crate::kafka::spec::{ClusterSpec, Version};
 use crate::process_io::{CheckEvent, ProcessContext, ProcessInput, ProcessOutput};
 use tanist_controller::event::{Event, NodeRole, OperationId};
+use tanist_kafka::ReadSizes;
 use tanist_kafka::preflight::step_status;
 use tanist_kafka::timing::{PollIntervals, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT};
 use tanist_model::basics::ids::{BrokerId, NodeId, PartitionId, Term};
@@ -48,7 +49,8 @@ impl ActuatorTest {
     fn with(version: Version, bug: InjectedBug) -> Self {
         let plan = ClusterSpec::usual(version, 4).with_topic("orders", 4, 3);
         let brokers = plan.brokers.iter().map(|broker| broker.id).collect();
-        let actuator = KafkaRunner::new(brokers, PollIntervals::default(), bug);
+        let actuator =
+            KafkaRunner::new(brokers, PollIntervals::default(), ReadSizes::default(), bug);
         actuator.set_role(NodeRole::Leader(TERM));
         let kafka = Kafka::new(&plan, 1);
         let now = plan.start;

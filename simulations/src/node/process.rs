@@ -88,7 +88,12 @@ impl Process {
         let mut process = Self {
             peer,
             controller,
-            kafka: KafkaRunner::new(setup.brokers.clone(), intervals, setup.injected),
+            kafka: KafkaRunner::new(
+                setup.brokers.clone(),
+                intervals,
+                setup.read_sizes,
+                setup.injected,
+            ),
             bug_injector: BugInjector::new(setup.injected, context.me, setup.voters.clone()),
             queue: VecDeque::new(),
             router: Router::default(),

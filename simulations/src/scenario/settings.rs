@@ -19,6 +19,7 @@ use tanist_text::render::formatting::{count_text, join_and};
 
 use super::command::Span;
 use super::placement::Placement;
+use super::thresholds::{THRESHOLD_KEYS, Thresholds};
 use super::topic::{TOPIC_KEYS, TopicSettings, write_traffic};
 
 /// Stands for a broker without a rack.
@@ -67,6 +68,7 @@ pub struct WorldSettings {
     pub operator_interval: Option<Duration>,
     /// Whether the checks about how soon and how often only count, as in a random world.
     pub counts_rates: bool,
+    pub thresholds: Thresholds,
     pub bug: InjectedBug,
 }
 
@@ -96,6 +98,7 @@ impl Default for WorldSettings {
             leader: None,
             operator_interval: None,
             counts_rates: false,
+            thresholds: Thresholds::default(),
             bug: InjectedBug::None,
         }
     }
@@ -104,7 +107,8 @@ impl Default for WorldSettings {
 pub(super) const KEYS: &str = "seed, brokers, racks, partitions, replication, min-isr, mode, \
     version, tuned, recommended, combined, elr, fast-failover, reviewer, rules, failback-after, \
     cool-down, writes, writes-one, busy, bursts, consumers, isolate, leader, operator, \
-    failover-waits, rates, injected-bug";
+    failover-waits, rates, page-size, idle-round, request-size, batch-size, epochs-per-second, \
+    injected-bug";
 
 impl WorldSettings {
     /// Returns the topics of the world. There is at least one.
@@ -182,6 +186,7 @@ impl WorldSettings {
         plan.isolates = self.isolates;
         plan.bug = self.bug;
         plan.operator_interval = self.operator_interval;
+        self.thresholds.apply_to(&mut plan);
         plan
     }
 
@@ -314,6 +319,7 @@ impl WorldSettings {
             _ if TOPIC_KEYS.contains(&key) && key != "count" => {
                 self.default_topic.set(key, value)?
             }
+            _ if THRESHOLD_KEYS.contains(&key) => self.thresholds.set(key, value)?,
             "rules" => self.rules = switch(value)?,
             "rates" => self.counts_rates = switch(value)?,
             "isolate" => self.isolates = switch(value)?,
@@ -488,6 +494,7 @@ impl fmt::Display for WorldSettings {
         if self.counts_rates {
             write!(f, " rates=on")?;
         }
+        self.thresholds.fmt(f)?;
         if self.bug != InjectedBug::None {
             write!(f, " injected-bug={}", self.bug)?;
         }

@@ -14,18 +14,6 @@ use tanist_model::basics::ids::PartitionId;
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::per_replica::PerReplica;
 
-/// A failover of up to this many partitions takes less than a second. Two steps would only delay
-/// most of them.
-const SMALL_FAILOVER_MAX: usize = 600;
-
-/// How many partitions come first at most, for each failed broker.
-const BUSIEST_MAX: usize = 100;
-
-/// How many of them may belong to Kafka's own topics. Every consumer group and every transaction
-/// needs one of these, however few records it gets. But there can be a hundred, so they must leave
-/// room for others.
-const INTERNAL_MAX: usize = 50;
-
 /// Returns the partitions that come first. Empty if all should go in one step.
 ///
 /// The rates can be wrong or old. That only changes which partitions wait a second longer, so it
@@ -36,10 +24,17 @@ pub(super) fn busiest<'c, 'a: 'c>(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> BTreeSet<PartitionId> {
-    // An approval is valid for one plan only, and each new rate would make it another plan.
-    if policy.mode == Mode::Approve || changes.clone().count() <= SMALL_FAILOVER_MAX {
+    // An approval is valid for one plan only, and each new rate would make it another plan. If a
+    // failover takes less than a second, two steps would only delay most of its partitions.
+    let epochs_per_second = policy.limits.epochs_per_second;
+    if policy.mode == Mode::Approve || changes.clone().count() <= epochs_per_second {
         return BTreeSet::new();
     }
+
+    // Every consumer group and every transaction needs one partition of Kafka's own topics, however
+    // few records it gets. But there can be a hundred, so they must leave room for others.
+    let busiest_max = epochs_per_second.div_ceil(6);
+    let internal_max = busiest_max / 2;
 
     let mut written: Vec<_> = changes
         .map(|change| (traffic(&change.id, snapshot), change))
@@ -51,11 +46,11 @@ pub(super) fn busiest<'c, 'a: 'c>(
     let internal = ranked
         .clone()
         .filter(|change| change.topic_kind == TopicKind::Internal)
-        .take(INTERNAL_MAX);
+        .take(internal_max);
     let of_users = ranked.filter(|change| change.topic_kind == TopicKind::User);
     internal
         .chain(of_users)
-        .take(BUSIEST_MAX * failed_brokers)
+        .take(busiest_max * failed_brokers)
         .map(|change| change.id)
         .collect()
 }

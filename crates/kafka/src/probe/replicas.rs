@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::error_of;
 use crate::rate_limiter::DEFERRED_RETRY_AFTER;
-use crate::read_schedule::{has_turn, log_dirs_interval};
+use crate::read_schedule::log_dirs_interval;
 use crate::{Client, Network, Purpose, Reply, Request};
 use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::basics::time::Timestamp;
@@ -115,7 +115,7 @@ impl<N: Network> Client<N> {
                 && !schedule.may_have_traffic(id, now)
                 && partition.isr.is_disjoint(&watched);
 
-            if !may_wait || has_turn(position, hosted.len(), round) {
+            if !may_wait || self.sizes.has_turn(position, hosted.len(), round) {
                 wanted.push(*id);
             }
         }

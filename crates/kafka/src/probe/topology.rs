@@ -8,7 +8,6 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
 use super::error_of;
-use crate::read_schedule::pages;
 use crate::timing::{BROKERS_PER_QUERY, SECOND_REPLY_WITHIN};
 use crate::{Client, Network, Purpose, Reply, Request};
 use tanist_model::basics::ids::{BrokerId, PartitionId, TopicId};
@@ -68,11 +67,11 @@ impl<N: Network> Client<N> {
 
     fn regular_scope(&self) -> ReadScope {
         let now = self.network.now();
-        let partitions = self.known.partition_count();
+        let pages = self.sizes.pages(self.known.partition_count());
         let are_brokers_busy = !self.known.takeover_remaining(now).is_zero();
 
         let mut schedule = self.schedule();
-        if !are_brokers_busy && schedule.is_cluster_due(partitions, now) {
+        if !are_brokers_busy && schedule.is_cluster_due(pages, now) {
             ReadScope::Cluster
         } else {
             schedule.watched_scope(now)
@@ -84,7 +83,7 @@ impl<N: Network> Client<N> {
     pub(super) fn watch(self: &Arc<Self>, scope: &ReadScope) {
         let now = self.network.now();
         let is_new = self.schedule().watch(scope, now);
-        if !is_new || pages(self.known.partition_count()) == 1 {
+        if !is_new || self.sizes.pages(self.known.partition_count()) == 1 {
             return;
         }
 
@@ -137,8 +136,8 @@ impl<N: Network> Client<N> {
         replicas.retain(|id| self.schedule().may_have_traffic(id, now));
         let busy = topics_of(&replicas);
 
-        let is_faster =
-            pages(partition_count(&busy, &topology)) < pages(partition_count(&all, &topology));
+        let is_faster = self.sizes.pages(partition_count(&busy, &topology))
+            < self.sizes.pages(partition_count(&all, &topology));
         (is_faster && !busy.is_empty()).then_some(busy)
     }
 
@@ -186,7 +185,8 @@ impl<N: Network> Client<N> {
 
         let topology = self.known.topology()?;
         let partitions = partition_count(&topics, &topology);
-        (pages(partitions) < pages(topology.partitions.len())).then_some((topics, partitions))
+        (self.sizes.pages(partitions) < self.sizes.pages(topology.partitions.len()))
+            .then_some((topics, partitions))
     }
 
     /// Sends a request for this many partitions to two of these brokers. If neither answers,
@@ -211,11 +211,11 @@ impl<N: Network> Client<N> {
 
         let timeout = self.intervals.request_timeout;
         let first_reply_within = match self.known.topology() {
-            Some(_) => timeout * pages(partitions),
+            Some(_) => timeout * self.sizes.pages(partitions),
             None => timeout * ASSUMED_PAGES,
         };
         let second_reply_within =
-            timeout.min(self.second_reply_within(&brokers) * pages(partitions));
+            timeout.min(self.second_reply_within(&brokers) * self.sizes.pages(partitions));
         let mut replies: FuturesUnordered<_> = brokers
             .into_iter()
             .take(BROKERS_PER_QUERY)

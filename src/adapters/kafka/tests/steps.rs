@@ -19,7 +19,7 @@ use crate::adapters::kafka::wire::fake_broker::{FakeBroker, Peer, ReceivedReques
 use crate::adapters::kafka::wire::{Api, Endpoint, Options, Rights};
 use crate::adapters::kafka::{KafkaOptions, TcpNetwork};
 use tanist_kafka::timing::PollIntervals;
-use tanist_kafka::{ApplyError, Client, StepSender};
+use tanist_kafka::{ApplyError, Client, ReadSizes, StepSender};
 use tanist_model::basics::ids::{BrokerId, LeaderEpoch, Listener, PartitionId, Term, TopicId};
 use tanist_model::basics::node_role::NodeRole;
 use tanist_model::failover::outcome::StepStatus;
@@ -123,7 +123,12 @@ async fn apply_with_role_change(
         )
     };
     let network = TcpNetwork::new(options, mpsc::channel(1).0, CancellationToken::new());
-    let client = Client::new(network, PollIntervals::default(), Listener::clients());
+    let client = Client::new(
+        network,
+        PollIntervals::default(),
+        ReadSizes::default(),
+        Listener::clients(),
+    );
     client.find_brokers().await.unwrap();
     let actuator = StepSender::new(client);
 
@@ -235,7 +240,12 @@ async fn unregister<F: Future<Output = ()> + Send + 'static>(
         )
     };
     let network = TcpNetwork::new(options, mpsc::channel(1).0, CancellationToken::new());
-    let client = Client::new(network, PollIntervals::default(), Listener::clients());
+    let client = Client::new(
+        network,
+        PollIntervals::default(),
+        ReadSizes::default(),
+        Listener::clients(),
+    );
     client.find_brokers().await.unwrap();
 
     let step = Step {
