@@ -7,6 +7,7 @@
 mod changes;
 mod cluster;
 mod episodes;
+mod in_use;
 mod lost_disk;
 mod rare_settings;
 mod second_faults;
@@ -121,6 +122,7 @@ impl RandomWorld {
             rules: SimRng::for_purpose(self.seed, "house rules").true_with_permille(200),
             // Any check must be able to report an injected bug.
             counts_rates: self.bug == InjectedBug::None,
+            thresholds: in_use::draw_thresholds(self.seed),
             bug: self.bug,
             reviewer: super::reviewer::SimulatedReviewer::Random,
             mode: match self.bug {

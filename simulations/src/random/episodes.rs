@@ -16,6 +16,7 @@ use tanist_model::basics::time::truncate_to_ms;
 
 use super::RandomWorld;
 use super::changes::{DEMOTION, draw_changes};
+use super::in_use::{draw_moving_traffic, draw_new_topics};
 
 /// One fault or operator action, with the commands that begin and end it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,6 +86,9 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
             episodes.push(episode);
         }
     }
+
+    episodes.extend(draw_new_topics(plan));
+    episodes.extend(draw_moving_traffic(plan));
 
     if rng.true_with_permille(TOPIC_DELETE_PERMILLE) {
         let last = plan.span.checked_div(5).unwrap_or_default();
@@ -294,6 +298,7 @@ impl Episode {
         matches!(
             self.begin,
             Command::ExternalChange(ExternalChange::Reassign(..) | ExternalChange::MinIsr(..))
+                | Command::Traffic(..)
         )
     }
 
