@@ -285,13 +285,7 @@ impl<'a> PlanBuilder<'a> {
             // fails.
             for finding in self.findings() {
                 let broker = finding.broker;
-                let mut preconditions = move_preconditions(finding).to_vec();
-                // The first steps end the signs of a gray failure, because only the busy partitions
-                // show them.
-                if !is_busy && !busiest.is_empty() {
-                    preconditions
-                        .retain(|condition| !matches!(condition, Precondition::StillFailing(..)));
-                }
+                let preconditions = move_preconditions(finding);
 
                 let own_removals = removals
                     .iter()

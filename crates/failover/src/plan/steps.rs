@@ -70,12 +70,20 @@ impl StepBuilder {
         self.has_head_start = true;
     }
 
+    /// Adds a step. Only the first one that asks for a gray failure keeps that precondition: its
+    /// elections end the signs of the failure, which would stop the rest of the plan.
     pub(super) fn push(
         &mut self,
         when: StepCondition,
         action: Action,
-        preconditions: Vec<Precondition>,
+        mut preconditions: Vec<Precondition>,
     ) {
+        preconditions.retain(|condition| {
+            let mut earlier = self.steps.iter().flat_map(|step| &step.preconditions);
+            !matches!(condition, Precondition::StillFailing(..))
+                || !earlier.any(|known| known == condition)
+        });
+
         let number = u16::try_from(self.steps.len() + 1).unwrap_or(u16::MAX);
         let when = if std::mem::take(&mut self.has_head_start) {
             StepCondition::AfterHeadStart
