@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tanist_failover::timing::READING_GAP_MIN;
-use tanist_model::basics::ids::{BrokerId, PartitionId};
+use tanist_model::basics::ids::{BrokerId, LeaderEpoch, PartitionId};
 use tanist_model::basics::time::Timestamp;
 use tanist_model::failover::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
 use tanist_model::kafka::per_replica::BrokerValues;
@@ -57,6 +57,8 @@ pub(crate) struct Growth {
     pub(crate) grew_after: Option<Timestamp>,
     /// It has had its present end since this time.
     pub(crate) still_since: Timestamp,
+    /// It has shown its present leader epoch since this time.
+    epoch_since: Timestamp,
     /// Whether it last grew between two readings of its present leader epoch. Other growth may be
     /// the work of an earlier leader.
     is_of_present_epoch: bool,
@@ -97,9 +99,15 @@ impl ReplicaLogEnd {
     /// Returns how the log has grown, after a new reading of it.
     fn growth_until(&self, fresh: &Self) -> Growth {
         let is_same_epoch = fresh.end.leader_epoch == self.end.leader_epoch;
+        let epoch_since = if is_same_epoch {
+            self.growth.epoch_since
+        } else {
+            fresh.requested_at
+        };
         if fresh.end.offset <= self.end.offset {
             return Growth {
                 earlier_records_per_s: self.records_per_s,
+                epoch_since,
                 is_of_present_epoch: self.growth.is_of_present_epoch && is_same_epoch,
                 has_outlasted_epoch: fresh.end.offset == self.end.offset
                     && (self.growth.has_outlasted_epoch || !is_same_epoch),
@@ -119,6 +127,7 @@ impl ReplicaLogEnd {
             },
             grew_after: Some(self.requested_at),
             still_since: fresh.requested_at,
+            epoch_since,
             is_of_present_epoch: is_same_epoch,
             has_outlasted_epoch: false,
             // Slower logs have a rate of 1, too.
@@ -145,6 +154,7 @@ impl BrokerLogEnds {
                 steady_since: requested_at,
                 grew_after: None,
                 still_since: requested_at,
+                epoch_since: requested_at,
                 is_of_present_epoch: false,
                 has_outlasted_epoch: false,
                 grew_fast_after: None,
@@ -280,6 +290,21 @@ impl BrokerLogEnds {
         self.index_of(partition)
             .and_then(|index| self.growth.get(index))
             .is_some_and(|growth| growth.still_since <= time)
+    }
+
+    /// Returns until when a replica may not have applied this leader epoch. If its newest reading
+    /// shows an older one, that is until the next reading is overdue.
+    pub(super) fn lacked_epoch_until(
+        &self,
+        partition: &PartitionId,
+        epoch: LeaderEpoch,
+    ) -> Option<Timestamp> {
+        let (end, requested_at) = self.get(partition)?;
+        if end.leader_epoch? < epoch {
+            return Some(requested_at.plus(LOG_END_INTERVAL * 2));
+        }
+
+        Some(self.growth.get(self.index_of(partition)?)?.epoch_since)
     }
 
     /// Returns whether a replica has neither grown nor been truncated since an earlier leader epoch.

@@ -39,7 +39,8 @@ pub struct WaitingPartition<'a> {
     /// Whether a throttle may hold one of them back.
     pub is_throttled: bool,
     pub since: Timestamp,
-    /// Since when it has waited with its present leader epoch, ISR and throttles.
+    /// Since when it has waited with its present ISR and throttles, and the leader and these
+    /// followers have shown its present leader epoch.
     pub unchanged_since: Timestamp,
     pub high_watermark: Offset,
     /// When the high watermark was read last.
@@ -339,6 +340,16 @@ impl WaitingWrites {
                     .iter()
                     .any(|broker| write.is_lacked_at(log_end(*broker)));
 
+                // Brokers need about 2 ms for each partition with a new leader epoch, and copy none
+                // of them meanwhile. After a large failover, that can outlast every deadline.
+                let unchanged_since = followers
+                    .iter()
+                    .chain([&leader])
+                    .filter_map(|broker| log_ends.get(broker))
+                    .filter_map(|own| own.lacked_epoch_until(id, partition.leader_epoch))
+                    .chain([readings.throttle_eased_at])
+                    .fold(write.unchanged_since, Ord::max);
+
                 (!followers.is_empty()).then_some(WaitingPartition {
                     id: *id,
                     partition,
@@ -348,7 +359,7 @@ impl WaitingWrites {
                     others_copy: false,
                     are_behind,
                     since: write.since,
-                    unchanged_since: write.unchanged_since.max(readings.throttle_eased_at),
+                    unchanged_since,
                     high_watermark: write.high_watermark,
                     confirmed_at: write.confirmed_at,
                 })
