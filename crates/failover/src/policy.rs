@@ -114,11 +114,11 @@ const RACK_WEIGHT: u32 = 1;
 const LOAD_WEIGHT: u32 = 2;
 const HEALTH_WEIGHT: u32 = 2;
 
-/// How many plans may run for one failure: the failover, its completion and one more.
+/// How many plans may fail for one failure.
 ///
 /// Without a limit, Tanist could harm a cluster by repeating a plan that does not help. A plan that
-/// has certainly changed nothing does not count, so a short election of a controller cannot use up
-/// the attempts (decision 6).
+/// has worked does not count, so new topics cannot use up the attempts. Nor does one that has
+/// certainly changed nothing, as during a short election of a controller (decision 6).
 pub const ATTEMPTS_MAX: u16 = 3;
 
 const MODE_HELP: &str = "\

@@ -115,9 +115,10 @@ impl IncidentMemory {
 
     fn note_last_plan(&mut self, now: Timestamp, plan: &Plan, outcome: &Outcome) {
         let (min, max) = BACKOFF;
+        let is_failover = matches!(plan.origin, Origin::Finding { .. });
         let pause = match self.last_plan {
-            // Late metadata must not use up the few attempts of a failover.
-            _ if outcome.status == OutcomeStatus::Done && is_attempt(plan, outcome) => max,
+            // Late metadata must not use up the few moves of a partition.
+            _ if outcome.status == OutcomeStatus::Done && is_failover => max,
             Some((last, _, pause)) if last == outcome.plan => pause.saturating_mul(2).min(max),
             _ => min,
         };

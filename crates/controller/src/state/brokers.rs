@@ -20,11 +20,11 @@ use tanist_model::failover::fast_failover::OpenRequest;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::outcome::{Outcome, StepStatus};
-use tanist_model::failover::plan::{Action, Origin, OriginalAssignment, Plan, Purpose};
+use tanist_model::failover::plan::{Action, Move, Origin, OriginalAssignment, Plan, Purpose};
 use tanist_model::failover::review::ReviewOutcome;
 use tanist_model::failover::ruling::Objection;
 use tanist_model::failover::snapshot::Snapshot;
-use tanist_model::kafka::topology::{Topology, has_same_brokers};
+use tanist_model::kafka::topology::{PartitionSet, Topology, has_same_brokers};
 use tanist_observe::partition_health::has_only_some_of;
 
 /// A committed transition that cannot follow the phase of its broker. The leader has a bug.
@@ -554,10 +554,8 @@ impl State {
         };
 
         note_outcome(&mut record.repair, plan, outcome);
-        if is_attempt(plan, outcome) {
-            outage.attempts = outage.attempts.saturating_add(1);
-        }
 
+        let mut has_failed = is_attempt(plan, outcome);
         let mut sent = BTreeSet::new();
         for step in &plan.steps {
             let Some(result) = outcome
@@ -568,6 +566,12 @@ impl State {
                 continue;
             };
 
+            if let Origin::Finding { .. } = plan.origin
+                && let StepStatus::Done { applied, .. } = &result.status
+            {
+                note_moves_away(outage, broker, step.action.moves(), applied);
+            }
+
             match &step.action {
                 Action::Isolate { .. } => record.isolation = isolation_after(&result.status),
                 Action::RemoveFromIsr {
@@ -577,6 +581,10 @@ impl State {
                     sent.extend(moves.iter().flat_map(|moved| moved.partitions.iter()));
                     outage.has_unanswered_failover |= result.status == StepStatus::Unanswered;
                     if let StepStatus::Done { applied, .. } = &result.status {
+                        // The broker had returned to these ISRs, so the removals do not help.
+                        has_failed |= applied
+                            .iter()
+                            .any(|id| outage.removed_from_isr.contains(&id));
                         outage.removed_from_isr = outage
                             .removed_from_isr
                             .iter()
@@ -586,6 +594,10 @@ impl State {
                 }
                 _ => {}
             }
+        }
+
+        if has_failed {
+            outage.attempts = outage.attempts.saturating_add(1);
         }
 
         let own_requests = outcome
@@ -664,6 +676,28 @@ impl State {
             }
         }
     }
+}
+
+/// Notes which partitions a step of a failover has taken from the broker.
+fn note_moves_away(
+    outage: &mut BrokerOutage,
+    broker: BrokerId,
+    moves: &[Move],
+    applied: &PartitionSet,
+) {
+    let taken: Vec<PartitionId> = moves
+        .iter()
+        .filter(|moved| moved.leader == Some(broker) && moved.new_leader != broker)
+        .flat_map(|moved| moved.partitions.iter())
+        .filter(|id| applied.contains(id))
+        .collect();
+
+    let again = taken
+        .iter()
+        .copied()
+        .filter(|id| outage.moved_away.contains(id));
+    outage.moved_away_twice = outage.moved_away_twice.iter().chain(again).collect();
+    outage.moved_away = outage.moved_away.iter().chain(taken).collect();
 }
 
 /// Returns the replicas and the leaders that a plan's partitions have before it runs.
@@ -749,7 +783,8 @@ pub(crate) fn returns_leadership(origin: &Origin) -> bool {
 pub(crate) fn is_attempt(plan: &Plan, outcome: &Outcome) -> bool {
     match plan.origin {
         _ if outcome.changed_nothing() || plan.isolated_broker().is_some() => false,
-        Origin::Finding { .. } => true,
+        // Only moves show that they have worked, and each partition has a limit of its own.
+        Origin::Finding { .. } => !outcome.has_worked() || plan.moves().next().is_none(),
         // A failback that restored something has not failed, even if it needs another plan.
         Origin::Failback { .. } => !outcome.changed_something(),
         Origin::Undo { .. }

@@ -57,6 +57,7 @@ impl LeaderChoices<'_> {
             Ineligible::FollowerThrottled,
             Ineligible::FollowerStalled,
             Ineligible::GapUnknown,
+            Ineligible::KeepsReturning,
         ];
         passing.into_iter().find(|why| {
             self.choices.iter().all(|choice| {
@@ -131,9 +132,20 @@ pub(super) fn choose_leaders<'a>(
         let kafka_choice = scorer.kafka_choice(partition);
         let mut leader = best_candidate(&candidates);
         let obstacles = copy_check.obstacles(id, partition, leader);
-        if let Some(why) = obstacles.iter().find_map(|found| not_copying.get(found)) {
+        let keeps_returning = snapshot
+            .outage(broker)
+            .is_some_and(|outage| outage.moved_away_twice.contains(id));
+        let why_not = if keeps_returning {
+            Some(Ineligible::KeepsReturning)
+        } else {
+            obstacles
+                .iter()
+                .find_map(|found| not_copying.get(found))
+                .copied()
+        };
+        if let Some(why) = why_not {
             leader = None;
-            rule_out(&mut candidates, *why);
+            rule_out(&mut candidates, why);
         } else if leader.is_some() && snapshot.unknown_gaps.contains(id) {
             chosen.with_unknown_gap.insert(*id);
             leader = None;

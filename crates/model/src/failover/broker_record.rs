@@ -79,13 +79,19 @@ pub struct BrokerOutage {
     #[serde(with = "Millis", rename = "found_after_ms")]
     pub found_after: Duration,
     pub phase: Phase,
-    /// How many plans it has had. Plans that changed nothing do not count, nor do failbacks that
-    /// restored something.
+    /// How many of its plans have failed, although they may have changed something.
     pub attempts: u16,
     #[serde(default, skip_serializing_if = "is_default")]
     pub failed_trials: u8,
     /// The partitions from whose ISR Tanist has taken the broker.
     pub removed_from_isr: PartitionSet,
+    /// The partitions whose leadership a failover has taken from the broker.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub moved_away: PartitionSet,
+    /// Those that had returned to it, and were moved a second time. They get no third move, because
+    /// another tool probably wants them there.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub moved_away_twice: PartitionSet,
     /// Whether Kafka has neither answered nor carried out a fast failover.
     pub has_unanswered_failover: bool,
     /// The partition of the trial that people were last asked to approve. Later plans keep it,
@@ -341,6 +347,8 @@ impl BrokerOutage {
             attempts: 0,
             failed_trials: 0,
             removed_from_isr: PartitionSet::default(),
+            moved_away: PartitionSet::default(),
+            moved_away_twice: PartitionSet::default(),
             has_unanswered_failover: false,
             proposed_trial: None,
             reviews: OutageReviews::default(),

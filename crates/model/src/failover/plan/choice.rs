@@ -212,6 +212,8 @@ pub enum Ineligible {
     FollowerStalled,
     /// The leader may only be pausing, and was not read shortly before it fell silent.
     GapUnknown,
+    /// The partition has returned to the failed broker after each of two failovers.
+    KeepsReturning,
     /// A replication throttle would keep a follower from copying from a new leader. The old leader
     /// may only be pausing.
     FollowerThrottled,

@@ -59,6 +59,9 @@ pub fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::GapUnknown => {
             "the silent leader could have had records that Tanist had not counted"
         }
+        Ineligible::KeepsReturning => {
+            "another tool had moved the partition back to the failed broker twice"
+        }
         Ineligible::Unreachable => "a majority of the Tanist nodes could not reach it",
         Ineligible::MetadataLagging => "it lagged in the metadata log",
         Ineligible::GrayFailure => "it answered, but did not do its work",

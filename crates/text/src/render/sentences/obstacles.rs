@@ -10,6 +10,7 @@ use tanist_model::failover::copying::{BlockingFollowers, CopyObstacle};
 use tanist_model::failover::decision::{Inaction, NoPlan, RestoreObstacle};
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::observation::ROUND_TRIP_MAX;
+use tanist_model::failover::plan::Ineligible;
 use tanist_model::failover::plan::Purpose;
 use tanist_model::failover::ruling::{GuardRuling, Objection};
 
@@ -226,30 +227,7 @@ pub(in crate::render) fn objection(objection: &Objection, names: &TopicNames) ->
 /// Says why Tanist does nothing.
 pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
     match why {
-        Inaction::NothingToDo(FindingKind::BrokerRecovering) => {
-            "the broker is starting by itself".into()
-        }
-        Inaction::NothingToDo(FindingKind::BrokerShutDown) => {
-            "other brokers took over its leadership before it stopped".into()
-        }
-        Inaction::NothingToDo(FindingKind::ConflictingViews) => {
-            "some nodes reach the broker and others do not: check the network between them".into()
-        }
-        Inaction::NothingToDo(FindingKind::Unknown) => {
-            text!(
-                "too few nodes can judge the broker: see `{}` for the reason on each node",
-                actions::status()
-            )
-        }
-        Inaction::NothingToDo(kind) if kind.is_gray() => {
-            "too few nodes see signs of the failure now".into()
-        }
-        // The finding stays until the broker is healthy, but Tanist only acts while the broker is
-        // unreachable. Votes can also end without an answer from the broker.
-        Inaction::NothingToDo(_) => {
-            "the failure is no longer confirmed, and Tanist waits until the broker is healthy"
-                .into()
-        }
+        Inaction::NothingToDo(kind) => nothing_to_do(*kind),
         Inaction::WarningOnly(FindingKind::MetadataLagging) => {
             "check the broker's disk and its connection to the controllers".into()
         }
@@ -263,6 +241,11 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
                 names.partitions(set)
             )
         }
+        Inaction::NoPlan(NoPlan::ElectionPostponed(Ineligible::KeepsReturning, set)) => text!(
+            "another tool has moved {} back to the broker twice, so Tanist tries no more: stop \
+             that tool and use `tanist failover`, or repair the broker",
+            names.partitions(set)
+        ),
         Inaction::NoPlan(NoPlan::ElectionPostponed(why, set)) => text!(
             "the election for {} is postponed, because {}",
             names.partitions(set),
@@ -322,6 +305,30 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
              broker"
                 .into()
         }
+    }
+}
+
+/// Says why a finding of this kind needs no plan now.
+fn nothing_to_do(kind: FindingKind) -> Text {
+    match kind {
+        FindingKind::BrokerRecovering => "the broker is starting by itself".into(),
+        FindingKind::BrokerShutDown => {
+            "other brokers took over its leadership before it stopped".into()
+        }
+        FindingKind::ConflictingViews => {
+            "some nodes reach the broker and others do not: check the network between them".into()
+        }
+        FindingKind::Unknown => {
+            text!(
+                "too few nodes can judge the broker: see `{}` for the reason on each node",
+                actions::status()
+            )
+        }
+        kind if kind.is_gray() => "too few nodes see signs of the failure now".into(),
+        // The finding stays until the broker is healthy, but Tanist only acts while the broker is
+        // unreachable. Votes can also end without an answer from the broker.
+        _ => "the failure is no longer confirmed, and Tanist waits until the broker is healthy"
+            .into(),
     }
 }
 
