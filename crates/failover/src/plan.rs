@@ -210,6 +210,10 @@ impl<'a> PlanBuilder<'a> {
         self.finding.kind == FindingKind::SlowFollower
     }
 
+    fn left_during_pause(&self, kind: FailoverKind) -> BTreeSet<PartitionId> {
+        busiest::left_during_pause(&self.failed(), kind, self.snapshot, self.policy)
+    }
+
     /// Removes the broker from the ISRs, and elects new leaders for the partitions that it leads.
     /// Where the removal could cost more than one replica, this only elects a leader.
     ///
@@ -220,10 +224,11 @@ impl<'a> PlanBuilder<'a> {
         let broker = self.broker();
         let snapshot = self.snapshot;
         let keeps_leadership = self.keeps_leadership();
+        let left = self.left_during_pause(FailoverKind::RemoveFromIsr);
         let chosen = if keeps_leadership {
             LeaderChoices::default()
         } else {
-            choose_leaders(&self.failed(), self.finding, snapshot, self.policy)
+            choose_leaders(&self.failed(), &left, self.finding, snapshot, self.policy)
         };
         let Removals {
             removals,
@@ -231,6 +236,7 @@ impl<'a> PlanBuilder<'a> {
         } = remove::removals(
             &self.failed(),
             &chosen.targets,
+            &left,
             self.finding,
             snapshot,
             self.policy,
@@ -323,7 +329,14 @@ impl<'a> PlanBuilder<'a> {
     /// Elects new leaders for all partitions that the broker leads. It stays in the ISR, because it
     /// still replicates.
     fn elect(&self) -> Result<Plan, NoPlan> {
-        let chosen = choose_leaders(&self.failed(), self.finding, self.snapshot, self.policy);
+        let left = self.left_during_pause(FailoverKind::Elect);
+        let chosen = choose_leaders(
+            &self.failed(),
+            &left,
+            self.finding,
+            self.snapshot,
+            self.policy,
+        );
         let changes: Vec<PartitionMove<'_>> = chosen
             .targets
             .iter()
@@ -334,7 +347,8 @@ impl<'a> PlanBuilder<'a> {
             return Err(NoPlan::NothingAffected);
         }
         if changes.is_empty() {
-            let may_unregister = !self.finding.kind.is_gray() && self.has_live_elr_member();
+            let may_unregister =
+                !self.finding.kind.is_gray() && left.is_empty() && self.has_live_elr_member();
             return if may_unregister {
                 Ok(self.unregister())
             } else {

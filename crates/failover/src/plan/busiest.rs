@@ -3,55 +3,125 @@
 //! The other brokers apply all changes of a request before the first partition works again. With
 //! 2,000 partitions, that takes many seconds, although clients may use only a few of them. So the
 //! busiest partitions get a small request of their own.
+//!
+//! The rates can be wrong or old. That only changes which partitions wait longer, so it needs no
+//! check.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::choose::TopicKind;
+use super::FailoverKind;
+use super::choose::{TopicKind, kind_of_topic, may_only_pause};
 use super::steps::PartitionMove;
 use crate::policy::{Mode, Policy};
-use tanist_model::basics::ids::PartitionId;
+use tanist_model::basics::ids::{BrokerId, PartitionId};
 use tanist_model::failover::snapshot::Snapshot;
 use tanist_model::kafka::per_replica::PerReplica;
 
 /// Returns the partitions that come first. Empty if all should go in one step.
-///
-/// The rates can be wrong or old. That only changes which partitions wait a second longer, so it
-/// needs no check.
 pub(super) fn busiest<'c, 'a: 'c>(
     changes: impl Iterator<Item = &'c PartitionMove<'a>> + Clone,
     failed_brokers: usize,
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> BTreeSet<PartitionId> {
-    // An approval is valid for one plan only, and each new rate would make it another plan. If a
-    // failover takes less than a second, two steps would only delay most of its partitions.
+    // If a failover takes less than a second, two steps would only delay most of its partitions.
     let epochs_per_second = policy.limits.epochs_per_second;
-    if policy.mode == Mode::Approve || changes.clone().count() <= epochs_per_second {
+    if !may_depend_on_rates(policy) || changes.clone().count() <= epochs_per_second {
         return BTreeSet::new();
     }
 
-    // Every consumer group and every transaction needs one partition of Kafka's own topics, however
-    // few records it gets. But there can be a hundred, so they must leave room for others.
-    let busiest_max = epochs_per_second.div_ceil(6);
-    let internal_max = busiest_max / 2;
+    let partitions = changes.map(|change| (change.id, change.topic_kind));
+    let count = epochs_per_second.div_ceil(6) * failed_brokers;
+    most_written(partitions, count, snapshot)
+}
 
-    let mut written: Vec<_> = changes
-        .map(|change| (traffic(&change.id, snapshot), change))
+/// Returns the partitions that a failover leaves alone for now, because its brokers may only pause.
+///
+/// Each partition that it changes gets a new leader epoch, and the other brokers need about 2 ms for
+/// one. With 4,000 partitions, a pause of 4.5 s would become an outage of 12 s. So until the failure
+/// has lasted as long as Kafka would wait, all its plans together cover only what the others apply
+/// in about a second. The other partitions wait no longer than with Kafka alone.
+pub(super) fn left_during_pause(
+    failed: &BTreeSet<BrokerId>,
+    kind: FailoverKind,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> BTreeSet<PartitionId> {
+    if !may_depend_on_rates(policy) || !may_only_pause(failed, snapshot, policy) {
+        return BTreeSet::new();
+    }
+
+    let mut affected = Vec::new();
+    for (id, partition, topic) in snapshot.topology.partitions_with_topics() {
+        let is_affected = match kind {
+            FailoverKind::RemoveFromIsr => {
+                partition.isr.len() > 1 && !partition.isr.is_disjoint(failed)
+            }
+            FailoverKind::Elect => partition
+                .leader
+                .is_some_and(|leader| failed.contains(&leader)),
+        };
+        if is_affected && !snapshot.topology_scope.postpones(id) {
+            affected.push((*id, kind_of_topic(topic)));
+        }
+    }
+
+    let changed_before: BTreeSet<PartitionId> = failed
+        .iter()
+        .filter_map(|broker| snapshot.outage(*broker))
+        .flat_map(|outage| {
+            outage
+                .removed_from_isr
+                .iter()
+                .chain(outage.moved_away.iter())
+        })
         .collect();
-    written.retain(|(traffic, _)| traffic.has_grown_recently || traffic.records_per_s > 0);
-    written.sort_by_key(|(traffic, change)| (Reverse(*traffic), change.id));
+    let unchanged = affected
+        .iter()
+        .filter(|(id, _)| !changed_before.contains(id));
+    let room = policy
+        .limits
+        .epochs_per_second
+        .saturating_sub(changed_before.len());
+    if unchanged.clone().count() <= room {
+        return BTreeSet::new();
+    }
 
-    let ranked = written.iter().map(|(_, change)| change);
-    let internal = ranked
-        .clone()
-        .filter(|change| change.topic_kind == TopicKind::Internal)
-        .take(internal_max);
-    let of_users = ranked.filter(|change| change.topic_kind == TopicKind::User);
-    internal
-        .chain(of_users)
-        .take(busiest_max * failed_brokers)
-        .map(|change| change.id)
+    let covered = most_written(unchanged.copied(), room, snapshot);
+    affected
+        .into_iter()
+        .map(|(id, _)| id)
+        .filter(|id| !covered.contains(id))
+        .collect()
+}
+
+/// An approval is valid for one plan only, and each new rate would make it another plan.
+fn may_depend_on_rates(policy: &Policy) -> bool {
+    policy.mode != Mode::Approve
+}
+
+/// Returns up to `count` of these partitions that get records, the busiest ones.
+///
+/// Every consumer group and every transaction needs one partition of Kafka's own topics, however
+/// few records it gets. But there can be a hundred, so they get at most half of the places.
+fn most_written(
+    partitions: impl Iterator<Item = (PartitionId, TopicKind)>,
+    count: usize,
+    snapshot: &Snapshot,
+) -> BTreeSet<PartitionId> {
+    let mut written: Vec<_> = partitions
+        .map(|(id, kind)| (traffic(&id, snapshot), id, kind))
+        .collect();
+    written.retain(|(traffic, ..)| traffic.has_grown_recently || traffic.records_per_s > 0);
+    written.sort_by_key(|(traffic, id, _)| (Reverse(*traffic), *id));
+
+    let of_kind = |wanted| written.iter().filter(move |(.., kind)| *kind == wanted);
+    of_kind(TopicKind::Internal)
+        .take(count / 2)
+        .chain(of_kind(TopicKind::User))
+        .take(count)
+        .map(|(_, id, _)| *id)
         .collect()
 }
 

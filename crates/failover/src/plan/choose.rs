@@ -58,6 +58,7 @@ impl LeaderChoices<'_> {
             Ineligible::FollowerStalled,
             Ineligible::GapUnknown,
             Ineligible::KeepsReturning,
+            Ineligible::MayOnlyPause,
         ];
         passing.into_iter().find(|why| {
             self.choices.iter().all(|choice| {
@@ -82,9 +83,10 @@ pub(super) fn led_by(
 }
 
 /// Chooses a new leader for every partition that one of these brokers leads, and that the
-/// finding concerns.
+/// finding concerns. Those in `left_during_pause` get none.
 pub(super) fn choose_leaders<'a>(
     failed: &BTreeSet<BrokerId>,
+    left_during_pause: &BTreeSet<PartitionId>,
     finding: &Finding,
     snapshot: &'a Snapshot,
     policy: &'a Policy,
@@ -137,6 +139,8 @@ pub(super) fn choose_leaders<'a>(
             .is_some_and(|outage| outage.moved_away_twice.contains(id));
         let why_not = if keeps_returning {
             Some(Ineligible::KeepsReturning)
+        } else if left_during_pause.contains(id) {
+            Some(Ineligible::MayOnlyPause)
         } else {
             obstacles
                 .iter()
@@ -217,10 +221,7 @@ fn followers_to_wait_out(
     }
 
     // Kafka drops a stalled follower by itself, so only a leader that may just pause is worth a wait.
-    let may_only_pause = failed
-        .iter()
-        .all(|broker| count_votes(*broker, snapshot, policy).is_only_silent());
-    if !may_only_pause {
+    if !may_only_pause(failed, snapshot, policy) {
         return followers;
     }
 
@@ -236,6 +237,18 @@ fn followers_to_wait_out(
         }
     }
     followers
+}
+
+/// Returns whether all these brokers are only silent, and Kafka would still wait for them.
+pub(super) fn may_only_pause(
+    failed: &BTreeSet<BrokerId>,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
+    failed.iter().all(|broker| {
+        count_votes(*broker, snapshot, policy).is_only_silent()
+            && may_return_soon(*broker, snapshot, policy)
+    })
 }
 
 fn may_return_soon(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {

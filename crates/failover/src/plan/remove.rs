@@ -44,6 +44,7 @@ pub(super) struct Removal<'a> {
 pub(super) fn removals<'a>(
     failed: &BTreeSet<BrokerId>,
     targets: &[Target<'a>],
+    left_during_pause: &BTreeSet<PartitionId>,
     finding: &Finding,
     snapshot: &'a Snapshot,
     policy: &Policy,
@@ -67,13 +68,8 @@ pub(super) fn removals<'a>(
                 || is_lagging(*broker, snapshot, policy)
         })
         .collect();
-    // A follower that only lags in the metadata log may still copy.
     let dead: BTreeSet<BrokerId> = brokers
-        .filter(|broker| {
-            let progress = catch_up(*broker, snapshot, policy);
-            count_votes(*broker, snapshot, policy).confirmed_unreachable()
-                && !caught_up_since_failure(&progress, *broker, snapshot, policy)
-        })
+        .filter(|broker| is_dead(*broker, snapshot, policy))
         .collect();
 
     let only_silent: BTreeSet<BrokerId> = failed
@@ -141,6 +137,8 @@ pub(super) fn removals<'a>(
 
         let objection = if for_all.is_some() {
             for_all
+        } else if left_during_pause.contains(id) {
+            Some(NoFastFailover::MayOnlyPause)
         } else if has_second_failure {
             Some(NoFastFailover::OtherReplicaFailed)
         } else {
@@ -167,6 +165,13 @@ pub(super) fn removals<'a>(
         removals,
         left_in_isr: left_in_isr.collect(),
     }
+}
+
+/// A follower that is only unreachable, or only lags in the metadata log, may still copy.
+fn is_dead(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let progress = catch_up(broker, snapshot, policy);
+    count_votes(broker, snapshot, policy).confirmed_unreachable()
+        && !caught_up_since_failure(&progress, broker, snapshot, policy)
 }
 
 /// Returns why there is no plan for a broker that leads nothing, but is still in ISRs.

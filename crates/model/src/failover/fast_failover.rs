@@ -133,6 +133,8 @@ pub enum NoFastFailover {
     TooFewReplicas,
     /// The broker is only silent and may be pausing, and the ISR would shrink to one member.
     OnlyOtherCopy,
+    /// The broker is only silent and may be pausing, and has too many busier partitions.
+    MayOnlyPause,
     MinIsrUnknown,
     /// Kafka's controllers may not know the log directories of the replicas yet, and could halt.
     DirectoriesUnknown,

@@ -214,6 +214,8 @@ pub enum Ineligible {
     GapUnknown,
     /// The partition has returned to the failed broker after each of two failovers.
     KeepsReturning,
+    /// The leader is only silent and may be pausing, and has too many busier partitions.
+    MayOnlyPause,
     /// A replication throttle would keep a follower from copying from a new leader. The old leader
     /// may only be pausing.
     FollowerThrottled,

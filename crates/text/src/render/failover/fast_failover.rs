@@ -49,6 +49,9 @@ pub(crate) fn reason(why: NoFastFailover) -> &'static str {
         NoFastFailover::OnlyOtherCopy => {
             "the broker may only be pausing, and a single in-sync replica would be left"
         }
+        NoFastFailover::MayOnlyPause => {
+            "the broker may only be pausing, so Tanist changes only its busiest partitions for 10 s"
+        }
         NoFastFailover::MinIsrUnknown => "Tanist does not know min.insync.replicas",
         NoFastFailover::DirectoriesUnknown => {
             "Kafka's controllers may not know the log directories yet"

@@ -62,6 +62,9 @@ pub fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::KeepsReturning => {
             "another tool had moved the partition back to the failed broker twice"
         }
+        Ineligible::MayOnlyPause => {
+            "the silent leader could have been pausing, so only its busiest partitions moved at once"
+        }
         Ineligible::Unreachable => "a majority of the Tanist nodes could not reach it",
         Ineligible::MetadataLagging => "it lagged in the metadata log",
         Ineligible::GrayFailure => "it answered, but did not do its work",
