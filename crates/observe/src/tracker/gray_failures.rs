@@ -43,8 +43,6 @@ pub(super) struct GrayFailures {
     /// For partitions with a new leader epoch: until then, their high watermark may stand still for
     /// that reason.
     partitions_settled_at: BTreeMap<PartitionId, Timestamp>,
-    /// The latest of these times for the partitions that each broker has gained.
-    leaders_settled_at: BTreeMap<BrokerId, Timestamp>,
     lags: BTreeMap<BrokerId, LagEpisode>,
     /// When each broker last had a lasting lag. Until then, that explains why it did not copy.
     lagged_at: BTreeMap<BrokerId, Timestamp>,
@@ -61,8 +59,13 @@ impl GrayFailures {
             Fact::Topology(_) => self.note_leaders(observation.at, readings),
             Fact::Offsets(reading) => {
                 let is_known = self.without_writes.remove(&reading.broker).is_some();
-                let stopped =
-                    rules::stopped_writes(reading.broker, is_known, observation.at, readings);
+                let stopped = rules::stopped_writes(
+                    reading.broker,
+                    is_known,
+                    &self.partitions_settled_at,
+                    observation.at,
+                    readings,
+                );
                 if let Some(evidence) = stopped {
                     self.without_writes.insert(reading.broker, evidence);
                 }
@@ -90,7 +93,7 @@ impl GrayFailures {
         };
 
         let mut touched = Vec::new();
-        let mut new_leaders = Vec::new();
+        let mut new_leaders = 0;
         // Both lists are sorted, so one pass over each is enough.
         let mut known = before.partitions.iter().peekable();
         for (id, partition) in &current.topology.partitions {
@@ -104,14 +107,14 @@ impl GrayFailures {
 
             let old_leader = old.and_then(|old| old.leader);
             if old_leader != partition.leader {
-                new_leaders.extend(partition.leader);
+                new_leaders += usize::from(partition.leader.is_some());
                 if let Some(broker) = old_leader {
                     self.forget_failure_as_leader(broker);
                 }
             }
         }
 
-        let settled_at = now.plus(if new_leaders.len() < MANY_LEADERS {
+        let settled_at = now.plus(if new_leaders < MANY_LEADERS {
             SETTLES_WITHIN
         } else {
             RECOVERS_WITHIN
@@ -121,12 +124,7 @@ impl GrayFailures {
             *at = settled_at.max(*at);
         }
 
-        self.leaders_settled_at
-            .extend(new_leaders.into_iter().map(|broker| (broker, settled_at)));
-
         let brokers = &current.loads;
-        self.leaders_settled_at
-            .retain(|broker, _| brokers.contains_key(broker));
         self.last_seen_at
             .retain(|broker, _| brokers.contains_key(broker));
         self.without_writes
@@ -215,7 +213,7 @@ impl GrayFailures {
         let mut evidence = BTreeMap::new();
 
         for (broker, stopped) in &self.without_writes {
-            // New partitions and disturbed followers cannot explain a stop that was found before.
+            // Disturbed followers cannot explain a stop that was found before.
             let settled_at = if self.votes_for(FindingKind::ClientWritesStopped, *broker) {
                 self.works_since(*broker, signs)
             } else {
@@ -296,20 +294,13 @@ impl GrayFailures {
         signs: &BTreeMap<BrokerId, BrokerSigns>,
         readings: &Readings,
     ) -> Option<Timestamp> {
-        let leads_since = self
-            .leaders_settled_at
-            .get(&leader)
-            .copied()
-            .unwrap_or_default();
-
         // Writes with acks=all also stop while a follower is disturbed.
-        let disturbed_until = followers_of(leader, readings)
+        let settled_at = followers_of(leader, readings)
             .into_iter()
             .filter_map(|follower| self.works_since(follower, signs))
-            .fold(leads_since, Ord::max);
+            .fold(self.works_since(leader, signs)?, Ord::max);
 
-        let settled_at = self.works_since(leader, signs)?;
-        Some(settled_at.max(disturbed_until))
+        Some(settled_at)
     }
 
     /// Returns the end of a broker's last pause or lag, which stops all its work at once.

@@ -1,7 +1,7 @@
 //! The evidence for a stalled disk, and for clients that have stopped writing.
 //! `docs/reference/failover-rules.md` says the same for operators.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::readings::{GrayEvidence, Readings, ReplicaLogEnd};
@@ -126,14 +126,28 @@ fn stands_still(replica: &ReplicaLogEnd, since: Timestamp) -> bool {
 /// is never certain.
 ///
 /// If the last reading has shown this already (`is_known`), a later disturbance cannot explain it.
+/// `epochs_settled_at` says until when clients may be looking for a partition's new leader.
 pub(super) fn stopped_writes(
     broker: BrokerId,
     is_known: bool,
+    epochs_settled_at: &BTreeMap<PartitionId, Timestamp>,
     now: Timestamp,
     readings: &Readings,
 ) -> Option<GrayEvidence> {
     let topology = readings.topology()?;
+    let has_grown_here = |replica: &ReplicaLogEnd| {
+        let partition = topology.partitions.get(&replica.id);
+        partition.is_some_and(|partition| replica.has_grown_under_leader(partition))
+    };
+
+    // A partition that the broker has just gained says nothing yet, and delays no other one.
     let mut led: Vec<ReplicaLogEnd> = written_as_leader(broker, readings).collect();
+    led.retain(|replica| {
+        let has_settled = epochs_settled_at
+            .get(&replica.id)
+            .is_none_or(|at| now.since(*at) >= WRITES_STOPPED_AFTER);
+        is_known || has_settled || has_grown_here(replica)
+    });
     let of_all = stop_of_logs(broker, &led, is_known, now, readings);
     if of_all.is_none() && !is_known {
         return None;
@@ -141,10 +155,7 @@ pub(super) fn stopped_writes(
 
     // Partitions that the broker has gained meanwhile were written to under their old leader. That
     // neither ends the failure, nor makes it younger.
-    led.retain(|replica| {
-        let partition = topology.partitions.get(&replica.id);
-        partition.is_some_and(|partition| replica.has_grown_under_leader(partition))
-    });
+    led.retain(has_grown_here);
     stop_of_logs(broker, &led, is_known, now, readings).or(of_all)
 }
 
