@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::kafka::fault::FaultKind;
 use tanist_controller::event::PeerReport;
 use tanist_dry_run::replay::{ReplayResult, replay};
 use tanist_failover::policy::{Mode, Policy};
@@ -417,6 +418,14 @@ impl Checks {
         snapshot: &Snapshot,
     ) -> Result<(), Violation> {
         self.count_check("5");
+        // A broker without replicas that was shut down, as in a scale-in, has not failed.
+        let is_retired = |id: &BrokerId| {
+            let mut faults = scene.fault_history.of_brokers.iter();
+            faults.any(|fault| fault.broker == *id && fault.kind == FaultKind::Terminate)
+                && !snapshot.topology.is_active(*id)
+                && snapshot.loads.get(id).is_none_or(|load| load.replicas == 0)
+        };
+
         // The snapshot holds only the brokers that matter for the decision, so count the registered
         // ones.
         let all = scene
@@ -428,7 +437,7 @@ impl Checks {
             .topology
             .brokers
             .keys()
-            .filter(|id| !self.is_in_maintenance(**id, snapshot.taken_at));
+            .filter(|id| !self.is_in_maintenance(**id, snapshot.taken_at) && !is_retired(id));
 
         // Brokers that have been gone for long do not count, if Kafka has fenced them or they lead
         // nothing any more.
