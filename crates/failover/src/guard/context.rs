@@ -8,7 +8,7 @@ use crate::policy::{Mode, Policy};
 use tanist_model::basics::exact::Minus;
 use tanist_model::basics::ids::{BrokerId, Rack};
 use tanist_model::failover::broker_record::Suspicion;
-use tanist_model::failover::finding_kind::GrayFailure;
+use tanist_model::failover::finding_kind::{FindingKind, GrayFailure};
 use tanist_model::failover::observation::{
     BrokerObservation, ClientTraffic, MetadataLagState, Reachability, Report,
 };
@@ -209,6 +209,21 @@ impl GuardContext<'_> {
         unreachable_for_long >= usize::from(self.votes_needed())
     }
 
+    /// Returns `true` if the broker has no replicas and was shut down, as in a scale-in. Kafka itself
+    /// has fenced it before it stopped, so it is no sign of a fault in Tanist's network.
+    fn is_retired(&self, broker: BrokerId) -> bool {
+        let snapshot = self.snapshot;
+        let is_empty = snapshot
+            .loads
+            .get(&broker)
+            .is_none_or(|load| load.replicas == 0);
+        let was_shut_down = snapshot
+            .outage(broker)
+            .is_some_and(|outage| outage.cause == FindingKind::BrokerShutDown);
+
+        is_empty && was_shut_down && !snapshot.topology.is_active(broker)
+    }
+
     /// Returns how long a majority has seen the broker as unreachable. `None` if there is no
     /// majority.
     pub(super) fn unreachable_for(&self, broker: BrokerId) -> Option<Duration> {
@@ -319,8 +334,8 @@ fn reports_lag(report: &Report, broker: BrokerId) -> bool {
         .is_some_and(|observation| observation.metadata_lag.state.is_lagging())
 }
 
-/// Returns the brokers that a majority sees as unreachable. Leaves out brokers in maintenance and
-/// those that Kafka fenced long ago.
+/// Returns the brokers that a majority sees as unreachable. Leaves out brokers in maintenance,
+/// retired ones, and those that Kafka fenced long ago.
 pub(super) fn unreachable_brokers(context: &GuardContext<'_>) -> BTreeSet<BrokerId> {
     brokers_where(context, |broker| {
         context.count(broker, |own| own.reachability.is_unreachable())
@@ -342,6 +357,7 @@ fn brokers_where(
         .filter(|broker| {
             unreachable(*broker) >= usize::from(context.votes_needed())
                 && !context.is_long_replaced(*broker)
+                && !context.is_retired(*broker)
         })
         .collect()
 }
@@ -353,7 +369,10 @@ pub(super) fn blast_radius_objection(
     context: &GuardContext<'_>,
 ) -> Option<Objection> {
     let brokers = &context.snapshot.topology.brokers;
-    let all = u64::try_from(brokers.len()).unwrap_or(u64::MAX);
+    let in_use = brokers
+        .keys()
+        .filter(|broker| !context.is_retired(**broker));
+    let all = u64::try_from(in_use.count()).unwrap_or(u64::MAX);
     let share = all * u64::from(context.policy.guard.blast_radius.0);
     let racks_of_all: BTreeSet<Option<Rack>> = unreachable
         .iter()
