@@ -143,6 +143,13 @@ impl Search<'_> {
             Reverse(found.map_or(0, |found| found.source.bytes))
         });
 
+        let mut held = vec![0_usize; self.brokers.len()];
+        for host in self.partitions.iter().flat_map(|found| &found.replicas) {
+            if let Some(count) = held.get_mut(*host) {
+                *count += 1;
+            }
+        }
+
         let mut added = vec![0_usize; self.brokers.len()];
         let mut without_place = Vec::new();
         for partition in &partitions {
@@ -165,7 +172,7 @@ impl Search<'_> {
                     });
                 }
 
-                let Some(target) = self.best_new_host(*partition, &added, spread) else {
+                let Some(target) = self.best_new_host(*partition, &held, &added, spread) else {
                     without_place.push(found.source.id);
                     break;
                 };
@@ -212,7 +219,15 @@ impl Search<'_> {
         refuse_if_any(without_rack, PlacementRefusal::FewerRacks)
     }
 
-    fn best_new_host(&self, partition: usize, added: &[usize], spread: Spread) -> Option<usize> {
+    /// `held` and `added` say how many replicas each broker had before this plan, and has got since.
+    /// They decide if the load does not, as for an empty partition.
+    fn best_new_host(
+        &self,
+        partition: usize,
+        held: &[usize],
+        added: &[usize],
+        spread: Spread,
+    ) -> Option<usize> {
         let found = self.partitions.get(partition)?;
         let is_first = found.replicas.is_empty();
         let used = self.racks(&found.replicas);
@@ -233,7 +248,8 @@ impl Search<'_> {
                 0
             };
             let penalty = self.penalty(broker.load + load) - self.penalty(broker.load);
-            (cannot_lead, shares_rack, crowding, penalty, count, host)
+            let replicas = held.get(host).copied().unwrap_or(0) + count;
+            (cannot_lead, shares_rack, crowding, penalty, replicas, host)
         })?;
 
         Some(best)

@@ -140,6 +140,18 @@ fn drained_broker_keeps_no_replica() {
 }
 
 #[test]
+fn drain_gives_empty_partitions_to_the_emptiest_broker() {
+    let cluster = "b1\nb2\nb3\nb4\np0 of 2,1\np1 of 2,1\np2 of 2,3\np3 of 2,3";
+    place(
+        cluster,
+        &Placement::Drain {
+            broker: BrokerId(1),
+        },
+        &["p0 2,1 -> 2,4", "p1 2,1 -> 2,4"],
+    );
+}
+
+#[test]
 fn new_topic_spreads_over_all_brokers() {
     let cluster = "b1 rack a\nb2 rack b\nb3 rack a\nb4 rack b\np0 of 1,2 in 9 size 9";
     let partitions = parse("p1\np2\np3\np4").partitions;

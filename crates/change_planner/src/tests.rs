@@ -274,13 +274,13 @@ fn change_beside_a_dead_broker_waits_for_its_repair_before_kafka_4_3() {
         refused: ReplicaDown { broker: BrokerId(2), partitions: {"t1": {0}}, nearest: Some(Drain { broker: BrokerId(2) }) }
 
         costly
-          set b1,b3,b4 leader.replication.throttled.rate -->50000000
-              b1,b3,b4 follower.replication.throttled.rate -->50000000
+          set b1,b3,b5 leader.replication.throttled.rate -->50000000
+              b1,b3,b5 follower.replication.throttled.rate -->50000000
               t1 leader.replication.throttled.replicas -->0:1,0:2,0:3
-              t1 follower.replication.throttled.replicas -->0:4
-          reassign p0 1,2,3->1,3,4
-          set b1,b3,b4 leader.replication.throttled.rate -->-
-              b1,b3,b4 follower.replication.throttled.rate -->-
+              t1 follower.replication.throttled.replicas -->0:5
+          reassign p0 1,2,3->1,3,5
+          set b1,b3,b5 leader.replication.throttled.rate -->-
+              b1,b3,b5 follower.replication.throttled.rate -->-
               t1 leader.replication.throttled.replicas -->-
               t1 follower.replication.throttled.replicas -->-
           warning: SizesUnknown
