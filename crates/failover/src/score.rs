@@ -354,8 +354,9 @@ impl<'a> LeaderScorer<'a> {
 
     /// Scores an eligible replica, apart from its lag.
     fn score(&self, candidate: &BrokerCandidate, load: PartitionLoad, position: usize) -> Score {
+        // A hot partition takes every candidate far above its share, so this part goes beyond 1000.
         let bytes_in_permille = candidate.bytes_in.map_or(0, |current| {
-            excess_permille(
+            unlimited_excess_permille(
                 current.saturating_add(load.bytes_per_s),
                 self.even_share.bytes_in.max(QUIET_BYTES_PER_S),
             )
@@ -424,8 +425,10 @@ fn weighted(score: &Score, policy: &ScorePolicy) -> u32 {
     sum / weights.max(1)
 }
 
+/// Stops at a million, so that the weighted sum of a score cannot overflow.
 fn permille(part: u64, whole: u64) -> u32 {
-    u32::try_from((u128::from(part) * 1000 / u128::from(whole.max(1))).min(1000)).unwrap_or(1000)
+    let permille = u128::from(part) * 1000 / u128::from(whole.max(1));
+    u32::try_from(permille).unwrap_or(u32::MAX).min(1_000_000)
 }
 
 fn round_down(part: u32) -> u32 {
@@ -433,9 +436,14 @@ fn round_down(part: u32) -> u32 {
 }
 
 /// Returns by how much `held` exceeds an even share, in permille of the allowed excess.
-fn excess_permille(held: u64, even: u64) -> u32 {
+fn unlimited_excess_permille(held: u64, even: u64) -> u32 {
     let limit = even.max(1).saturating_mul(LOAD_EXCESS_MAX_PERMILLE) / 1000;
     permille(held.saturating_sub(even), limit)
+}
+
+/// The same, but at most 1000.
+fn excess_permille(held: u64, even: u64) -> u32 {
+    unlimited_excess_permille(held, even).min(1000)
 }
 
 fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
@@ -714,7 +722,7 @@ fn health_permille(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> u3
                 .map_or(1000, |silent| permille(millis(silent), millis(own.timeout)))
         })
         .max()
-        .unwrap_or(0)
+        .map_or(0, |worst| worst.min(1000))
 }
 
 fn millis(span: Duration) -> u64 {

@@ -175,7 +175,7 @@ fn incoming_bytes_count_as_load() {
               b3 600 = rack 1000 load 1000 health 0
             p5: b2, Kafka b2
               b1 FailedBroker
-              b2 400 = rack 0 load 0 (bytes 1000 internal 0) health 0
+              b2 480 = rack 0 load 0 (bytes 1200 internal 0) health 0
               b3 600 = rack 1000 load 1000 health 0
             p0..p2(3): b3, Kafka b2
               b1 FailedBroker

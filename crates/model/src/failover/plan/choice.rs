@@ -81,7 +81,8 @@ pub enum CandidateResult {
     Ineligible(Ineligible),
 }
 
-/// The parts of a candidate's score. Lower is better. 1000 permille is the worst value of a part.
+/// The parts of a candidate's score. Lower is better. 1000 permille is the worst value of a part,
+/// except for the incoming bytes.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
