@@ -152,7 +152,12 @@ impl BrokerTracker {
                 // offset.
                 report_now |= !self.traffic_checks.is_empty();
             }
-            Fact::LocalHealth(sample) => self.local_health.note(at, *sample),
+            Fact::LocalHealth(sample) => {
+                self.local_health.note(at, *sample);
+                for connection in self.connections.values_mut() {
+                    connection.node_paused(at, sample.timer_lag);
+                }
+            }
             Fact::LogDirs(_)
             | Fact::Sample(_)
             | Fact::FreshLogEnds(_)
@@ -248,7 +253,7 @@ impl BrokerTracker {
                 connection.answered(at, Some(sent_at), local_health, &self.policy);
                 connection.throttled(muted_for);
             }
-            PingOutcome::TimedOut { .. } => connection.unanswered(at, &self.policy),
+            PingOutcome::TimedOut { .. } => connection.unanswered(at),
         }
     }
 
@@ -262,7 +267,7 @@ impl BrokerTracker {
             }
             ConnectionEvent::Closed => connection.closed(at),
             ConnectionEvent::Refused => connection.refused(at),
-            ConnectionEvent::TimedOut => connection.unanswered(at, &self.policy),
+            ConnectionEvent::TimedOut => connection.unanswered(at),
         }
     }
 
@@ -279,7 +284,7 @@ impl BrokerTracker {
 
         let connection = connection_entry(&mut self.connections, broker, at);
         if error == ProbeError::NoRoute && reaches_others && connection.has_ever_answered() {
-            connection.unanswered(at, &self.policy);
+            connection.unanswered(at);
         } else if error == ProbeError::ClosedEarly {
             connection.closed_early(at, self.metadata_lags.lag_of(broker, at).state);
         } else {

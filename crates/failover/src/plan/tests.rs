@@ -13,6 +13,7 @@ use tanist_model::failover::fast_failover::NoFastFailover;
 use tanist_model::failover::finding::Finding;
 use tanist_model::failover::finding_kind::FindingKind;
 use tanist_model::failover::plan::{Plan, Step};
+use tanist_model::failover::snapshot::MissingData;
 
 /// Compares the decisions about a fixture with `expected`.
 fn check(fixture: &str, expected: Expect) {
@@ -492,4 +493,23 @@ fn plan_digest_depends_only_on_steps_and_undo() {
     let mut other = original.clone();
     other.undo.clear();
     assert_ne!(plan_digest(&original), plan_digest(&other));
+}
+
+#[test]
+fn old_metadata_does_not_show_that_nothing_is_affected() {
+    let fixture = crashed("").replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 2,1,3 isr 2,3");
+    let (mut snapshot, policy) = parse(&format!(
+        "{fixture}incident b1 inc-5 broker_crashed acted\n"
+    ));
+    let finding = detect(&snapshot, &policy).remove(0);
+    assert_eq!(
+        plan_for(&finding, &snapshot, &policy),
+        Err(NoPlan::NothingAffected)
+    );
+
+    snapshot.missing.insert(MissingData::Topology);
+    assert_eq!(
+        plan_for(&finding, &snapshot, &policy),
+        Err(NoPlan::TopologyUnknown)
+    );
 }

@@ -373,8 +373,9 @@ impl BrokerConnection {
         self.long_pauses.clear();
     }
 
-    /// A ping or a new connection timed out.
-    pub(super) fn unanswered(&mut self, at: Timestamp, policy: &DetectPolicy) {
+    /// A ping or a new connection timed out. The next tick judges the silence, because only then is it
+    /// known whether this node has run meanwhile.
+    pub(super) fn unanswered(&mut self, at: Timestamp) {
         self.refusals = 0;
         self.answering_since = None;
         if matches!(
@@ -383,8 +384,13 @@ impl BrokerConnection {
         ) {
             self.set_reachability(Reachability::Late, at);
         }
+    }
 
-        self.check_timeout(at, policy);
+    /// Records that this node did not run for some time, as on a laptop that sleeps. It sent no ping
+    /// meanwhile, so that time is no silence.
+    pub(super) fn node_paused(&mut self, now: Timestamp, lasted: Duration) {
+        let silent_for = now.since(self.silent_since);
+        self.silent_since = self.silent_since.plus(lasted.min(silent_for));
     }
 
     /// The probe failed for a reason that says nothing about the broker. This does not count as

@@ -365,6 +365,7 @@ fn lost_route_to_one_broker_counts_as_silence() {
     }
 
     story.fact(at(3250), no_route());
+    story.tick(3250);
     assert_eq!(story.reachability(), Reachability::TimedOut);
 }
 
@@ -405,6 +406,7 @@ fn broker_that_was_never_probed_stays_unknown() {
     );
 
     story.connection_event(60_100, ConnectionEvent::TimedOut);
+    story.tick(60_150);
     assert_eq!(
         story.reachability(),
         Reachability::TimedOut,
