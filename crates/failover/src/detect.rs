@@ -276,8 +276,12 @@ impl BrokerEvidence {
     }
 
     /// Whether Kafka has unfenced a follower while it refused connections.
+    ///
+    /// A broker with late metadata still shows a dead one as active after another has shown its fence.
+    /// So the metadata log must show life too.
     fn has_just_restarted(&self) -> bool {
         self.confirmed_refused()
+            && !self.is_far_behind()
             && self.is_just_unfenced
             && self.load.partitions_led == 0
             && self.load.shared_isrs > 0

@@ -119,6 +119,24 @@ fn refusing_broker_that_has_caught_up_again_is_recovering() {
 }
 
 #[test]
+fn crash_stays_one_until_the_metadata_log_shows_life() {
+    let kind_with = |metadata_lag: &str| {
+        let fixture = b1_with("refused", metadata_lag)
+            .replace("900ms", "9900ms")
+            .replace("800ms", "9800ms")
+            .replace("late 100ms", "refused 9700ms")
+            .replace("led b1 of", "led b2 of");
+        let (mut snapshot, policy) =
+            parse(&format!("{fixture}incident b1 inc-5 broker_crashed idle\n"));
+        snapshot.just_unfenced.insert(BrokerId(1));
+        detect(&snapshot, &policy)[0].kind.to_string()
+    };
+
+    assert_eq!(kind_with("lagging 20 records 20"), "BrokerCrashed");
+    assert_eq!(kind_with("lagging 1 records 20"), "BrokerRecovering");
+}
+
+#[test]
 fn starting_broker_that_misses_a_record_is_not_shut_down() {
     let starting = b1_with("refused", "lagging 1 records 9")
         .replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 1,2,3 isr 2,3");
