@@ -535,6 +535,11 @@ impl State {
                 cause: kind,
                 until: cool_down_until,
             });
+            if kind.is_guess() {
+                record
+                    .suspicions
+                    .insert(Suspicion::ClientsCutOffConfirmed, snapshot.taken_at);
+            }
             self.remember_original_orders(broker, &plan.undo);
         } else if let Origin::FailedTrial { .. } = plan.origin {
             // If a change has given the partition other replicas since the trial began, its order

@@ -381,7 +381,9 @@ fn confirmed_trouble(
     health: &ClusterHealth,
     snapshot: &Snapshot,
 ) -> Option<BrokerTrouble> {
-    if kind == FindingKind::ClientWritesStopped && health.of(broker.id).fails_as(kind) {
+    // Until a person confirms it, the clients may only have nothing to write to this broker.
+    if kind.is_guess() && snapshot.has_known_fault(broker.id) && health.of(broker.id).fails_as(kind)
+    {
         return Some(BrokerTrouble::CutOff);
     }
 

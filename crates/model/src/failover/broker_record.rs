@@ -196,7 +196,10 @@ pub enum Suspicion {
     FollowersCutOff,
     /// The same, while producers wrote with acks=1. A trial that fails would delete their records.
     FollowersCutOffWithAcksOne,
+    /// Only a guess: clients have stopped writing to it, but a new key does that too.
     ClientsCutOff,
+    /// A person has confirmed that guess, by approving the failover.
+    ClientsCutOffConfirmed,
 }
 
 /// Why a broker may lead again.
@@ -254,6 +257,14 @@ pub enum Isolation {
 }
 
 impl BrokerRecord {
+    /// Returns whether the broker is suspected for more than a guess. Another broker's failover then
+    /// avoids it even at a cost.
+    pub fn has_known_fault(&self) -> bool {
+        self.suspicions
+            .keys()
+            .any(|suspicion| *suspicion != Suspicion::ClientsCutOff)
+    }
+
     /// Returns whether the broker's past lets it lead. Failovers, failbacks, changes and advice all
     /// ask this.
     pub fn may_lead(&self, now: LogTime) -> Eligibility {
@@ -409,7 +420,7 @@ impl Suspicion {
             Self::FollowersCutOff | Self::FollowersCutOffWithAcksOne => {
                 FindingKind::FollowersCutOff
             }
-            Self::ClientsCutOff => FindingKind::ClientWritesStopped,
+            Self::ClientsCutOff | Self::ClientsCutOffConfirmed => FindingKind::ClientWritesStopped,
         }
     }
 }

@@ -84,6 +84,11 @@ pub struct GrayFailure {
 }
 
 impl FindingKind {
+    /// Returns whether healthy clusters show the same signs. Such a finding only asks a person.
+    pub fn is_guess(self) -> bool {
+        self == Self::ClientWritesStopped
+    }
+
     /// Says what is wrong with the broker of this name. Prompts use other names than people do.
     pub fn problem(self, broker: &str) -> String {
         match self {
