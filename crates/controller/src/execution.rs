@@ -427,7 +427,12 @@ impl PlanExecution {
 
     fn send_step(&mut self, context: &mut StepContext<'_>, step: &Step) -> Option<Body> {
         let now = context.now.at;
-        if now >= self.valid_until {
+
+        // A step whose time ends between its two requests has an unknown outcome, and stops the plan.
+        // So a later step that has less than half of the time waits for an extension.
+        let time_left = self.valid_until.since(now);
+        let can_be_extended = self.unverified().next().is_some();
+        if time_left.is_zero() || (can_be_extended && time_left < self.valid_for / 2) {
             return self.intent_expired(context, step.number);
         }
 
