@@ -255,13 +255,23 @@ impl RandomWorld {
             commands.push(Command::Run(JOIN_TIMEOUT));
         }
 
-        // A `resume` to a dead node is lost, so ask all nodes.
-        for via in [1, 2, 3].map(NodeId) {
-            commands.push(Command::Operator {
+        // A request to a dead node is lost, so ask all nodes to end a pause and each maintenance.
+        let mut endings = vec![OperatorAction::Resume];
+        for episode in episodes {
+            if let Command::Operator {
+                action: OperatorAction::BeginMaintenance(broker, _),
+                ..
+            } = episode.begin
+            {
+                endings.push(OperatorAction::EndMaintenance(broker));
+            }
+        }
+        for action in endings {
+            commands.extend([1, 2, 3].map(|via| Command::Operator {
                 by: "bob".to_owned(),
-                via,
-                action: OperatorAction::Resume,
-            });
+                via: NodeId(via),
+                action: action.clone(),
+            }));
         }
 
         commands.extend(final_node_fault.map(|(node, how)| Command::Node(node, how)));
