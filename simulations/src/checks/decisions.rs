@@ -426,8 +426,8 @@ impl Checks {
         self.count_check("5");
         // A broker without replicas that was shut down, as in a scale-in, has not failed.
         let is_retired = |id: &BrokerId| {
-            let mut faults = scene.fault_history.of_brokers.iter();
-            faults.any(|fault| fault.broker == *id && fault.kind == FaultKind::Terminate)
+            let mut faults = scene.fault_history.recent(*id, scene.now, AFTEREFFECTS_MAX);
+            faults.any(|fault| fault.kind == FaultKind::Terminate)
                 && !snapshot.topology.is_active(*id)
                 && snapshot.loads.get(id).is_none_or(|load| load.replicas == 0)
         };
