@@ -37,6 +37,8 @@ pub(crate) struct CopyTable {
     copied_after: BTreeMap<Pair, Timestamp>,
     /// The partitions in which the follower stands still.
     waits: BTreeMap<Pair, BTreeMap<PartitionId, Wait>>,
+    /// When a pair with this broker was last seen to copy again after it had stood still.
+    resumed_at: BTreeMap<BrokerId, Timestamp>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -281,6 +283,12 @@ impl Readings {
 
         for broker in waiting.followers.iter().chain([&waiting.leader]) {
             from = from.max(works_since(*broker)?);
+
+            // After a repair, the connections of a broker resume one by one. For a moment, it looks
+            // as if the other end of the last ones were to blame.
+            if let Some(resumed_at) = self.copy_table.resumed_at.get(broker) {
+                from = from.max(*resumed_at);
+            }
             if let Some(unfenced_at) = self.unfenced_at.get(broker) {
                 from = from.max(unfenced_at.plus(RECOVERS_WITHIN));
             }
@@ -479,10 +487,10 @@ impl Readings {
 
     /// Notes which pairs stand still. Must be called after each reading of offsets or metadata.
     pub(super) fn note_waits(&mut self) {
-        let mut all = std::mem::take(&mut self.copy_table.waits);
         let Some(topology) = self.topology() else {
             return;
         };
+        let mut all = self.copy_table.waits.clone();
 
         // Writes no longer wait for a follower that has left the ISR, but it still does not copy.
         for (pair, waits) in &mut all {
@@ -508,7 +516,27 @@ impl Readings {
 
         // A fenced broker has another failure, and may only need time to copy when it returns.
         all.retain(|pair, waits| !waits.is_empty() && topology.is_active(pair.follower));
-        self.copy_table.waits = all;
+        let before = std::mem::replace(&mut self.copy_table.waits, all);
+        self.note_resumed_pairs(before);
+    }
+
+    /// Notes which of the pairs that were known to stand still have ended that by copying.
+    fn note_resumed_pairs(&mut self, before: BTreeMap<Pair, BTreeMap<PartitionId, Wait>>) {
+        for (pair, waits) in before {
+            if self.copy_table.waits.contains_key(&pair) {
+                continue;
+            }
+
+            let read_at = waits
+                .iter()
+                .filter(|(_, wait)| wait.is_known && self.copy_table.has_copied(pair, wait.since))
+                .filter_map(|(id, _)| Some(self.log_end(id, pair.follower)?.1))
+                .max();
+            if let Some(read_at) = read_at {
+                self.copy_table.resumed_at.insert(pair.leader, read_at);
+                self.copy_table.resumed_at.insert(pair.follower, read_at);
+            }
+        }
     }
 
     /// Marks the partitions in which one follower stands still, while another one is known to copy.
