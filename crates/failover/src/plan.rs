@@ -83,7 +83,7 @@ pub(super) fn plan_for_several(
         policy,
     };
     let plan = match failover_kind(finding.kind)? {
-        FailoverKind::RemoveFromIsr => draft.remove_from_isr(),
+        FailoverKind::RemoveFromIsr => draft.remove_from_isr(&PartitionSet::default()),
         FailoverKind::Elect => draft.elect(),
     };
     plan.ok().filter(|plan| plan.risk <= Risk::Reversible)
@@ -150,30 +150,31 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
 /// Takes a broker out of the ISRs, unless it has returned to them after an earlier plan.
 fn plan_removal(draft: &PlanBuilder<'_>, load: BrokerLoad) -> Result<Plan, NoPlan> {
     let finding = draft.finding;
-    let removal = draft.remove_from_isr()?;
+    let removal = draft.remove_from_isr(&PartitionSet::default())?;
+
+    // A broker that returns to an ISR still replicates. Each further removal would pause writes
+    // again, so Tanist takes it out only once for each failure (decision 3). Only partitions of
+    // earlier plans show a return: the broker has never left the ISR of a partition that these
+    // plans had to leave out.
+    let Some(outage) = draft.snapshot.outage(finding.broker) else {
+        return Ok(removal);
+    };
+    let is_back_in_isr = removal
+        .partitions_in_undo()
+        .any(|id| outage.removed_from_isr.contains(&id));
+    if !is_back_in_isr {
+        return Ok(removal);
+    }
 
     // The broker may still lead partitions for which it is the right leader, or the only one. They
-    // are no reason for another removal, unless the alternative is to unregister their leader.
+    // are no reason for another plan, unless the alternative is to unregister their leader.
     let needs_leaders = if finding.kind == FindingKind::BrokerUnresponsive {
         load.partitions_led > 0
     } else {
         removal.choices.iter().any(|choice| choice.chosen.is_some())
     };
     if needs_leaders {
-        return Ok(removal);
-    }
-
-    // A broker that returns to an ISR still replicates. Each further removal would pause writes
-    // again, so Tanist takes it out only once for each failure (decision 3). Only partitions of
-    // earlier plans show a return: the broker has never left the ISR of a partition that these
-    // plans had to leave out.
-    let is_back_in_isr = draft.snapshot.outage(finding.broker).is_some_and(|outage| {
-        removal
-            .partitions_in_undo()
-            .any(|id| outage.removed_from_isr.contains(&id))
-    });
-    if !is_back_in_isr {
-        return Ok(removal);
+        return draft.remove_from_isr(&outage.removed_from_isr);
     }
 
     match finding.kind {
@@ -219,8 +220,8 @@ impl<'a> PlanBuilder<'a> {
     ///
     /// Partitions that only get an election serve reads and `acks=1` writes again. Their `acks=all`
     /// writes wait until Kafka shrinks the ISR, as they would without Tanist (decision 4). The plan
-    /// lists them in `left_in_isr`, with the reasons.
-    fn remove_from_isr(&self) -> Result<Plan, NoPlan> {
+    /// lists them in `left_in_isr`, with the reasons. The broker stays a follower of `spared`.
+    fn remove_from_isr(&self, spared: &PartitionSet) -> Result<Plan, NoPlan> {
         let broker = self.broker();
         let snapshot = self.snapshot;
         let keeps_leadership = self.keeps_leadership();
@@ -231,7 +232,7 @@ impl<'a> PlanBuilder<'a> {
             choose_leaders(&self.failed(), &left, self.finding, snapshot, self.policy)
         };
         let Removals {
-            removals,
+            mut removals,
             left_in_isr,
         } = remove::removals(
             &self.failed(),
@@ -241,6 +242,11 @@ impl<'a> PlanBuilder<'a> {
             snapshot,
             self.policy,
         );
+
+        removals.retain(|removal| {
+            let is_follower = removal.broker == broker && removal.first.leader != Some(broker);
+            !(is_follower && spared.contains(&removal.first.id))
+        });
 
         let removed: BTreeSet<PartitionId> =
             removals.iter().map(|removal| removal.first.id).collect();

@@ -113,6 +113,20 @@ fn broker_stays_in_the_isr_if_writes_would_stop() {
 }
 
 #[test]
+fn new_partition_costs_a_returned_broker_no_other_isr() {
+    let acted = crashed("incident b1 inc-5 leader_unreachable acted\n");
+    let returned = acted.replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 2,1,3 isr 1,2,3");
+    let (snapshot, policy) = parse(&format!("{returned}p6 led b1 of 1,2,3 isr 1,2,3 min 2\n"));
+
+    let finding = detect(&snapshot, &policy).remove(0);
+    let plan = plan_for(&finding, &snapshot, &policy).unwrap();
+    assert!(
+        plan.partitions_in_undo().all(|id| id.number == 6),
+        "{plan:?}"
+    );
+}
+
+#[test]
 fn broker_that_has_returned_to_the_isr_is_not_removed_again() {
     let acted = crashed("broker b4\nincident b1 inc-5 leader_unreachable acted\n");
     let plan_as = |kind, isr: &str| {
