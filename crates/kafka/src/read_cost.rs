@@ -34,18 +34,13 @@ pub struct ClusterSize {
     pub replicas: usize,
 }
 
-/// Estimates what a trio costs an average broker while no leader or ISR changes.
+/// Estimates what a trio costs an average broker in an idle cluster, and in one that is in use.
 pub fn estimate(size: ClusterSize) -> ReadingLoad {
     let intervals = PollIntervals::default();
     let read_sizes = ReadSizes::default();
     let [topics, partitions, replicas] =
         [size.topics, size.partitions, size.replicas].map(|all| all.div_ceil(size.brokers.max(1)));
 
-    let topology = per_second(
-        DESCRIBE_PARTITION_WORK,
-        partitions * BROKERS_PER_QUERY,
-        quiet_time(read_sizes.pages(size.partitions)).max(intervals.metadata),
-    );
     let settings = per_second(TOPIC_SETTINGS_WORK, topics, intervals.background);
     let log_dirs = per_second(
         REPLICA_SIZE_WORK,
@@ -53,7 +48,9 @@ pub fn estimate(size: ClusterSize) -> ReadingLoad {
         log_dirs_interval(replicas).max(intervals.background),
     );
 
-    let permille_with = |offsets: usize| {
+    let permille_with = |topology_interval: Duration, offsets: usize| {
+        let described = partitions * BROKERS_PER_QUERY;
+        let topology = per_second(DESCRIBE_PARTITION_WORK, described, topology_interval);
         let log_ends = per_second(OFFSET_WORK, offsets, intervals.offsets);
         let work = (BASE_WORK_PER_SECOND + topology + settings + log_dirs + log_ends) * NODES;
         u32::try_from(work.as_millis()).unwrap_or(u32::MAX)
@@ -62,15 +59,19 @@ pub fn estimate(size: ClusterSize) -> ReadingLoad {
     // Leaders also tell their high watermarks.
     let offsets = replicas + partitions;
     ReadingLoad {
-        idle_permille: permille_with(offsets / read_sizes.rounds_for_idle_replicas(replicas)),
-        busy_permille: permille_with(offsets),
+        idle_permille: permille_with(
+            quiet_time(read_sizes.pages(size.partitions)).max(intervals.metadata),
+            offsets / read_sizes.rounds_for_idle_replicas(replicas),
+        ),
+        // Each new or deleted topic is a sign of a change, after which all topics are read.
+        busy_permille: permille_with(intervals.next_metadata(size.partitions), offsets),
     }
 }
 
 fn per_second(work: Duration, count: usize, interval: Duration) -> Duration {
     let count = u32::try_from(count).unwrap_or(u32::MAX);
-    let seconds = u32::try_from(interval.as_secs()).unwrap_or(u32::MAX);
-    work.saturating_mul(count) / seconds.max(1)
+    let interval_ms = u32::try_from(interval.as_millis()).unwrap_or(u32::MAX);
+    work.saturating_mul(count).saturating_mul(1_000) / interval_ms.max(1)
 }
 
 #[cfg(test)]

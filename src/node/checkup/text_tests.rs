@@ -71,7 +71,8 @@ fn doctor_says_first_whether_tanist_is_ready() {
         Tanist is ready to move leadership (act.mode is "auto" on the running node).
         Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092
           and changed nothing.
-        Three Tanist nodes cost an average broker about 2 % of a core, or 4 % if all partitions get records.
+        Three Tanist nodes cost an average broker about 2 % of a core while the cluster is idle, and 4 % if all
+          partitions get some records and topics come and go.
 
         If a broker fails, running producers with default timeouts wait
         FAILURE                 WITHOUT TANIST  WITH TANIST  NEW CLIENTS: ACKS=ALL  OTHER REQUESTS
@@ -158,7 +159,8 @@ fn doctor_says_what_happens_if_a_failover_is_refused() {
         Tanist is ready to move leadership (act.mode is "auto" on the running node).
         Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092
           and changed nothing.
-        Three Tanist nodes cost an average broker about 2 % of a core, or 4 % if all partitions get records.
+        Three Tanist nodes cost an average broker about 2 % of a core while the cluster is idle, and 4 % if all
+          partitions get some records and topics come and go.
 
         If a broker fails, running producers with default timeouts wait
         FAILURE                 WITHOUT TANIST  WITH TANIST  NEW CLIENTS: ACKS=ALL  OTHER REQUESTS
@@ -213,7 +215,8 @@ fn doctor_says_what_happens_without_the_right_to_fail_over() {
           running node).
         Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092
           and changed nothing.
-        Three Tanist nodes cost an average broker about 2 % of a core, or 4 % if all partitions get records.
+        Three Tanist nodes cost an average broker about 2 % of a core while the cluster is idle, and 4 % if all
+          partitions get some records and topics come and go.
 
         If a broker fails, running producers with default timeouts wait
         FAILURE                 WITHOUT TANIST  WITH TANIST     NEW CLIENTS: ACKS=ALL  OTHER REQUESTS

@@ -57,9 +57,9 @@ pub struct Checkup {
 /// The estimated CPU time that a trio costs an average broker, in thousandths of a core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReadingLoad {
-    /// If no partition gets records.
+    /// If no partition gets records, and the metadata does not change.
     pub idle_permille: u32,
-    /// If all of them do.
+    /// If each partition gets a record in five minutes, and topics come and go.
     pub busy_permille: u32,
 }
 

@@ -125,7 +125,9 @@ fn reading_load(load: ReadingLoad) -> String {
         [load.idle_permille, load.busy_permille].map(|permille| permille.div_ceil(10));
     let cost = format!("Three Tanist nodes cost an average broker about {idle} % of a core");
     if busy > idle {
-        format!("{cost}, or {busy} % if all partitions get records.")
+        format!(
+            "{cost} while the cluster is idle, and {busy} % if all partitions get some records and topics come and go."
+        )
     } else {
         format!("{cost}.")
     }
