@@ -17,7 +17,7 @@ WORKSPACE = $(shell source tests/setup/tools.sh; has librdkafka && echo --worksp
 # The faults of `bench-clients` that also measure new connections.
 PROBED_FAULTS := kill-probed,kill-probed-many,hang-probed,hang-probed-many
 # Its kills in clusters of other shapes. Each gets a command of its own, so that its runs share the cluster.
-OTHER_KILLS := kill-among-150 kill-among-10000 kill-among-30000 kill-replicated kill-with-controller
+OTHER_KILLS := kill-among-150 kill-among-10000 kill-among-30000 kill-replicated kill-in-use kill-with-controller
 
 .PHONY: help setup lint test check soak demo bless simulator checked scenarios simulate injected-bugs differential deny \
 	bench bench-applications bench-clients bench-lag bench-node bench-sim release dist dist-test clean
@@ -91,6 +91,7 @@ bench-clients bench-node: release ## measures failovers (hours, needs root) and 
 	@tests/setup/setup.sh demo
 	cargo build --locked --release --workspace
 	$(LAB) $@
+	$(if $(filter bench-node,$@),$(LAB) $@ --partitions 150 --in-use)
 	$(if $(filter bench-clients,$@),$(LAB) $@ --row stock --row tuned --row tanist --fault $(PROBED_FAULTS))
 	$(if $(filter bench-clients,$@),for fault in $(OTHER_KILLS); do $(LAB) $@ --row stock --row tanist --fault $$fault; done)
 

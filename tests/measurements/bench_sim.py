@@ -38,16 +38,17 @@ def must_begin(arguments):
             sys.exit(f"{' '.join(arguments)}: the simulation ends before a line with{word}appears:\n{told}")
 
 
-def play_hundred_brokers(tanist):
-    program = os.path.join(os.path.dirname(tanist), "hundred-brokers")
-    table = subprocess.run([program], stdout=subprocess.PIPE, text=True, check=True).stdout
-    replace_section("hundred-brokers", table, origin_of(tanist), "make bench-sim")
+def play_large_clusters(tanist):
+    program = os.path.join(os.path.dirname(tanist), "large-clusters")
+    for section in ("hundred-brokers", "in-use"):
+        table = subprocess.run([program, section], stdout=subprocess.PIPE, text=True, check=True).stdout
+        replace_section(section, table, origin_of(tanist), "make bench-sim")
 
 
 def main():
     tanist = sys.argv[1]
     origin = origin_of(tanist)
-    play_hundred_brokers(tanist)
+    play_large_clusters(tanist)
     must_begin([tanist, "simulate", "benches/worlds/large.scn", "--no-summary"])
     scenario = lambda name: [tanist, "simulate", f"benches/worlds/{name}.scn", "--no-summary", "-o", "json"]
     cells = {

@@ -179,7 +179,7 @@ impl Cluster {
         Ok(())
     }
 
-    async fn request_topics(&self, plans: &[TopicPlan]) -> Result<(), LabError> {
+    pub(crate) async fn request_topics(&self, plans: &[TopicPlan]) -> Result<(), LabError> {
         let Some(first) = plans.first() else {
             return Ok(());
         };
@@ -350,7 +350,7 @@ impl Cluster {
             .filter_map(|broker| self.direct_broker_address(broker, Listener::Clients))
     }
 
-    async fn connect_any_broker(&self) -> Result<Connection, LabError> {
+    pub(crate) async fn connect_any_broker(&self) -> Result<Connection, LabError> {
         let wait = Wait::begin("a broker to accept a connection", CALL_TIMEOUT);
         loop {
             let mut answers = Vec::new();

@@ -4,6 +4,7 @@
 //! clients. [`SteadyLoad`] shows what real clients experience. [`final_read`] checks that no
 //! acknowledged record was lost. [`BatchLoad`] counts the acks=1 records that a failover loses.
 
+mod background;
 mod batch_load;
 mod java_producer;
 mod leader_map;
@@ -13,6 +14,7 @@ mod producers;
 mod raw_producer;
 mod steady_load;
 
+pub(crate) use background::Background;
 pub use batch_load::{BatchLoad, ByPartition, SurvivingLog, Traffic};
 pub(crate) use java_producer::{JavaProducer, printed_stats};
 pub use lost_records::{FinalRead, final_read};

@@ -24,6 +24,9 @@ pub struct NodeArgs {
     /// Sizes of the cluster
     #[arg(long, value_delimiter = ',', default_value = "150,10000,30000")]
     partitions: Vec<u32>,
+    /// Add 600 replicated partitions that get a few records, and topics that come and go
+    #[arg(long)]
+    in_use: bool,
     /// Runs of each size
     #[arg(short, long, default_value_t = 3)]
     n: u32,
@@ -53,7 +56,7 @@ async fn measure_missing(
     let mut missing = Vec::new();
     for &partitions in &args.partitions {
         for run in 1..=args.n {
-            let key = run_key(&environment, partitions, run);
+            let key = run_key(&environment, partitions, args.in_use, run);
             if !results.has(&key, &environment.commit) {
                 missing.push((partitions, key));
             }
@@ -65,6 +68,9 @@ async fn measure_missing(
 
     missing.sort_by_key(|(partitions, _)| *partitions);
     let mut cluster = GrowingCluster::start(&environment).await?;
+    if args.in_use {
+        cluster.put_to_use().await?;
+    }
     for (partitions, key) in missing {
         cluster.grow_to(partitions).await?;
         let measurement = cluster.measure(key, &environment).await?;

@@ -87,6 +87,8 @@ pub(super) enum BrokerFault {
     KillAmong30000,
     #[strum(to_string = "a broker crashes with 3,000 replicated partitions")]
     KillReplicated,
+    #[strum(to_string = "a broker crashes with 600 partitions in use")]
+    KillInUse,
     #[strum(to_string = "a broker crashes with the active controller")]
     KillWithController,
     #[strum(to_string = "a broker crashes with 2,000 idle partitions")]
@@ -136,6 +138,7 @@ impl BrokerFault {
             | Self::KillAmong10000
             | Self::KillAmong30000
             | Self::KillReplicated
+            | Self::KillInUse
             | Self::KillWithController
             | Self::KillLarge
             | Self::KillWithLag
@@ -150,13 +153,14 @@ impl BrokerFault {
         })
     }
 
-    fn idle_partitions(self) -> Option<IdlePartitions> {
+    fn other_partitions(self) -> Option<OtherPartitions> {
         match self {
-            Self::KillLarge => Some(IdlePartitions::LedByVictim(2_000)),
-            Self::KillReplicated => Some(IdlePartitions::Replicated(3_000)),
-            Self::KillAmong150 => Some(IdlePartitions::OnOtherBrokers(150)),
-            Self::KillAmong10000 => Some(IdlePartitions::OnOtherBrokers(10_000)),
-            Self::KillAmong30000 => Some(IdlePartitions::OnOtherBrokers(30_000)),
+            Self::KillLarge => Some(OtherPartitions::LedByVictim(2_000)),
+            Self::KillReplicated => Some(OtherPartitions::Replicated(3_000)),
+            Self::KillInUse => Some(OtherPartitions::InUse),
+            Self::KillAmong150 => Some(OtherPartitions::OnOtherBrokers(150)),
+            Self::KillAmong10000 => Some(OtherPartitions::OnOtherBrokers(10_000)),
+            Self::KillAmong30000 => Some(OtherPartitions::OnOtherBrokers(30_000)),
             _ => None,
         }
     }
@@ -173,13 +177,15 @@ impl BrokerFault {
 
 /// The partitions beside those of the clients, with their number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum IdlePartitions {
+pub(super) enum OtherPartitions {
     /// In one topic.
     LedByVictim(usize),
     /// In topics of 25, on all three brokers.
     Replicated(u32),
     /// In topics of 25 with one replica, on two more brokers.
     OnOtherBrokers(u32),
+    /// See [`crate::client::Background`].
+    InUse,
 }
 
 /// Runs can share a cluster if they need the same kind.
@@ -187,7 +193,7 @@ pub(super) enum IdlePartitions {
 pub(super) struct ClusterKind {
     pub(super) has_hosts: bool,
     pub(super) has_combined_nodes: bool,
-    pub(super) idle_partitions: Option<IdlePartitions>,
+    pub(super) other_partitions: Option<OtherPartitions>,
     pub(super) probed_partitions: Option<usize>,
     pub(super) has_short_sessions: bool,
     pub(super) has_recommended_timeouts: bool,
@@ -211,7 +217,7 @@ impl PlannedRun {
             has_hosts: self.fault.loses_host(),
             has_combined_nodes: self.fault.loses_host()
                 || self.fault == BrokerFault::KillWithController,
-            idle_partitions: self.fault.idle_partitions(),
+            other_partitions: self.fault.other_partitions(),
             probed_partitions: self.fault.probed_partitions(),
             has_short_sessions: self.row == Row::Tuned,
             has_recommended_timeouts: self.row.has_recommended_timeouts(),
@@ -237,6 +243,8 @@ impl PlannedRun {
             | BrokerFault::HostLost
             | BrokerFault::ControllerHostLost => 1,
             BrokerFault::ClientFreeze | BrokerFault::KillLarge => 6,
+            // Each partition must have got a record.
+            BrokerFault::KillInUse => 9,
             _ => 3,
         };
         LOG_END_INTERVAL * readings

@@ -12,12 +12,12 @@ use tokio::time;
 
 use super::applications::{Applications, JAVA_TOPIC, LIBRDKAFKA_TOPIC, PARTITIONS};
 use super::measurement::{Loss, Measurement, NewConnections};
-use super::plan::{BrokerFault, ClusterKind, IdlePartitions, PlannedRun, Row};
+use super::plan::{BrokerFault, ClusterKind, OtherPartitions, PlannedRun, Row};
 use crate::admin::{IDLE_TOPIC_PARTITIONS, is_fully_in_sync};
 use crate::bench::environment::{BenchEnvironment, WARM_UP_TIMEOUT};
 use crate::bench::other_work::CpuTicks;
 use crate::bench::request_times::request_times;
-use crate::client::{BatchLoad, RawProducer, Traffic};
+use crate::client::{Background, BatchLoad, RawProducer, Traffic};
 use crate::folder::Folder;
 use crate::trio::Trio;
 use crate::wait::Wait;
@@ -62,6 +62,7 @@ const LAB_BUILD: &str = if cfg!(debug_assertions) {
 #[derive(Debug)]
 pub(super) struct BenchTestbed {
     kind: ClusterKind,
+    _background: Option<Background>,
     pub(super) lab: Testbed,
     /// The original state of the topics.
     topics: Vec<TopicView>,
@@ -84,11 +85,14 @@ impl BenchTestbed {
         for (name, _) in INTERNAL_TOPICS {
             plans.push(TopicPlan::spread(name, BROKERS.len(), &BROKERS));
         }
-        match kind.idle_partitions {
-            Some(IdlePartitions::LedByVictim(count)) => {
+
+        let mut topics = Vec::new();
+        let mut background = None;
+        match kind.other_partitions {
+            Some(OtherPartitions::LedByVictim(count)) => {
                 plans.push(TopicPlan::led_by("idle", VICTIM, count, &BROKERS))
             }
-            Some(IdlePartitions::Replicated(count)) => {
+            Some(OtherPartitions::Replicated(count)) => {
                 for number in 0..count / IDLE_TOPIC_PARTITIONS {
                     let name = format!("idle-{number}");
                     plans.push(TopicPlan::spread(
@@ -98,10 +102,15 @@ impl BenchTestbed {
                     ));
                 }
             }
-            Some(IdlePartitions::OnOtherBrokers(count)) => {
+            Some(OtherPartitions::OnOtherBrokers(count)) => {
                 lab.cluster
                     .add_idle_topics(0..count / IDLE_TOPIC_PARTITIONS)
                     .await?
+            }
+            Some(OtherPartitions::InUse) => {
+                let (started, quiet) = Background::start(&lab.cluster).await?;
+                background = Some(started);
+                topics.extend(quiet);
             }
             None => {}
         }
@@ -114,13 +123,13 @@ impl BenchTestbed {
             ));
         }
 
-        let mut topics = Vec::new();
         for plan in &plans {
             topics.push(lab.cluster.create_topic(plan).await?);
         }
 
         Ok(Self {
             kind,
+            _background: background,
             lab,
             topics,
             runs: 0,
@@ -408,13 +417,13 @@ impl BenchTestbed {
 }
 
 fn cluster_options(kind: ClusterKind, environment: &BenchEnvironment) -> ClusterOptions {
-    let sized = match kind.idle_partitions {
-        Some(IdlePartitions::OnOtherBrokers(_)) => ClusterOptions::large(),
-        Some(IdlePartitions::Replicated(_)) => ClusterOptions {
+    let sized = match kind.other_partitions {
+        Some(OtherPartitions::OnOtherBrokers(_)) => ClusterOptions::large(),
+        Some(OtherPartitions::Replicated(_) | OtherPartitions::InUse) => ClusterOptions {
             brokers: 3,
             ..ClusterOptions::large()
         },
-        Some(IdlePartitions::LedByVictim(_)) | None => ClusterOptions::default(),
+        Some(OtherPartitions::LedByVictim(_)) | None => ClusterOptions::default(),
     };
     let mut options = ClusterOptions {
         kafka: environment.kafka.clone(),
@@ -432,7 +441,7 @@ fn cluster_options(kind: ClusterKind, environment: &BenchEnvironment) -> Cluster
     }
     if kind.has_combined_nodes {
         options.kraft_mode = KraftMode::Combined;
-    } else if kind.idle_partitions.is_none() && kind.probed_partitions.is_none() {
+    } else if kind.other_partitions.is_none() && kind.probed_partitions.is_none() {
         options.disk = DiskKind::Freezable;
     }
 

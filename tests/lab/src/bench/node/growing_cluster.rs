@@ -1,6 +1,7 @@
 //! The cluster of `bench-node`. Three brokers have a few replicated partitions, and two more get
 //! idle ones. So the failover is the same at each size.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -11,6 +12,7 @@ use super::usage::{cpu_time, memory};
 use crate::admin::{IDLE_TOPIC_PARTITIONS, TopicPlan};
 use crate::bench::environment::{BenchEnvironment, WARM_UP_TIMEOUT, millis};
 use crate::bench::request_times::{RequestTimes, request_times};
+use crate::client::Background;
 use crate::cluster::Cluster;
 use crate::folder::Folder;
 use crate::options::ClusterOptions;
@@ -31,7 +33,8 @@ const FAILOVER_WITHIN: Duration = Duration::from_secs(10);
 const CROWD_TIME: Duration = Duration::from_secs(15);
 
 pub(super) struct GrowingCluster {
-    cluster: Cluster,
+    background: Option<Background>,
+    cluster: Arc<Cluster>,
     /// As they were created.
     replicated: Vec<TopicView>,
     topics: u32,
@@ -65,7 +68,8 @@ impl GrowingCluster {
         }
 
         Ok(Self {
-            cluster,
+            background: None,
+            cluster: Arc::new(cluster),
             replicated,
             topics: REPLICATED_TOPICS,
         })
@@ -75,6 +79,14 @@ impl GrowingCluster {
         let topics = self.topics.max(partitions / IDLE_TOPIC_PARTITIONS);
         self.cluster.add_idle_topics(self.topics..topics).await?;
         self.topics = topics;
+        Ok(())
+    }
+
+    /// Adds the partitions and the traffic of a cluster in use.
+    pub(super) async fn put_to_use(&mut self) -> Result<(), LabError> {
+        let (background, topics) = Background::start(&self.cluster).await?;
+        self.background = Some(background);
+        self.replicated.extend(topics);
         Ok(())
     }
 
@@ -120,6 +132,7 @@ impl GrowingCluster {
             key,
             conditions,
             partitions: self.topics * IDLE_TOPIC_PARTITIONS,
+            is_in_use: self.background.is_some(),
             watched_ms: millis(watched),
             brokers_alone_permille,
             brokers_with_trio_permille,

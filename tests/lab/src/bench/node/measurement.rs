@@ -15,7 +15,11 @@ pub(super) struct NodeMeasurement {
     pub(super) key: String,
     #[serde(flatten)]
     pub(super) conditions: RunConditions,
+    /// The idle ones.
     pub(super) partitions: u32,
+    /// Whether the cluster also had a [`crate::client::Background`].
+    #[serde(default)]
+    pub(super) is_in_use: bool,
     pub(super) watched_ms: u64,
     /// The CPU time of all brokers, in thousandths of a core.
     pub(super) brokers_alone_permille: u64,
@@ -50,6 +54,12 @@ impl results::Measurement for NodeMeasurement {
     }
 }
 
-pub(super) fn run_key(program: &BenchEnvironment, partitions: u32, run: u32) -> String {
-    format!("{} tanist x{partitions} #{run}", program.kafka)
+pub(super) fn run_key(
+    program: &BenchEnvironment,
+    partitions: u32,
+    is_in_use: bool,
+    run: u32,
+) -> String {
+    let usage = if is_in_use { " in use" } else { "" };
+    format!("{} tanist x{partitions}{usage} #{run}", program.kafka)
 }

@@ -7,6 +7,7 @@ use comfy_table::Table;
 
 use super::measurement::{NodeMeasurement, NodeUsage};
 use crate::bench::page::{self, median_and_max};
+use crate::client::Background;
 
 pub(super) fn section(measurements: &[&NodeMeasurement]) -> String {
     format!(
@@ -32,16 +33,22 @@ pub(super) fn table(measurements: &[&NodeMeasurement]) -> Table {
 
     let mut rows: BTreeMap<_, Vec<&NodeMeasurement>> = BTreeMap::new();
     for run in measurements {
-        rows.entry(run.partitions).or_default().push(run);
+        rows.entry((run.is_in_use, run.partitions))
+            .or_default()
+            .push(run);
     }
 
-    for (partitions, runs) in rows {
+    for ((is_in_use, partitions), runs) in rows {
         let added = runs.iter().map(|run| {
             run.brokers_with_trio_permille
                 .saturating_sub(run.brokers_alone_permille)
         });
         table.add_row([
-            partitions.to_string(),
+            if is_in_use {
+                format!("{partitions}, and {} in use", Background::PARTITIONS)
+            } else {
+                partitions.to_string()
+            },
             runs.len().to_string(),
             percent(median(added)),
             percent(of_nodes(&runs, |node| node.cpu_permille)),
